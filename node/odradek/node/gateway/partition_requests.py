@@ -1,4 +1,4 @@
-"""What the gRPC services, Publish and Consume share to ask about any number of partitions."""
+"""Sends ListOffsets and Fetch for gRPC clients, in bounded steps and memory however many partitions they name."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.region import Region, RegionGoneError
 
 PARTITIONS_MAX: Final = 500
-"""In one ListOffsets or Produce, so that the time for an answer does not grow with the client's request."""
+"""The most partitions in one ListOffsets or Produce, so that its latency does not grow with the client's request."""
 FEW: Final = 8
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
-"""In one step. A response of the usual size needs one read, and no second copy."""
+"""The most bytes read from a log in one step. A response of the usual size needs one read, and no second copy."""
 
 ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
 T = TypeVar("T")
 
 
 async def work_on(count: int, steps: Steps[T]) -> T:
-    """`run` for work that grows only with `count` partitions. For a few, slices would cost more than the work."""
+    """Run work on `count` partitions: in time slices, or at once for a few, where slices would cost more."""
     return finish(steps) if count <= FEW else await run(steps)
 
 
 def drained(items: list[T]) -> Iterator[T]:
-    """The items in order, each taken out of the list. So a long response is freed in the steps that read it."""
+    """Yield the items in order and remove each from the list, so that a long response is freed as it is read."""
     items.reverse()
     while items:
         yield items.pop()
@@ -46,7 +46,7 @@ async def list_offsets(
     timestamps: Iterable[tuple[tuple[str, int], int]],
     isolation_level: int = 0,
 ) -> dict[tuple[str, int], ListedOffset]:
-    """The result of one attempt for each partition. Its offset is -1 if it has an error.
+    """Look up each partition's offset at its leader, in one attempt. The offset is -1 if there is an error.
 
     `ask(leader, request)` may raise NoAnswerError, which affects only the partitions of that leader.
     """
@@ -61,7 +61,7 @@ async def list_offsets(
             elif partition_image.leader == NO_LEADER:
                 error = ErrorCode.LEADER_NOT_AVAILABLE
             else:
-                # Until the leader answers. Not REQUEST_TIMED_OUT, which a client takes for its own deadline.
+                # The result unless the leader answers. A client would take REQUEST_TIMED_OUT for its own deadline.
                 error = ErrorCode.NETWORK_EXCEPTION
                 asked = requests.setdefault(partition_image.leader, [])
                 if not asked or len(asked[-1].topics) == PARTITIONS_MAX:
@@ -94,7 +94,7 @@ async def fetch_within_limit(
     claim: MemoryClaim,
     copies: int,
 ) -> FetchResponse:
-    """A response for whose records `claim` holds memory, `copies` times their size.
+    """Send a Fetch, and make `claim` hold `copies` times the size of the records in its response.
 
     A parked Fetch must not have a reservation, so the response comes first. If there is no room for its records, it is
     dropped, and asked for again when there is. Large records of this node stay in their files until then.
@@ -118,7 +118,7 @@ async def fetch_within_limit(
 
 
 async def _read_regions(response: FetchResponse) -> None:
-    """Replace the regions by their bytes. A partition whose records are gone, or whose disk hangs, gets none."""
+    """Replace the file regions by their bytes. A partition whose records are gone, or whose disk hangs, gets none."""
     unread: list[tuple[FetchResponse.PartitionData, Region, bytearray]] = []
 
     def find() -> Steps[None]:
@@ -146,7 +146,7 @@ async def _read_regions(response: FetchResponse) -> None:
 
     await run(find())
     while unread:
-        is_cached = asyncio.Event()  # a new one, because a disk that was given up may still answer
+        is_cached = asyncio.Event()  # a new event, because a read that timed out may still set the old one
         await run(read_until_cold())
         try:
             if unread:

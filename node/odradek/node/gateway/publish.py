@@ -1,18 +1,11 @@
-"""Publish: records in, offsets out, at any node.
+"""Produces the records of gRPC's Publish calls: chooses partitions, builds batches, sends them to leaders, retries.
 
-Decides: which partition a record goes to, how records become batches, where those are written, when that is tried
-again, and what is known when it is given up. What a leader accepts is `produce`'s and the log's.
-
-A producer with a name is idempotent: it numbers its records, and a batch carries the number of its first record as its
-sequence, under a producer id made from the name (`storage.producer_state`, sparse producers). So any node recognises
-what was written before, and nothing has to be remembered but the log. For that, the same request has to become the same
-batches each time: where a record goes and how records are cut into batches depends on the request and the topic alone,
-and a request needs at most as many batches for a partition as a partition remembers of a producer.
-
-In a transaction, the producer id and the sequence of each partition come with the request.
-
-Outcomes: OK for all records, or an error. Without a name an error may come after some of the records were written;
-where not even that is known, the error is REQUEST_TIMED_OUT.
+A named producer is idempotent (`gateway/named_producers`), and any leader recognises a repeated batch from its log
+alone. So the same request must always become the same batches: partitions and batch boundaries depend only on the
+request and the topic, and a partition gets no more batches than its log remembers of a producer. In a transaction, the
+producer id and each partition's sequence come with the request.
+A request succeeds for all records or fails. Without a name it may fail after some records were written. If even that is
+unknown, the error is REQUEST_TIMED_OUT.
 """
 
 from __future__ import annotations
@@ -56,18 +49,18 @@ from odradek.storage.producers.producer_entry import BATCHES_RETAINED
 
 BATCH_BYTES_MAX: Final = 1024 * 1024
 BATCH_SLACK_BYTES: Final = 1024
-"""Of a batch's limit, for its header; the estimate of a record's size is generous."""
+"""The part of a batch's size limit that is kept for its header. Record sizes are overestimated anyway."""
 RECORD_OVERHEAD_BYTES: Final = 21
 HEADER_OVERHEAD_BYTES: Final = 10
 RECORDS_PER_STEP: Final = 64
-"""A step for each small record would cost throughput."""
+"""Records between two pauses of the work. A pause after each small record would cost throughput."""
 SHORT_BYTES: Final = 4096
-"""A single record of this size is handled without the cost of slices."""
+"""A single record up to this size is handled at once, without the overhead of time slices."""
 RETRY_PAUSE_S: Final = 0.1
 GRACE_S: Final = 2.0
-"""Beyond the deadline, for the leader's response: it may say that nothing was written."""
+"""How long past the deadline to wait for the leader's response, which may say that nothing was written."""
 CREATION_WAIT_S: Final = 5.0
-"""For a topic that is created by being named; one that cannot be would be tried for as long as the producer waits."""
+"""How long to wait for an auto-created topic. Otherwise a creation that fails would be retried until the deadline."""
 INTERNAL_TOPIC: Final = (
     "this is an internal topic of Kafka's protocol: clients cannot write to it, and gRPC does not have it"
 )
@@ -77,7 +70,7 @@ _UNCERTAIN: Final = frozenset(
     (
         ErrorCode.REQUEST_TIMED_OUT,
         ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
-        ErrorCode.NOT_LEADER_OR_FOLLOWER,  # also what becomes of those that wait where a leader is replaced
+        ErrorCode.NOT_LEADER_OR_FOLLOWER,  # also for appended batches that wait when the leader changes
         ErrorCode.KAFKA_STORAGE_ERROR,
     )
 )
@@ -85,10 +78,12 @@ _UNCERTAIN: Final = frozenset(
 
 
 class PublishCommand(NamedTuple):
+    """A validated request to publish records to one topic."""
+
     topic: str
     records: Sequence[Entry]
     partitions: Mapping[int, int]
-    """By the index of a record. For the other records, the key decides."""
+    """The explicit partitions, by record index. For the other records, the key decides."""
     producer_name: str
     sequence: int
     """The number of the first record, for a producer with a name."""
@@ -97,6 +92,8 @@ class PublishCommand(NamedTuple):
 
 
 class PublishError(Exception):
+    """Fails a Publish request with a Kafka error code."""
+
     def __init__(self, error: ErrorCode, message: str | None = None) -> None:
         super().__init__(message or error.name)
         self.error = error
@@ -105,18 +102,20 @@ class PublishError(Exception):
 
 @dataclass(slots=True)
 class _PartitionWrite:
-    """What is left to write to one partition."""
+    """The batches of a Publish request that are still to be written to one partition."""
 
     partition: int
     batches: list[list[int]]
-    """Of the records of each batch."""
+    """For each batch, the indexes of its records in the request."""
     size: int
-    """Of the last batch, estimated."""
+    """The estimated size of the last batch."""
     was_uncertain: bool = False
     failure: PublishError | None = None
 
 
 class _PublishJob(NamedTuple):
+    """A Publish request in progress, with the offsets that its records have got so far."""
+
     context: RequestContext
     command: PublishCommand
     identity: NamedProducer | None
@@ -126,6 +125,8 @@ class _PublishJob(NamedTuple):
 
 
 class PublishService:
+    """The Kafka producer that a node runs for the Publish calls of gRPC clients."""
+
     def __init__(
         self,
         router: Router,
@@ -147,7 +148,7 @@ class PublishService:
         controller.subscribe(lambda _delta, _image: self._new_image.set())
 
     def in_order(self, topic: str, producer_name: str) -> contextlib.AbstractAsyncContextManager[None]:
-        """For all work on a request. A large one that a small one overtook would have too low numbers."""
+        """Return the lock that orders a named producer's requests. An overtaken one would have too low sequences."""
         if not producer_name:
             return contextlib.nullcontext()
         return self._senders.setdefault((topic, producer_name), asyncio.Lock())
@@ -183,7 +184,7 @@ class PublishService:
         return chosen, offsets
 
     async def _pause(self, left_s: float) -> None:
-        """Before a retry. New metadata ends the pause, because it may have the topic or its next leader."""
+        """Wait before a retry. New metadata ends the wait, because it may have the topic or its next leader."""
         self._new_image.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(RETRY_PAUSE_S, left_s)):
@@ -210,7 +211,7 @@ class PublishService:
         return topic
 
     def _choose(self, command: PublishCommand, count: int) -> Steps[list[int]]:
-        """A partition for each record."""
+        """Choose a partition for each record."""
         chosen: list[int] = []
         without_key = -1
         asked = command.partitions
@@ -231,14 +232,14 @@ class PublishService:
         return chosen
 
     def _without_key(self, command: PublishCommand, count: int) -> int:
-        """One partition for all records without a key of a request. A repeated request must find the same."""
+        """Choose one partition for all records of a request that have no key. A repeated request gets the same."""
         if not command.producer_name:
             return self._random.randrange(count)
         text = f"{command.producer_name}\0{command.sequence}".encode()
         return int.from_bytes(blake2b(text, digest_size=8).digest(), "big") % count
 
     def _plan(self, command: PublishCommand, count: int) -> Steps[tuple[list[int], list[_PartitionWrite]]]:
-        """The partition of each record, and the batches of each partition."""
+        """Return the partition of each record, and the batches of each partition."""
         limit = min(self._log_config(command.topic).max_message_bytes, BATCH_BYTES_MAX) - BATCH_SLACK_BYTES
         chosen = yield from self._choose(command, count)
         writes: dict[int, _PartitionWrite] = {}
@@ -266,7 +267,7 @@ class PublishService:
     # -- writing
 
     async def _write(self, job: _PublishJob, writes: list[_PartitionWrite]) -> None:
-        """Until each is done or has its failure: all must finish before the identity is lent again."""
+        """Produce until every write has succeeded or failed. All must end before the producer name is lent again."""
         while writes:
             if len(writes) > 1 and len(parts := await run(self._divide(job.command.topic, writes))) > 1:
                 await asyncio.gather(*(self._write(job, part) for part in parts))
@@ -285,7 +286,7 @@ class PublishService:
                 await self._pause(job.deadline - after(0))
 
     def _divide(self, topic: str, writes: list[_PartitionWrite]) -> Steps[list[list[_PartitionWrite]]]:
-        """Into those that share a Produce request. It goes to one leader, and is no larger than a full batch."""
+        """Group the writes into Produce requests. Each goes to one leader, and is no larger than a full batch."""
         image = self._controller.image
         parts: list[list[_PartitionWrite]] = []
         last: dict[int | None, tuple[list[_PartitionWrite], int]] = {}
@@ -304,7 +305,7 @@ class PublishService:
 
 
 def _request(job: _PublishJob, writes: list[_PartitionWrite]) -> Steps[ProduceRequest]:
-    """With the next batch of each partition. A retry builds it again, because the log stamps offsets in place."""
+    """Build a Produce with each partition's next batch. A retry builds it anew, as the log sets offsets in place."""
     records, topic = job.command.records, ProduceRequest.TopicProduceData(name=job.command.topic)
     transaction = job.command.transaction
     for write in writes:
@@ -335,7 +336,7 @@ def _request(job: _PublishJob, writes: list[_PartitionWrite]) -> Steps[ProduceRe
 def _settle(
     job: _PublishJob, write: _PartitionWrite, answer: ProduceResponse.PartitionProduceResponse
 ) -> None:
-    """Note the outcome of the first batch of `write`. Only a batch with an identity is resent when in doubt."""
+    """Note the outcome of the first batch of `write`. When in doubt, only a batch with a producer id is resent."""
     transaction = job.command.transaction
     if not answer.error_code:
         if transaction is not None:
@@ -358,7 +359,7 @@ def _settle(
 
 
 def _failed(failure: PublishError, command: PublishCommand, written: int) -> PublishError:
-    """A request that is worth sending again as it is has to be one of which nothing was written, or that has a name."""
+    """Return the error for the client. It is not retriable if a retry could duplicate records that were written."""
     error = failure.error
     if written and error.retriable and not command.producer_name:
         return PublishError(
@@ -370,7 +371,7 @@ def _failed(failure: PublishError, command: PublishCommand, written: int) -> Pub
 
 
 def size_of(record: Entry) -> int:
-    """At most what a record takes in a batch, in bytes."""
+    """Return an upper bound of the bytes that a record takes in a batch."""
     _, key, value, headers = record
     size = RECORD_OVERHEAD_BYTES + (len(key) if key else 0) + (len(value) if value else 0)
     for name, content in headers:

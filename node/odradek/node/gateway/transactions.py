@@ -1,7 +1,4 @@
-"""The requests of a transactional producer, made by a node for a gRPC client. Protocol V2 only.
-
-Each is repeated until its deadline while a coordinator moves, or waits for the markers of the previous transaction.
-"""
+"""Sends the requests of a transactional producer on behalf of a gRPC client, in transaction protocol V2."""
 
 from __future__ import annotations
 
@@ -33,13 +30,17 @@ _REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND)
 
 
 class ProducerTransaction(NamedTuple):
+    """The state of a transactional producer in its current transaction, which the client passes from call to call."""
+
     transactional_id: str
     producer: ProducerIdAndEpoch
     sequences: dict[tuple[str, int], int]
-    """Of the next batch of each partition; 0 for the others. `publish` advances them."""
+    """The sequence of each partition's next batch; 0 if it is missing. `PublishService.publish` advances them."""
 
 
 class GroupMetadata(NamedTuple):
+    """The group member for which a transaction commits offsets, like Kafka's ConsumerGroupMetadata."""
+
     group_id: str
     member_id: str = ""
     generation: int = -1
@@ -47,13 +48,18 @@ class GroupMetadata(NamedTuple):
 
 
 class TransactionError(Exception):
+    """Reports that a transactional request failed. After a retriable error it may still have taken effect."""
+
     def __init__(self, error: ErrorCode) -> None:
         super().__init__(error.name)
         self.error = error
 
 
 class TransactionRequests(NamedTuple):
-    """All methods raise TransactionError. After a retriable one, the request may have been carried out."""
+    """Sends InitProducerId, TxnOffsetCommit and EndTxn. All methods raise TransactionError.
+
+    A request is retried until `deadline` while its coordinator moves, or writes the previous transaction's markers.
+    """
 
     router: Router
     context: RequestContext
@@ -90,7 +96,7 @@ class TransactionRequests(NamedTuple):
         await self._ask(request)
 
     async def end(self, transaction: ProducerTransaction, *, commits: bool) -> ProducerTransaction:
-        """Returns the next transaction."""
+        """Commit or abort the transaction, and return the producer's state for the next one."""
         name, (producer_id, epoch), _ = transaction
         given = await self._ask(
             EndTxnRequest(
@@ -100,7 +106,7 @@ class TransactionRequests(NamedTuple):
         return ProducerTransaction(name, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
 
     async def _ask(self, request: Message) -> Any:
-        """Not `Router.send`, which would report a commit as fenced although an earlier attempt may have succeeded."""
+        """Send with retries. `Router.send` could report a commit as fenced whose earlier attempt has succeeded."""
         may_be_committed = False
         while True:
             try:

@@ -1,4 +1,4 @@
-"""The public gRPC API, with one module for each service of `odradek.v1`.
+"""Serves the public gRPC API, with one module `*_service` for each service in `proto/odradek/v1`.
 
 A method turns its call into Kafka requests for the router. Start with `server`, then `topic_service`.
 """

@@ -1,4 +1,4 @@
-"""Fields of requests that several services check in the same way. Pure; raises RefusalError (INVALID_ARGUMENT)."""
+"""Validates and converts the request fields that several gRPC services share. A bad one raises RefusalError."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from odradek.v1 import record_pb2
 
 PATTERN_LENGTH_MAX: Final = 1000
 PATTERN_BYTES_MAX: Final = 1 << 20
-"""Of memory for a compiled pattern."""
+"""The memory that a compiled regular expression may take."""
 RECORDS_MAX: Final = 10_000
-"""In a request."""
+"""The most records in one request."""
 ID_BYTES_MAX: Final = 1_000
 _EPOCH_MAX: Final = (1 << 15) - 1
 
@@ -44,13 +44,13 @@ def non_empty(values: Sized, field: str) -> None:
 
 
 def one_of(value: int, names: Mapping[str, int], field: str) -> None:
-    """`value` is one of those that `names`, the items of an enum, allow."""
+    """Refuse `value` unless it is among `names`, the allowed items of an enum."""
     if value not in names.values():
         raise invalid(f"{field} {value}: allowed are {', '.join(names)}", field=field)
 
 
 def pattern_of(text: str, field: str) -> Pattern[str] | None:
-    """The regular expression, None for no text."""
+    """Compile a client's regular expression. Returns None for an empty text."""
     if not text:
         return None
     if len(text) > PATTERN_LENGTH_MAX:
@@ -64,7 +64,7 @@ def pattern_of(text: str, field: str) -> Pattern[str] | None:
 
 
 def distinct_partitions(entries: Iterable[Any], field: str) -> Steps[list[tuple[str, int]]]:
-    """The (topic, partition) of each entry, none of which may be there twice."""
+    """Return the (topic, partition) of each entry, and refuse a request that names a partition twice."""
     seen: dict[tuple[str, int], None] = {}
     for one in entries:
         topic, partition = required(one.topic, f"topic of {field}"), one.partition
@@ -78,7 +78,7 @@ def distinct_partitions(entries: Iterable[Any], field: str) -> Steps[list[tuple[
 def records_of(
     messages: Iterable[record_pb2.Record], now_ms: int
 ) -> Steps[tuple[list[Entry], dict[int, int]]]:
-    """The records, and by their places the partitions that some of them ask for. One plain loop, for speed."""
+    """Return the records, and the explicit partitions by record index. It is one plain loop, for speed."""
     records: list[Entry] = []
     partitions: dict[int, int] = {}
     for index, message in enumerate(messages):
@@ -123,7 +123,7 @@ def transaction_of(message: record_pb2.Transaction) -> Steps[ProducerTransaction
 
 
 def put_transaction(message: record_pb2.Transaction, transaction: ProducerTransaction) -> Steps[None]:
-    """The reverse of `transaction_of`, into the field of an answer."""
+    """Write `transaction` into the Transaction field of a response."""
     message.transactional_id = transaction.transactional_id
     message.producer_id, message.producer_epoch = transaction.producer
     for (topic, index), sequence in transaction.sequences.items():

@@ -1,7 +1,4 @@
-"""ClusterService: the nodes, the metadata quorum, and where partitions live.
-
-Source: proto/odradek/v1/cluster_service.proto.
-"""
+"""Implements gRPC's ClusterService: nodes, the metadata quorum, reassignments, elections and log directories."""
 
 from __future__ import annotations
 
@@ -35,7 +32,7 @@ from odradek.v1 import cluster_service_pb2 as pb
 
 _VOTER_TIMEOUT_S: Final = 2.0
 _ELECTION_S: Final = 4.0
-"""How long `ask_voters` waits for an active controller."""
+"""How long a GetQuorum call with `ask_voters` waits for an active controller."""
 
 
 async def get_cluster(call: GrpcCall, request: pb.GetClusterRequest) -> pb.GetClusterResponse:
@@ -43,7 +40,7 @@ async def get_cluster(call: GrpcCall, request: pb.GetClusterRequest) -> pb.GetCl
 
 
 def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
-    """Without Describe on the cluster, a client gets the counts of its topics and the addresses of its listener."""
+    """Describe the cluster. Without Describe on it, a client sees only its own topics and its own listener."""
     node, image = call.node, call.node.image
     sees_all = node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER)
     leaders: Counter[int] = Counter()
@@ -114,7 +111,7 @@ async def get_quorum(call: GrpcCall, request: pb.GetQuorumRequest) -> pb.GetQuor
 
 
 async def _without_leader(call: GrpcCall) -> pb.GetQuorumResponse:
-    """The voters that this node knows of, and which of them answer."""
+    """Describe a quorum that has no leader: the voters that this node knows, and which of them answer."""
     node = call.node
     if not node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER):
         raise refused(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "the quorum needs Describe on the cluster")
@@ -264,7 +261,7 @@ async def list_log_dirs(call: GrpcCall, request: pb.ListLogDirsRequest) -> pb.Li
 def _add_outcomes(
     outcomes: Any, order: list[tuple[str, int]], results: Iterable[tuple[str, int, Any]]
 ) -> Steps[None]:
-    """In the order of the request, or sorted if it names no partition."""
+    """Add each partition's result to `outcomes`, in the request's order, or sorted if the request names none."""
     by_partition = {}
     for topic, index, result in results:
         by_partition[topic, index] = result

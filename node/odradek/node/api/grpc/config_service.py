@@ -1,7 +1,4 @@
-"""ConfigService: settings of topics and nodes. Each node describes its own settings.
-
-Source: proto/odradek/v1/config_service.proto.
-"""
+"""Implements gRPC's ConfigService: the configs of topics and nodes. Each node describes its own configs."""
 
 from __future__ import annotations
 
@@ -85,7 +82,7 @@ async def update_configs(call: GrpcCall, request: pb.UpdateConfigsRequest) -> pb
 
 
 def _resource(call: GrpcCall, resource: pb.ConfigResource) -> tuple[ResourceType, str, int | None]:
-    """Kafka's type and name of a resource, and its id if it is one node."""
+    """Return Kafka's type and name for a config resource, and the node id if the resource is a single node."""
     name = resource.name
     if resource.type == pb.CONFIG_RESOURCE_TYPE_TOPIC:
         return ResourceType.TOPIC, required(name, "resource.name"), None

@@ -1,7 +1,4 @@
-"""A Consume stream: checks the client's requests and passes them to its `StreamConsumer`, which writes the responses.
-
-Source: proto/odradek/v1/record_service.proto.
-"""
+"""Validates the requests of a Consume stream and passes them to its `StreamConsumer`, which writes the responses."""
 
 from __future__ import annotations
 
@@ -47,10 +44,10 @@ COMMIT_INTERVAL_MS_MIN: Final = 100
 TOPICS_MAX: Final = 1_000
 FIRST_REQUEST_S: Final = 30
 BACKLOG_MAX: Final = 1_000
-"""Requests of a stream that wait, and answers to them that are not read."""
+"""The limit on a stream's pending requests plus the responses to them that the client has not read."""
 HALF_CLOSE_DOUBT_S: Final = 0.05
 OFFSET_MAX: Final = (1 << 63) - 1
-"""Behind it there is no next offset."""
+"""No record can have this offset, because the next one would not fit into an int64."""
 _RESETS: Final[dict[int, int | None]] = {
     pb.OFFSET_RESET_UNSPECIFIED: EARLIEST,
     pb.OFFSET_RESET_EARLIEST: EARLIEST,
@@ -60,7 +57,7 @@ _RESETS: Final[dict[int, int | None]] = {
 
 
 async def serve(call: GrpcCall, stream: Stream) -> None:
-    """One stream, to its end. Raises RefusalError."""
+    """Serve one Consume stream until it ends. Raises RefusalError."""
     try:
         async with asyncio.timeout(FIRST_REQUEST_S):
             first = await stream.read()
@@ -97,7 +94,7 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
     )
     consumer.grant(first.credit, first.credit_bytes)
     call.on_throttle = consumer.throttle
-    # Why a task of its own: what the reader asks for counts also while it is being written to.
+    # A separate task reads the client's requests, so that they take effect while a write to the client blocks.
     reading = asyncio.get_running_loop().create_task(_read(call, stream, consumer))
     try:
         await node.consume.serve(consumer)
@@ -111,13 +108,15 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
 
 
 class _WrongRequestError(ConsumeError):
+    """Carries the refusal of an invalid request through the consumer, and so ends the stream."""
+
     def __init__(self, refusal: RefusalError) -> None:
         super().__init__(ErrorCode.INVALID_REQUEST, refusal.message)
         self.refusal = refusal
 
 
 async def _read(call: GrpcCall, stream: Stream, consumer: StreamConsumer) -> None:
-    """Hand on what the reader asks for, until it half-closes or is gone."""
+    """Pass the client's requests to the consumer, until the client half-closes the stream or disconnects."""
     try:
         while (request := await stream.read()) is not None:
             if consumer.backlog > BACKLOG_MAX:
@@ -201,7 +200,7 @@ def _transact_of(asked: pb.Transact, now_ms: int) -> Steps[Transact]:
 
 
 def _subscription_of(first: pb.ConsumeRequest) -> Steps[Subscription]:
-    """What a stream is about. Raises RefusalError."""
+    """Return the subscription in a stream's first request. Raises RefusalError."""
     action = first.WhichOneof("action")
     if action == "subscribe":
         return _subscription(first.subscribe)
@@ -263,7 +262,7 @@ def _shared_settings(asked: pb.Subscribe | pb.Assign) -> Subscription:
 
 
 def _check_topic(name: str) -> None:
-    """A name that no topic can have is a mistake; one that no topic has may come later."""
+    """Refuse an illegal topic name. A topic that does not exist is accepted, because it may be created later."""
     if not name:
         raise invalid("subscribe: the name of a topic is empty")
     reason = name_error(name)
@@ -272,7 +271,7 @@ def _check_topic(name: str) -> None:
 
 
 def position_of(position: record_pb2.Position) -> SeekPosition:
-    """Raises RefusalError."""
+    """Convert the position of a Seek or an Assign. Raises RefusalError."""
     kind = position.WhichOneof("kind")
     if kind == "offset":
         if position.offset < 0:

@@ -1,7 +1,4 @@
-"""GroupService: consumer groups and their committed offsets. ListGroups merges the lists of all coordinators.
-
-Source: proto/odradek/v1/group_service.proto.
-"""
+"""Implements gRPC's GroupService: consumer groups and their committed offsets."""
 
 from __future__ import annotations
 
@@ -49,11 +46,11 @@ _BY_MEMBERS: Final = (
     ErrorCode.ILLEGAL_GENERATION,
     ErrorCode.REBALANCE_IN_PROGRESS,
 )
-"""The errors of a commit without a member id, if the group has members."""
+"""The errors that a commit without a member id gets from a group that has members."""
 
 
 async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
-    """The first page of the merged first pages of all nodes.
+    """Ask every node for a page of its groups, and return the first page of the merged result.
 
     A coordinator that moves during the call may answer at its old node, at its new node, at both or at neither. So the
     result depends on the shards that have answered, and not on the nodes that were expected to lead them."""
@@ -61,7 +58,7 @@ async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListG
         one_of(state, {name: number for name, number in pb.GroupState.items() if number}, "states")
     paging = Paging("groups", sorted(set(request.states)), request.page_size, request.page_token)
     states = [name for name, number in _STATES.items() if number in request.states]
-    if call.is_forwarded:
+    if call.is_forwarded:  # the calling node merges the pages itself, and needs `coordinators` for that
         return await _groups_at(call, call.node.node_id, states, paging)
     leaders = [proxy_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
@@ -82,7 +79,7 @@ async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListG
 
 
 async def _groups_at(call: GrpcCall, node: int, states: list[str], paging: Paging) -> pb.ListGroupsResponse:
-    """A page of the groups that one node coordinates."""
+    """Return a page of the groups that one node coordinates."""
     answer = pb.ListGroupsResponse()
     try:
         asked = ListGroupsRequest(states_filter=states, include_shards=True)
@@ -271,10 +268,10 @@ RETRY_S: Final = 0.1
 async def look_up(
     call: GrpcCall, timestamps: Iterable[tuple[tuple[str, int], int]]
 ) -> dict[tuple[str, int], ListedOffset]:
-    """The result for each topic and partition. Its offset is -1 if it has an error."""
+    """Look up offsets at the partition leaders. A failed one is -1; a silent leader fails only its own partitions."""
 
     def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
-        # Half of the time at most, so that the call can go on without this leader.
+        # Wait at most half of the call's time, so that the call can go on without this leader.
         deadline_s = min(call.now_s() + min(LOOK_UP_TIMEOUT_S, call.timeout_ms() / 2000), call.give_up_s)
         return call.node.router.attempt(call.context, request, deadline_s, to=leader)
 
@@ -282,7 +279,7 @@ async def look_up(
 
 
 async def offsets_of(call: GrpcCall, positions: Sequence[pb.GroupPosition]) -> list[ListedOffset]:
-    """The offset and leader epoch of each position, in order. Waits for leaders that move. Raises RefusalError."""
+    """Return the offset and leader epoch of each position. Retries while leaders move. Raises RefusalError."""
     offsets = []
     for first in range(0, len(positions), PARTITIONS_MAX):
         offsets += await _offsets_of_few(call, positions[first : first + PARTITIONS_MAX])
@@ -312,7 +309,7 @@ async def _offsets_of_few(call: GrpcCall, positions: Sequence[pb.GroupPosition])
 
 
 def _timestamp(call: GrpcCall, one: pb.GroupPosition) -> int:
-    """What to look up besides the end. An offset is compared with both ends."""
+    """Return the timestamp to look up for a position. For an offset it is EARLIEST, for the range check."""
     require(call, "SetGroupOffsets", Operation.READ, one.topic)
     kind = one.position.WhichOneof("kind")
     if kind is None:

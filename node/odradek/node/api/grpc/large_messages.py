@@ -1,4 +1,4 @@
-"""Parses and encodes protobuf messages in steps, cut between their fields. Pure.
+"""Parses and encodes large protobuf messages a few fields at a time, so that they do not block the event loop.
 
 Source: protobuf.dev/programming-guides/encoding.
 """
@@ -12,14 +12,14 @@ from odradek.common.slices import Steps
 from odradek.proto.kafka.primitives import read_uvarint, uvarint
 
 WHOLE_BYTES_MAX: Final = 1024 * 1024
-"""To find the fields costs more than to parse them, so only larger messages are cut."""
+"""A message up to this size is parsed at once, because finding its fields costs more than parsing them."""
 PIECE_BYTES: Final = 16 * 1024
 ENCODED_AT_ONCE: Final = 1000
 _VARINT, _WITH_LENGTH = 0, 2
 
 
 def parse(message_class: Any, data: bytes) -> Steps[Any]:
-    """Raises DecodeError."""
+    """Parse `data` as a `message_class`, in steps. Raises DecodeError."""
     message, view = message_class(), memoryview(data)
     parsed = position = 0
     with suppress(IndexError, ValueError):  # protobuf parses the rest, or says what is wrong with it
@@ -39,7 +39,7 @@ def parse(message_class: Any, data: bytes) -> Steps[Any]:
 
 
 def long_lists(response: Any) -> list[tuple[Any, Any]]:
-    """The fields that `encode` needs steps for, with their values."""
+    """Return the repeated message fields that are too long to encode in one step, with their values."""
     return [
         (field, value)
         for field, value in response.ListFields()
@@ -48,7 +48,7 @@ def long_lists(response: Any) -> list[tuple[Any, Any]]:
 
 
 def encode(response: Any) -> Steps[bytes]:
-    """Takes long lists of messages out of `response`, and encodes them one by one. The order of fields is free."""
+    """Encode `response`, its long lists element by element. Clears those lists. Protobuf allows any field order."""
     lists = bytearray()
     for field, value in long_lists(response):
         key = uvarint(field.number << 3 | _WITH_LENGTH)

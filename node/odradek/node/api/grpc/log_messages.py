@@ -1,9 +1,7 @@
-"""FetchResponse and ProduceRequest by hand: the bytes of records are copied once on their way, not three times.
+"""Encodes gRPC's FetchResponse and decodes its ProduceRequest by hand, to copy records once and not three times.
 
-protobuf copies bytes into a message and out of it again, which at hundreds of megabytes a second is most of what a call
-costs. Everything but the records is encoded by protobuf; the order of fields is free. Pure.
-
-Source: protobuf.dev/programming-guides/encoding; proto/odradek/v1/log_service.proto.
+The protobuf library copies bytes into a message and out again, which is most of a call's cost at hundreds of megabytes
+a second. It still encodes everything but the records. Source: protobuf.dev/programming-guides/encoding.
 """
 
 from __future__ import annotations
@@ -28,9 +26,9 @@ _BATCH: Final = pb.ProducePartition.RECORD_BATCH_FIELD_NUMBER << 3 | 2
 
 
 def encode_fetched(partitions: Iterable[tuple[pb.FetchedPartition, Buffer]]) -> Steps[bytes]:
-    """A FetchResponse of these partitions, each with its records, which the message beside them lacks."""
+    """Encode a FetchResponse from pairs of a partition's message, without records, and its record batches."""
     parts: list[Buffer] = []
-    heads = bytearray()  # of partitions without records, which may be too many for one join
+    heads = bytearray()  # collects the partitions without records, which may be too many for one join
     for message, records in partitions:
         head = message.SerializeToString()
         if len(records):
@@ -44,7 +42,7 @@ def encode_fetched(partitions: Iterable[tuple[pb.FetchedPartition, Buffer]]) -> 
 
 
 class ProduceBatches(NamedTuple):
-    """A ProduceRequest: topic, partition and record batch of each partition, the batch in a buffer of its own."""
+    """A decoded gRPC ProduceRequest, with the topic, index and a writable record batch for each partition."""
 
     partitions: list[tuple[str, int, bytearray]]
     acks: int
@@ -57,8 +55,7 @@ def batches_of(request: pb.ProduceRequest) -> Steps[ProduceBatches]:
 
 
 def decode_produce(data: bytes) -> Steps[ProduceBatches]:
-    """An encoded ProduceRequest, its batches copied once. What is not as most clients write it is left to protobuf,
-    and so is saying what is wrong with it (DecodeError)."""
+    """Decode a ProduceRequest. Unusual or broken input goes to the protobuf library, which may raise DecodeError."""
     partitions, acks, transactional_id = [], 0, ""
     try:
         for key, value in _fields(memoryview(data), (_ACKS, _PRODUCED, _TRANSACTIONAL_ID)):
@@ -77,7 +74,7 @@ def decode_produce(data: bytes) -> Steps[ProduceBatches]:
 
 
 def _fields(message: memoryview, known: tuple[int, ...]) -> Iterator[tuple[int, Any]]:
-    """The key of each field, with its number or a view of its bytes. Raises IndexError, ValueError."""
+    """Yield the key of each field, with its integer or a view of its bytes. Raises IndexError, ValueError."""
     position = 0
     while position < len(message):
         key, position = read_uvarint(message, position)

@@ -1,7 +1,4 @@
-"""LogService: encoded record batches in and out. The client finds the partition leader: nothing is sent on.
-
-Source: proto/odradek/v1/log_service.proto.
-"""
+"""Implements gRPC's LogService, which produces and fetches raw record batches. The client must find the leader."""
 
 from __future__ import annotations
 
@@ -27,9 +24,9 @@ from odradek.v1 import record_pb2
 
 FETCH_BYTES_MAX: Final = 3 * 1024 * 1024
 RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Of records, whatever `max_bytes` allows: gRPC copies a whole message in one turn."""
+"""The most record bytes in a response, whatever `max_bytes` says: gRPC blocks the loop while it copies them."""
 TIGHT_BYTES_MAX: Final = 256 * 1024
-"""The same while memory is short."""
+"""Replaces `RESPONSE_BYTES_MAX` while the node is short of memory."""
 FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
 FETCH_WAIT_MS_MAX: Final = 60_000
 ACKS: Final = {
@@ -41,7 +38,7 @@ _LED_ELSEWHERE: Final = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.F
 
 
 def acks_of(acks: int) -> int:
-    """Kafka's number. Raises RefusalError for one that does not exist."""
+    """Return Kafka's `acks` for a value of gRPC's enum. Raises RefusalError for an unknown value."""
     known = ACKS.get(acks)  # type: ignore[call-overload]
     if known is None:
         raise refused(ErrorCode.INVALID_REQUIRED_ACKS, f"acks {acks}; allowed are ACKS_ALL and ACKS_LEADER")
@@ -54,7 +51,7 @@ def isolation_of(level: int) -> int:
 
 
 def timestamp_of(position: record_pb2.Position) -> int:
-    """A position as ListOffsets asks for it: ms, or one of Kafka's special values."""
+    """Return the ListOffsets timestamp for a position: a time in ms, EARLIEST or LATEST."""
     kind = position.WhichOneof("kind")
     if kind == "timestamp_ms":
         if position.timestamp_ms < 0:
@@ -104,7 +101,7 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
 
 
 async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
-    """An encoded FetchResponse."""
+    """Serve a Fetch call, and return its response already encoded."""
     if request.max_wait_ms < 0 or request.min_bytes < 0 or request.max_bytes < 0:
         raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
     bytes_max = TIGHT_BYTES_MAX if call.node.memory.is_tight else RESPONSE_BYTES_MAX
@@ -117,7 +114,7 @@ async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
         rack_id=request.rack_id,
     )
     if asked.max_bytes > bytes_max:
-        # Half, because whole batches rarely fill a response.
+        # min_bytes is at most half of the limit, because whole batches rarely fill a response.
         asked.min_bytes, asked.max_bytes = min(asked.min_bytes, bytes_max // 2), bytes_max
     response = await fetch_within_limit(call.handle_locally, asked, call.claim, RESPONSE_COPIES)
     check(response.error_code)
@@ -165,7 +162,7 @@ def _fetched(call: GrpcCall, topic: str, one: FetchResponse.PartitionData) -> pb
 
 
 def _leader(call: GrpcCall, topic: str, index: int, error: int) -> pb.Leader | None:
-    """The leader to ask instead, if the error calls for one."""
+    """Return the partition's current leader if `error` says that the client asked the wrong node."""
     partition_image = call.node.image.partition(topic, index) if error in _LED_ELSEWHERE else None
     return (
         None
@@ -203,7 +200,7 @@ def _described(call: GrpcCall, response: Any) -> Steps[pb.MetadataResponse]:
         error = ErrorCode.NONE if known else one.error_code or ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         wrong = name_error(one.name) if one.error_code and one.name else None
         topic = answer.topics.add(name=one.name, topic_id=one.topic_id, error=error_of(error, wrong))
-        # From the image: Kafka's response would count a node without a gRPC listener as offline.
+        # Use the metadata image: Kafka's response would count a node without a gRPC listener as offline.
         for index, partition_image in enumerate(known.partitions if known else ()):
             topic.partitions.add(
                 partition=index,
@@ -241,7 +238,7 @@ async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.Lis
 
 
 def _to_list(request: pb.ListOffsetsRequest) -> Steps[list[ListOffsetsRequest]]:
-    """Several requests: a client may name a partition twice, which Kafka's ListOffsets rejects."""
+    """Split the call into ListOffsets requests, because it may name a partition twice, which Kafka's API rejects."""
     isolation_level = isolation_of(request.isolation_level)
     requests: list[ListOffsetsRequest] = []
     named: set[tuple[str, int]] = set()

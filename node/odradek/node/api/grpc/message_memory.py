@@ -1,8 +1,7 @@
-"""Counts the messages of gRPC calls in the node's memory limit, and closes the connections of stalled readers.
+"""Counts the messages of gRPC calls in the node's memory limit, and disconnects clients that have stopped reading.
 
-gRPC hands over a request only when it is whole, and Python cannot set a resource quota. So a request counts from
-then on. It waits for room before it is parsed, and is refused if too many wait.
-
+gRPC hands over only whole requests, and Python cannot set a resource quota, so a request counts from its arrival. It
+waits for room before it is parsed, and is refused if too many wait.
 gRPC keeps a response until the client takes it, even if the server cancels or aborts the call. Only the end of the
 connection frees it. gRPC has no function for that, so this module shuts the socket down.
 """
@@ -29,9 +28,9 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLi
 from odradek.proto.kafka.errors import ErrorCode
 
 REQUEST_COPIES: Final = 4
-"""Of a Publish request: its bytes, the message, the records and the batches."""
+"""A Publish request is in memory four times: as bytes, message, records and batches."""
 SHORT_BYTES: Final = 1024
-"""Such a request is parsed without the cost of slices."""
+"""A request up to this size is parsed at once, without the overhead of time slices."""
 WAITING_PART: Final = 0.25
 """The part of the limit that requests may take while they wait for room."""
 
@@ -39,7 +38,7 @@ log = logging.getLogger(__name__)
 
 
 class MessageMemory:
-    """Of the server that listens on `port`."""
+    """Accounts for the memory of the requests and responses of the gRPC server that listens on `port`."""
 
     def __init__(self, memory: MemoryLimit, port: int) -> None:
         self._memory = memory
@@ -48,7 +47,7 @@ class MessageMemory:
         self._stalled: set[tuple[str, int]] = set()
 
     async def receive(self, method: GrpcMethod, data: bytes, claim: MemoryClaim) -> Any:
-        """The request. Raises RefusalError."""
+        """Reserve memory for a request, then parse and return it. Raises RefusalError."""
         if method.bytes_max is not None and len(data) > method.bytes_max:
             message = f"the message has {len(data)} bytes; {method.name} takes at most {method.bytes_max}"
             raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
@@ -81,7 +80,7 @@ class MessageMemory:
             )
 
     def _on_stall(self, host: str, port: int) -> None:
-        if not self._stalled:  # one search for all that stall together
+        if not self._stalled:  # one scan of the descriptors serves all clients that stall together
             asyncio.get_running_loop().call_soon(spawn, self._close_stalled())
         self._stalled.add((_plain(host), port))
 
@@ -120,5 +119,5 @@ def _parse(method: GrpcMethod, data: bytes) -> Steps[Any]:
 
 
 def _plain(host: str) -> str:
-    """Without the zone, and without the prefix that an IPv4 address has on an IPv6 socket."""
+    """Return an IP address without its zone, and without the prefix that an IPv4 address has on an IPv6 socket."""
     return host.partition("%")[0].removeprefix("::ffff:")

@@ -1,7 +1,7 @@
-"""A gRPC method of this node, and what it is given.
+"""Defines a gRPC method of the node, and the call object that each method receives.
 
 A method is a function `(call, request)` that returns a response or raises `RefusalError`. A method with streams takes
-a `Stream` instead of the request. It does its work by sending Kafka's requests through its `GrpcCall`.
+a `Stream` instead of the request. It does its work by sending Kafka's requests through the call.
 """
 
 from __future__ import annotations
@@ -21,22 +21,23 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
 
 TIMEOUT_MS: Final = 30_000
-"""For a client without a deadline."""
+"""The timeout of a call whose client has set no deadline."""
 NODE_TIMEOUT_S: Final = 5.0
 ANSWER_S_MAX: Final = 1.0
 ANSWER_PART: Final = 0.2
-"""The part of a client's time that is kept for sending it a refusal, which would otherwise arrive too late."""
+"""The share of a call's timeout that is kept for sending an error, which would otherwise arrive too late."""
 RESPONSE_COPIES: Final = 2
 """Until a response is sent, gRPC keeps its bytes and a copy of them."""
 
 
 class GrpcCall:
-    """One call of a client. Times are in seconds of the event loop's clock.
+    """The context of one gRPC call, through which its method sends Kafka requests on behalf of the client.
 
-    `deadline_s` is the client's, if it has one. The node stops waiting for others earlier, at `give_up_s`.
-    `is_forwarded`: the client is a node of a release that forwards gRPC calls.
-    `claim` has the memory of the current request, and in the end that of the response. The server releases it.
-    A method that streams records sets `on_throttle`, and learns when its client is over a quota, and when no longer.
+    Times are in seconds of the event loop's clock. `deadline_s` is the client's deadline, if it has one. The node stops
+    waiting for other nodes earlier, at `give_up_s`. `claim` accounts for the memory of the current request, and at the
+    end for that of the response. The server releases it.
+    `is_forwarded`: the caller is a node of an earlier release, which forwards gRPC calls during a rolling upgrade.
+    A method that streams records sets `on_throttle` to learn when its client exceeds a quota, and when that ends.
     """
 
     __slots__ = (
@@ -69,21 +70,21 @@ class GrpcCall:
         self.give_up_s = self.now_s() + timeout_s - min(ANSWER_S_MAX, ANSWER_PART * timeout_s)
 
     def timeout_ms(self, default_ms: int = TIMEOUT_MS) -> int:
-        """The time until the client's deadline, else `default_ms`. It fits Kafka's int32."""
+        """Return the time until the client's deadline, or `default_ms` without one. It fits Kafka's int32."""
         if self.deadline_s is None:
             return default_ms
         return min(max(1, int((self.deadline_s - self.now_s()) * 1000)), 2**31 - 1)
 
     async def send(self, request: Message) -> Any:
-        """The response of the request's owner: the active controller or a coordinator."""
+        """Send a request to its owner, the active controller or a coordinator, and return the response."""
         return await self.node.router.send(self.context, request, self.give_up_s)
 
     async def handle_locally(self, request: Message) -> Any:
-        """The response of this node."""
+        """Run the handler of a request on this node, and return the response."""
         return await settled(self.node.router.handle_locally(self.context, request))
 
     async def send_to(self, node_id: int, request: Message, timeout_s: float = NODE_TIMEOUT_S) -> Any:
-        """The response of a given node, in one attempt. The request must be safe to repeat.
+        """Send a request to the given node, in one attempt. The request must be safe to repeat.
 
         Raises RefusalError: UNAVAILABLE if the node does not answer, DEADLINE_EXCEEDED if the call's time ends first.
         """
@@ -109,17 +110,17 @@ class GrpcCall:
 
 
 class Stream(Protocol):
-    """Both directions of a call. The server has one, and the faults of `odradek.testing` wrap it."""
+    """The two directions of a streaming gRPC call. The server implements it, and `odradek.testing` wraps it."""
 
     async def read(self) -> Any | None:
-        """The next request; None when the client has no more."""
+        """Return the next request, or None when the client has no more."""
 
     async def write(self, response: Any) -> None:
-        """Returns when the transport wants more: a client that does not read holds this up."""
+        """Send a response. Blocks while the client does not read."""
 
 
 class MethodType(Enum):
-    """Whether the client streams, and whether the node does."""
+    """The kind of a gRPC method, as a pair: whether the client streams, and whether the node does."""
 
     UNARY = (False, False)
     CLIENT_STREAM = (True, False)
@@ -127,8 +128,10 @@ class MethodType(Enum):
 
 
 class GrpcMethod(NamedTuple):
-    """`bytes_max` limits a request, where that is less than the node's limit; a larger one is never parsed.
-    `parse` returns the request, or is a generator of steps that does."""
+    """One rpc of a gRPC service, with the function that implements it and the parser of its requests.
+
+    `parse` returns the request or is a generator of steps that does. A request above `bytes_max` is never parsed.
+    """
 
     name: str
     call: Callable[[GrpcCall, Any], Awaitable[Any]]
@@ -138,7 +141,7 @@ class GrpcMethod(NamedTuple):
 
 
 class Servicer(NamedTuple):
-    """`service` is the full name, such as "odradek.v1.LogService"."""
+    """A gRPC service with its methods. `service` is the full name, such as "odradek.v1.LogService"."""
 
     service: str
     methods: list[GrpcMethod]

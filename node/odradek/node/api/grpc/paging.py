@@ -1,11 +1,8 @@
-"""Pages of a list: `page_size` and `page_token` of a request, `next_page_token` of its answer.
+"""Implements the pagination of gRPC's list methods: `page_size`, `page_token` and `next_page_token`.
 
-Decides how long a page is and where the next one begins: behind the key of the last item, so a list may change between
-two pages, and an item that stays in it appears exactly once. A token is bound to its list and to
-the filters of the request that made it; any other is refused. It holds nothing secret and any node understands it.
-Pure.
-
-Source: google.aip.dev/158.
+A page begins after the key of the previous page's last item. So the list may change between two pages, and an item that
+stays in it appears exactly once. A token is valid only for the list and the filters that produced it. It holds nothing
+secret, and every node understands it. Source: google.aip.dev/158.
 """
 
 from __future__ import annotations
@@ -32,10 +29,10 @@ Key = tuple[str | int, ...]
 
 
 class Paging:
-    """What a request asks of a list called `name`. Raises RefusalError.
+    """Selects the page that one request asks for from the list `name`. Raises RefusalError for a bad size or token.
 
-    `filters` are the fields of the request that choose among the items; `after` is the key of the last item of the
-    page before, None for the first page. A size above `PAGE_SIZE_MAX` is taken as that.
+    `filters` are the request's fields that select items. `after` is the key of the previous page's last item, or None
+    for the first page. The size is capped at `PAGE_SIZE_MAX`.
     """
 
     __slots__ = ("_scope", "after", "size")
@@ -52,7 +49,7 @@ class Paging:
     def take(
         self, items: Iterable[T], key: Callable[[T], Key], is_wanted: Callable[[T], object] | None = None
     ) -> Steps[tuple[list[T], str]]:
-        """The page of `items`, which come in any order, and the token of the next one, "" at the end."""
+        """Return the page of `items`, which may be unsorted, and the next page's token, which is "" at the end."""
         least: list[tuple[Key, T]] = []  # one more than a page
         for item in items:
             yield
@@ -67,7 +64,7 @@ class Paging:
         return [item for _, item in least[: self.size]], token
 
     def take_partitions(self, topics: list[Any]) -> Steps[tuple[list[tuple[str, int, Any]], str]]:
-        """`take` for the topics of a Kafka response: the topic name, index and entry of each partition."""
+        """Return a page of (topic, index, entry) from the topics of a Kafka response, and the next page's token."""
         entries = (
             (topic.name, one.partition_index, one)
             for topic in drained(topics)
@@ -76,7 +73,7 @@ class Paging:
         return (yield from self.take(entries, lambda entry: entry[:2]))
 
     def token(self, key: Key) -> str:
-        """The token of the page behind `key`."""
+        """Return the token of the page that begins after `key`."""
         body = json.dumps(key).encode()
         return base64.urlsafe_b64encode(self._seal(body) + body).decode()
 

@@ -1,7 +1,4 @@
-"""RecordService: publish and consume, at any node. Translates only.
-
-Source: proto/odradek/v1/record_service.proto.
-"""
+"""Implements gRPC's RecordService (Publish and Consume at any node) by translating its calls for `gateway`."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ from odradek.v1 import record_service_pb2 as pb
 PUBLISH_TIMEOUT_MS: Final = 30_000
 PRODUCER_NAME_BYTES_MAX: Final = 255
 MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Of a request, because gRPC copies it in one turn."""
+"""The largest request. gRPC blocks the event loop while it copies one."""
 
 
 async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
@@ -40,7 +37,7 @@ async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamR
 
 
 async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResponse:
-    """One request after another, in their order: what was read ahead stays with the transport."""
+    """Publish the requests of a stream one at a time, in order. Later ones wait in gRPC's transport."""
     first: pb.PublishStreamRequest | None = None
     done = 0
     ranges: dict[int, pb.PublishedRange] = {}
@@ -93,7 +90,7 @@ consume = consume_stream.serve
 
 
 def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: int) -> Steps[PublishCommand]:
-    """Raises RefusalError for what cannot be right."""
+    """Validate a Publish request and convert it. Raises RefusalError."""
     if not request.topic:
         raise invalid("topic is empty: name the topic of the records")
     if not request.records:
@@ -113,7 +110,7 @@ def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: in
     if request.producer_name or acks != ACKS_ALL:
         raise invalid("a request with a transaction has no producer_name, and needs ACKS_ALL")
     transaction = yield from transaction_of(request.transaction)
-    # Name and number make a repeated request the same batches, and differ from those of the next request.
+    # These choose the partition of records without a key: the same for a retry, anew for the next request.
     number = transaction.producer.epoch + sum(transaction.sequences.values())
     return PublishCommand(
         request.topic, records, partitions, transaction.transactional_id, number, acks, transaction

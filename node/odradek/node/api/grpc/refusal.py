@@ -1,10 +1,7 @@
-"""How a call is refused: Kafka's error names as gRPC statuses.
+"""Maps Kafka's error codes to gRPC statuses and default messages.
 
-Decides which status an error has, and its message unless the caller gives a better one. `grpc-status-details-bin` holds
-a `google.rpc.Status` with an `ErrorInfo` (reason: Kafka's name, domain "odradek.dev") and, where the same call may
-succeed later, a `RetryInfo`. Pure.
-
-Source: google.aip.dev/193; the codes follow the meaning that grpc.io gives them.
+`grpc-status-details-bin` holds a `google.rpc.Status` with an `ErrorInfo` (reason: Kafka's name, domain "odradek.dev")
+and, if the same call may succeed later, a `RetryInfo`. Source: google.aip.dev/193, and grpc.io's meaning of the codes.
 """
 
 from __future__ import annotations
@@ -143,7 +140,7 @@ def _clipped(text: str, limit: int) -> str:
 
 
 class RefusalError(Exception):
-    """A call that ends with a status other than OK. `reason` is a Kafka error name; `metadata` goes into ErrorInfo."""
+    """Ends a gRPC call with an error status. `reason` is a Kafka error name; `metadata` goes into the ErrorInfo."""
 
     def __init__(
         self,
@@ -157,14 +154,14 @@ class RefusalError(Exception):
         super().__init__(f"{reason}: {message}")
         self.status = status
         self.reason = reason
-        # What clients wrote is quoted, and headers above 8 KiB would be dropped with everything in them.
+        # Messages quote the client's input, and gRPC drops all headers if they exceed 8 KiB.
         self.message = _clipped(message, MESSAGE_BYTES_MAX)
         self.retry_delay_ms = retry_delay_ms
         self.metadata = {key: _clipped(value, METADATA_BYTES_MAX) for key, value in metadata.items()}
 
 
 def refused(error: ErrorCode, message: str | None = None, **metadata: str) -> RefusalError:
-    """The refusal for one of Kafka's errors."""
+    """Return the RefusalError for a Kafka error code."""
     return RefusalError(
         status_of(error),
         error.name,
@@ -183,7 +180,7 @@ def check(error_code: int, message: str | None = None, **metadata: str) -> None:
 
 
 def invalid(message: str, **metadata: str) -> RefusalError:
-    """The refusal of a request that cannot be right."""
+    """Return the RefusalError for an invalid argument."""
     return refused(ErrorCode.INVALID_REQUEST, message, **metadata)
 
 
@@ -192,8 +189,7 @@ def status_of(error: ErrorCode) -> StatusCode:
 
 
 def is_retriable(error: ErrorCode) -> bool:
-    """Whether the same call may succeed later. A topic that is not there stays away, unlike in Kafka's own clients,
-    where metadata may be old; and where a leader is what was asked for already there is nothing to wait for."""
+    """Whether the same call may succeed later. Unlike in Kafka, NOT_FOUND and ELECTION_NOT_NEEDED are final."""
     never = status_of(error) is StatusCode.NOT_FOUND or error is _E.ELECTION_NOT_NEEDED
     return error.retriable and not never
 
@@ -203,7 +199,7 @@ def default_message(error: ErrorCode) -> str:
 
 
 def error_message(error: ErrorCode, message: str | None = None) -> Error:
-    """The outcome of one thing among many."""
+    """Return the Error message for one item of a response, such as a partition."""
     return Error(
         reason=error.name,
         message=message or default_message(error),
@@ -213,7 +209,7 @@ def error_message(error: ErrorCode, message: str | None = None) -> Error:
 
 
 def error_of(error_code: int, message: str | None = None) -> Error | None:
-    """None, which leaves a field unset, if there is no error."""
+    """Return the Error message for an error code, or None for no error, which leaves a protobuf field unset."""
     return error_message(ErrorCode(error_code), message) if error_code else None
 
 

@@ -1,9 +1,8 @@
-"""The node's own TLS in front of gRPC, for a listener that requires client certificates.
+"""Terminates TLS for a gRPC listener that requires client certificates, and relays the bytes to the gRPC server.
 
 gRPC's TLS tries only the first trusted authority of a name (`security/tls/same_subject`), and does not say why it
-refuses a client. gRPC cannot take over a socket either, so the relay copies bytes to a Unix socket with an abstract
-name, which only Linux has. Any local user can connect to that, but only the relay's sockets are served. Each has a
-new name.
+refuses a client. gRPC cannot take over a socket either, so the relay connects to a Unix socket with an abstract name,
+which only Linux has. Any local user can connect there, but only the relay's own, randomly named sockets are served.
 """
 
 from __future__ import annotations
@@ -27,20 +26,22 @@ _SCHEME: Final = "unix-abstract:"
 
 
 class Caller(NamedTuple):
+    """A client that is connected through the TLS relay."""
+
     peer: str
-    """Its address, as gRPC would write it."""
+    """The client's address, in gRPC's notation."""
     certificate: bytes | None
 
 
 class TlsRelay:
-    """Use: `bind`, let gRPC listen on `address`, `start`, `stop_accepting`, `close`."""
+    """Accepts TLS connections and relays each to gRPC. Call `bind`, let gRPC listen on `address`, then `start`."""
 
     def __init__(self, certificates: Certificates) -> None:
         self._certificates = certificates
         self._name = _new_name()
         self.address = _SCHEME + self._name
         self.callers: dict[str, Caller] = {}
-        """By the address that gRPC sees."""
+        """The connected clients, by the relay's socket address, which gRPC sees as the peer."""
         self._buffer = memoryview(bytearray(_BUFFER_BYTES))
         self._sockets: list[socket.socket] = []
         self._servers: list[asyncio.Server] = []
@@ -48,9 +49,10 @@ class TlsRelay:
         self._open: WeakSet[TlsTransport] = WeakSet()
 
     def bind(self, host: str, port: int, stall_ms: int) -> int:
-        """Returns the port. Like gRPC, it needs only one of the host's addresses. Raises OSError.
+        """Bind the listening sockets and return the port. As in gRPC, one of the host's addresses is enough.
 
         The kernel ends a connection whose client takes no bytes for `stall_ms`, as it does for gRPC's own sockets.
+        Raises OSError.
         """
         is_dual = host in EVERYWHERE and socket.has_dualstack_ipv6()
         found = socket.getaddrinfo("::" if is_dual else host or "0.0.0.0", port, type=socket.SOCK_STREAM)
@@ -63,7 +65,7 @@ class TlsRelay:
                 failure = error
         if not self._sockets:
             raise failure
-        for one in self._sockets:  # the accepted sockets inherit both
+        for one in self._sockets:  # accepted sockets inherit both options
             one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, stall_ms)
             one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return port
@@ -119,7 +121,7 @@ class TlsRelay:
             with socket.socket(socket.AF_UNIX) as own:
                 own.setblocking(False)
                 own.bind("\0" + name)
-                own.connect("\0" + self._name)  # it succeeds or fails at once
+                own.connect("\0" + self._name)  # on a Unix socket this never blocks
                 await asyncio.get_running_loop().create_unix_connection(lambda: inner, sock=own.dup())
         except OSError:
             outer.transport.abort()

@@ -1,4 +1,4 @@
-"""TLS of the gRPC listener, and who makes a call.
+"""Configures TLS for the gRPC listener and authenticates its calls.
 
 gRPC does the handshakes itself, unless `api/grpc/relay` does, and its Python API has few options. Where it cannot
 follow a setting, the listener becomes stricter, or the node says so at its start.
@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 
 
 class GrpcSecurity:
-    """Raises ConfigError."""
+    """Finds the principal of each gRPC call, by client certificate or header. Bad TLS settings raise ConfigError."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -47,11 +47,11 @@ class GrpcSecurity:
             node.authenticator.prepare(GRPC_LISTENER)
 
     def peer(self, context: Any) -> str:
-        """The client's address, as gRPC writes it. Raises RefusalError."""
+        """Return the client's address, in gRPC's notation. Raises RefusalError."""
         return str(context.peer()) if self.relay is None else _caller(self.relay, context).peer
 
     async def identify(self, context: Any, metadata: Mapping[str, Any], client_host: str) -> Login:
-        """`context` is gRPC's. Raises RefusalError."""
+        """Authenticate a call, given gRPC's `context` for it. Raises RefusalError."""
         try:
             login = self._by_handshake(context) if self._security.uses_tls else _ANONYMOUS
             if self.needs_login:
@@ -64,7 +64,7 @@ class GrpcSecurity:
         return login
 
     async def until_refused(self, context: Any) -> RefusalError:
-        """Returns when the login of a stream holds no longer."""
+        """Wait until the login of a stream expires or is revoked, and return the error that ends the stream."""
         header = dict(context.invocation_metadata()).get(AUTHORIZATION_KEY)
         try:
             await self._node.authenticator.watch_header(GRPC_LISTENER, header)
@@ -92,10 +92,10 @@ class GrpcSecurity:
         return _by_certificate(tls, certificate) if certificate and not self.needs_login else _ANONYMOUS
 
     def _credentials(self) -> grpc.ServerCredentials | None:
-        """None if the relay does the handshakes."""
+        """Return gRPC's server credentials, or None if the relay does the handshakes."""
         certificates = self._node.certificates
         tls = certificates.of(GRPC_LISTENER)
-        # With a login, an optional certificate decides nothing.
+        # With SASL the principal comes from the login, so an optional certificate is not needed.
         is_optional = tls.client_auth == "requested" and not self.needs_login
         if is_optional:
             log.warning(
@@ -115,7 +115,7 @@ class GrpcSecurity:
             log.warning("%s", text)  # the setting was written for Kafka's listeners
 
         def if_replaced() -> Any:
-            """A thread of gRPC calls this before each handshake. None keeps the certificates."""
+            """Return the new certificates, or None if unchanged. A gRPC thread calls this before each handshake."""
             nonlocal tls
             before, tls = tls, certificates.of(GRPC_LISTENER)
             return None if tls is before else _configuration(tls)

@@ -1,7 +1,4 @@
-"""SecurityService: users, ACLs and quotas. Translates only.
-
-Source: proto/odradek/v1/security_service.proto.
-"""
+"""Implements gRPC's SecurityService: SCRAM users, ACLs and client quotas."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ from odradek.proto.kafka.messages.scram import (
 from odradek.v1 import security_service_pb2 as pb
 
 MESSAGE_BYTES_MAX: Final = 256 * 1024
-"""So the lists of a request are short enough for one turn of the event loop."""
+"""The largest request. It keeps a request's lists short enough for one turn of the event loop."""
 _SALT_BYTES: Final = 24
 _ANY, _LITERAL, _PREFIXED = 1, 3, 4
 _DENY, _ALLOW = 2, 3

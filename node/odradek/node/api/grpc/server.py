@@ -1,8 +1,7 @@
-"""The gRPC server of a node: listens, turns calls into those of the servicers, and refusals into statuses.
+"""Runs the gRPC server of a node, which passes each call to its method and turns errors into statuses.
 
-Decides nothing about what is asked. Besides the services of `odradek.v1` it offers reflection and `grpc.health.v1`
-(per service, and "" for the node). Invariants: a servicer's bug costs its call (INTERNAL), not the node; when the
-server stops, calls that wait end with UNAVAILABLE before their connections are closed.
+Besides the services of `odradek.v1` it offers reflection and `grpc.health.v1` (per service, and "" for the node).
+A bug in a method fails only its call (INTERNAL). At a stop, waiting calls get UNAVAILABLE before connections close.
 """
 
 from __future__ import annotations
@@ -36,12 +35,11 @@ CLIENT_ID_KEY: Final = "client-id"
 FORWARDED_KEY: Final = "odradek-forwarded"
 STOP_GRACE_S: Final = 1.0
 KEEPALIVE_MS: Final = 10_000
-"""A connection whose other side is silent for so long is asked whether it still is there, and closed after as long
-again."""
+"""The server pings a connection that is silent for this long, and closes it after as long again."""
 CALLS_MAX: Final = 50_000
-"""At once, streams included; more are refused with RESOURCE_EXHAUSTED."""
+"""The most concurrent calls, streams included. Further ones are refused with RESOURCE_EXHAUSTED."""
 LATE_REQUEST_S = 1.0
-"""A client can begin a call and keep its request back. After so long, the login is checked again."""
+"""If a client begins a call and sends its request later than this, its login is checked again."""
 _FAULT: Final = "a fault in the node ended this call; the log of the node has the details"
 
 T = TypeVar("T")
@@ -50,12 +48,12 @@ log = logging.getLogger(__name__)
 
 
 class GrpcServer:
-    """Use: `bind`, then `start` when the node can serve, then `stop`."""
+    """The gRPC server of a node. Call `bind`, then `start` when the node can serve, then `stop`."""
 
     def __init__(
         self, node: Node, servicers: Sequence[Servicer], own_address: Callable[[], tuple[str, int]]
     ) -> None:
-        """`own_address`: the advertised address, which may depend on the port that `bind` finds."""
+        """`own_address` returns the advertised address, which may depend on the port that `bind` finds."""
         self._node = node
         self._servicers = servicers
         self._own_address = own_address
@@ -121,7 +119,7 @@ class GrpcServer:
         ending = asyncio.get_running_loop().create_task(server.stop(2 * STOP_GRACE_S))
         await asyncio.wait((ending,), timeout=STOP_GRACE_S)
         self._is_stopping = True
-        for call in self._calls:  # those that wait for something that may be long in coming
+        for call in self._calls:  # those that remain may wait for long, such as a parked Fetch
             call.cancel()
         if self._security.relay:  # gRPC waits for ever to write to a client that does not read
             await asyncio.wait((ending,), timeout=STOP_GRACE_S)
@@ -131,21 +129,20 @@ class GrpcServer:
     # -- calls
 
     def _handler(self, service: str, method: GrpcMethod) -> Any:
-        """gRPC reads the request of a unary handler before it calls it. As a stream, the request stays with the
-        client until the login and the quotas allow it."""
+        """Register every request as a stream: gRPC would read a unary one before the login and quotas are checked."""
         is_stream = method.type is MethodType.BIDIRECTIONAL
         make = grpc.stream_stream_rpc_method_handler if is_stream else grpc.stream_unary_rpc_method_handler
         return make(partial(self._serve, service, method))
 
     async def _check_health(self, _requests: Any, context: Any) -> Any:
-        """Needs no login. Where strangers are not served, their request is not read: they get the node's status."""
+        """Answer without a login. If the listener requires one, ignore the request and give the node's status."""
         relay = self._security.relay
         is_guarded = self._security.needs_login or (relay is not None and context.peer() not in relay.callers)
         request = grpc.aio.EOF if is_guarded else await context.read()
         return await self._health.Check(request or health_pb2.HealthCheckRequest(), context)
 
     async def _serve(self, service: str, method: GrpcMethod, _requests: Any, context: Any) -> Any:
-        """The boundary of a call: its response, or a status."""
+        """Serve one call. Returns its response, or aborts the call with a status."""
         task = asyncio.current_task()
         assert task is not None
         self._calls.add(task)
@@ -200,14 +197,14 @@ class GrpcServer:
             ("grpc.keepalive_timeout_ms", KEEPALIVE_MS),
             ("grpc.http2.ping_timeout_ms", KEEPALIVE_MS),
             ("grpc.http2.max_pings_without_data", 0),
-            # Clients may ask as often as they like; they are not to be punished for it.
+            # Never disconnect a client for sending too many keepalive pings.
             ("grpc.http2.max_ping_strikes", 0),
             ("grpc.so_reuseport", 0),  # two nodes must not share a port unnoticed
         ]
 
 
 class _Stream:
-    """`Stream` over a gRPC context. It ends with its login."""
+    """Runs one gRPC call, and reads and writes its messages. It applies quotas, and ends when the login does."""
 
     def __init__(
         self, memory: MessageMemory, security: GrpcSecurity, method: GrpcMethod, call: GrpcCall, context: Any
@@ -223,7 +220,7 @@ class _Stream:
         self._interruptible: asyncio.Timeout | None = None
 
     async def serve(self) -> bytes | None:
-        """The response. None if the method has written its responses."""
+        """Run the method and return its encoded response, or None if it has streamed its responses."""
         if self._method.type is MethodType.UNARY or not self._security.needs_login:
             return await self._serve()
         watching = asyncio.get_running_loop().create_task(self._watch_login())
@@ -244,7 +241,7 @@ class _Stream:
             self._interruptible.reschedule(0)
 
     async def _unless_refused(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Cancels the work and raises RefusalError when the login ends."""
+        """Run `work`. If the login ends first, cancel it and raise RefusalError."""
         try:
             if self._refusal is None:
                 async with asyncio.timeout(None) as self._interruptible:
@@ -299,7 +296,7 @@ class _Stream:
     async def write(self, response: Any) -> None:
         claim = MemoryClaim(self._call.node.memory)
         try:
-            response = response.SerializeToString()  # which frees the message
+            response = response.SerializeToString()  # rebinding the name frees the message
             self._memory.hold(self._call, response, claim)
             self._throttle.on_response(len(response))
             await self._context.write(response)
@@ -318,18 +315,18 @@ async def _abort(task: asyncio.Task[Any], context: Any, refusal: RefusalError) -
 
 
 def _drop_tracebacks(error: BaseException | None, _task: object) -> None:
-    """gRPC's context and a consumer keep their errors. With the frames, that is a cycle which holds the request."""
+    """Break the reference cycle of a kept error and its frames, which would keep the request in memory."""
     while error is not None:
         error.__traceback__, error.__context__, error = None, None, error.__context__
 
 
 def _is_worth_logging(record: logging.LogRecord) -> bool:
-    """gRPC logs a traceback for each client that disconnects while its response is sent."""
+    """Filter out the traceback that gRPC logs for each client that disconnects while its response is sent."""
     return not (record.exc_info and isinstance(record.exc_info[1], grpc.aio.InternalError))
 
 
 def _host_of(peer: str) -> str:
-    """The address in gRPC's way of writing one: "ipv4:127.0.0.1:5000", "ipv6:%5B::1%5D:5000", "unix:..."."""
+    """Return the host of a gRPC peer, such as "ipv4:127.0.0.1:5000" or "ipv6:%5B::1%5D:5000"; "" for other kinds."""
     kind, _, rest = peer.partition(":")
     if kind not in ("ipv4", "ipv6"):
         return ""

@@ -1,4 +1,4 @@
-"""The services of the gRPC API. Each rpc of a .proto file is the function of its name in the module of that file."""
+"""Lists the gRPC services. Each rpc of a .proto file is served by the function of its name in that file's module."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The streams of gRPC's health and reflection services, as methods of this node. So they need a login like others."""
+"""Wraps the streams of gRPC's health and reflection services as methods of the node, so that they need a login."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ REQUEST_BYTES_MAX: Final = 64 * 1024
 
 
 def standard_servicers(statuses: Any, services: Sequence[str]) -> list[Servicer]:
-    """`statuses` is gRPC's health servicer. `services` are the names of the node's own."""
+    """Return both services. `statuses` is gRPC's health servicer; `services` names the node's own services."""
     mirror = reflection.aio.ReflectionServicer([*services, health.SERVICE_NAME, reflection.SERVICE_NAME])
 
     async def watch(call: GrpcCall, stream: Stream) -> None:

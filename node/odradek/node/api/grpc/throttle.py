@@ -1,4 +1,4 @@
-"""Holds gRPC calls to the quotas of their client.
+"""Enforces client quotas on gRPC calls.
 
 A call is charged when its work is done. As on a Kafka connection, the node then does not read the client's next
 request until the throttle time is over. A Consume stream gets no records meanwhile.
@@ -26,16 +26,16 @@ _BYTES: Final = {
     "Fetch": QuotaType.FETCH,
     "Consume": QuotaType.FETCH,
 }
-"""By method."""
+"""The byte-rate quota that each method counts against."""
 _CHARGE_EVERY_S: Final = 0.01
 _PAUSE_S_MAX: Final = 1.0
-"""A quota may be raised while a call waits."""
+"""A throttled call checks its quota again this often, because the quota may have been raised."""
 
 T = TypeVar("T")
 
 
 class CallThrottle:
-    """Of one call. The methods that wait raise RefusalError if the wait would outlast the client's deadline."""
+    """Charges one gRPC call to its client's quotas and delays it. A delay beyond the deadline raises RefusalError."""
 
     def __init__(self, call: GrpcCall, method: str) -> None:
         self._call = call
@@ -49,7 +49,7 @@ class CallThrottle:
             await self._wait_for(QuotaType.FETCH)
 
     async def before_request(self) -> None:
-        """Acknowledgements in a Consume stream do not wait for the fetch quota."""
+        """Wait for the request and produce quotas. Not for the fetch quota, which would hold up acknowledgements."""
         await self._wait_for(QuotaType.REQUEST)
         if self._bytes is QuotaType.PRODUCE:
             await self._wait_for(QuotaType.PRODUCE)

@@ -1,7 +1,4 @@
-"""TopicService: topics and their partitions. Descriptions come from the metadata image of this node.
-
-Source: proto/odradek/v1/topic_service.proto.
-"""
+"""Implements gRPC's TopicService: topics and their partitions. Descriptions come from this node's metadata image."""
 
 from __future__ import annotations
 
@@ -163,7 +160,7 @@ async def create_partitions(
 
 
 async def delete_records(call: GrpcCall, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
-    """All leaders work at the same time. The client gets the first refusal when all of them are done."""
+    """Ask all partition leaders at once. The call fails with the first error, after all of them have answered."""
     non_empty(request.before, "before")
     await run(distinct_partitions(request.before, "before"))
     answer = pb.DeleteRecordsResponse()
@@ -236,7 +233,7 @@ def is_allowed(call: GrpcCall, operation: Operation, topic: str) -> bool:
 
 
 def require(call: GrpcCall, method: str, operation: Operation, topic: str) -> None:
-    """Before a method looks a topic up in the image, so that no error tells whether it exists."""
+    """Refuse a client without the permission. Call it before a topic is looked up, so no error reveals the topic."""
     if refusal := call.node.access.refusal(call.context, method, operation, Resource.TOPIC, topic):
         raise refused(*refusal, topic=topic)
 
@@ -250,7 +247,7 @@ def _existing(call: GrpcCall, method: str, name: str) -> TopicImage:
 
 
 def _count(request: pb.CreateTopicRequest, field: str, error: ErrorCode) -> int:
-    """Kafka's -1 for the default stands for an absent field. A client may not send it."""
+    """Return a count of CreateTopic, or Kafka's -1 for the default if the field is absent. Clients may not send -1."""
     if not request.HasField(field):
         return -1
     number = int(getattr(request, field))

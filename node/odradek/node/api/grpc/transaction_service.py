@@ -1,7 +1,4 @@
-"""TransactionService: the transactions of a producer, and their administration.
-
-Source: proto/odradek/v1/transaction_service.proto.
-"""
+"""Implements gRPC's TransactionService: the transactions of a producer, and their administration."""
 
 from __future__ import annotations
 
@@ -91,7 +88,7 @@ async def _end(call: GrpcCall, request: Any, answer: Any, *, commits: bool) -> A
 async def list_transactions(
     call: GrpcCall, request: pb.ListTransactionsRequest
 ) -> pb.ListTransactionsResponse:
-    """The first page of the merged first pages of all nodes. It is complete if every shard has answered somewhere."""
+    """Merge a page from each coordinator node into one. The result is complete if every shard has answered."""
     for state in request.states:
         one_of(state, {name: number for name, number in pb.TransactionState.items() if number}, "states")
     paging = Paging("transactions", sorted(set(request.states)), request.page_size, request.page_token)
@@ -101,7 +98,7 @@ async def list_transactions(
     missing = set(range(len(leaders)))
 
     async def ask(node: int) -> bool:
-        """Whether the node has more than a page."""
+        """Add a page of the node's transactions to `found`, and return whether the node has more."""
         try:
             asked = ListTransactionsRequest(state_filters=states, include_shards=True)
             listed = await call.send_to(node, asked, LIST_TIMEOUT_S)
@@ -148,7 +145,7 @@ async def get_transaction(call: GrpcCall, request: pb.GetTransactionRequest) -> 
 async def terminate_transaction(
     call: GrpcCall, request: pb.TerminateTransactionRequest
 ) -> pb.TerminateTransactionResponse:
-    """As a new instance of the producer. That alone would also create an id, or fence a producer that is idle."""
+    """Abort an open transaction with InitProducerId. Unchecked, that could create an id or fence an idle producer."""
     name = _id_of(request)
     described, _ = await _describe(call, name)
     if described.transaction_state != TxnState.ONGOING.title:

@@ -1,4 +1,4 @@
-"""Replaces the errors in a response that the client's version does not know. Every response passes here. Pure.
+"""Replaces the error codes in a response that the client's API version does not know. Every response passes here.
 
 Source: the comments in Kafka's message definitions; KafkaApis, ReplicaManager and OffsetMetadataManager of Kafka 4.4.
 """
@@ -40,13 +40,13 @@ _FIRST_VERSION: Final[Mapping[int, Mapping[ErrorCode, tuple[int, ErrorCode]]]] =
 
 
 def for_client(answer: Any, key: int, version: int) -> Steps[Any]:
-    """The answer with errors that a client of this version knows."""
+    """Return the response with only error codes that a client of this version knows."""
     instead = _unknown(key, version)
     if not instead or not (yield from with_errors(answer, instead)):
         return answer
     if key == ApiKey.METADATA:
         for topic in answer.topics:
-            topic.partitions = yield from collect(map(copy, topic.partitions))  # they are cached
+            topic.partitions = yield from collect(map(copy, topic.partitions))  # the originals are cached
     for part in (yield from with_errors(answer, instead)):
         field = error_field(part.__class__)
         setattr(part, field, instead[getattr(part, field)])

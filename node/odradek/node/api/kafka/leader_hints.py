@@ -11,7 +11,7 @@ from odradek.node.requests.context import RequestContext
 def add_leader_hint(
     node: Node, context: RequestContext, response: Any, answer: Any, topic: str, index: int
 ) -> None:
-    """`answer` is a partition of `response`. Both APIs have classes of the same names and fields for this."""
+    """Add the leader to `answer`, a partition of `response`. Produce and Fetch have the same fields for it."""
     partition_image = node.image.partition(topic, index)
     if partition_image is None:
         return

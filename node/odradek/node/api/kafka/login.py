@@ -1,9 +1,8 @@
-"""SASL on a Kafka connection: a gate in front of its session.
+"""Authenticates a Kafka connection with SASL, before its session serves other requests.
 
-The gate decides which frames pass. The two SASL requests pass too, to routes of this connection, so the session keeps
-their responses in order with those of requests that are still under way when a client logs in again. While one of them
-is open, the gate keeps the next frame. After SaslHandshake 0 the messages of the mechanism are frames without a header.
-
+The two SASL requests go through the session too, so their responses stay in order with those of requests in flight
+during a re-authentication. While one of them is unanswered, the next frame is held back. After SaslHandshake version 0
+the mechanism's messages are frames without a header.
 Source: KIP-43, KIP-152, KIP-368; Kafka 4.4.0's SaslServerAuthenticator.
 """
 
@@ -35,7 +34,7 @@ from odradek.proto.kafka.messages.sasl import (
 from odradek.proto.kafka.schema import Message
 
 LOGIN_S_MAX = 30.0
-"""From the connection, or from the SaslHandshake of a later login. Java clients give up after as long."""
+"""The time for a login, from the connect or a later SaslHandshake. Java clients give up after as long."""
 _SASL: Final = frozenset((ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
 _ABOUT_THE_QUORUM: Final = frozenset(
     (ApiKey.API_VERSIONS, ApiKey.DESCRIBE_CLUSTER, ApiKey.DESCRIBE_QUORUM, ApiKey.FIND_QUORUM)
@@ -45,6 +44,8 @@ log = logging.getLogger(__name__)
 
 
 class _State(Enum):
+    """The stage of a SASL login. Its messages come in SaslAuthenticate (REQUESTS) or without a header (RAW)."""
+
     NEW = auto()
     REQUESTS = auto()
     RAW = auto()
@@ -53,7 +54,7 @@ class _State(Enum):
 
 
 class SaslGate:
-    """A session that serves only ApiVersions and SASL until it has set `connection.principal`."""
+    """Wraps a Kafka session, and lets only ApiVersions and SASL requests pass until the client has logged in."""
 
     def __init__(
         self,
@@ -71,7 +72,7 @@ class SaslGate:
         self._state = _State.NEW
         self._mechanism = self._asked = ""
         self._next: Callable[[bytes], Awaitable[SaslStep]] | None = None
-        self._refusal = ""  # of a login that has failed, and waits for the client to acknowledge that
+        self._refusal = ""  # why the login has failed, while the client has yet to acknowledge the failure
         self._login: Login | None = None
         self._is_provisional = False
         self._lifetime_ms = 0
@@ -182,7 +183,7 @@ class SaslGate:
     # -- the login
 
     async def _step(self, message: bytes) -> bytes:
-        """The reply. Raises LoginError."""
+        """Pass the client's message to the SASL mechanism, and return its reply. Raises LoginError."""
         if self._refusal:
             raise LoginError(self._refusal)
         if self._asked != self._mechanism:
@@ -220,7 +221,7 @@ class SaslGate:
             self._node.authenticator.users.watch(transport, login.provisional)
 
     def _check_provisional(self, key: int) -> None:
-        """A wrong session must leave nothing behind when it ends: no change, and no secret of a delegation token."""
+        """Allow no change and no token secret to a login that was checked against credentials that may be outdated."""
         users, transport, route = (
             self._node.authenticator.users,
             self._connection.transport,
@@ -246,7 +247,7 @@ class SaslGate:
             )
 
     def _decided(self, response: Message | None) -> Message | None:
-        """The connection goes on, or is closed, when the session has written the response."""
+        """Return `response`, and resume or close the connection once the session has written it."""
         self._loop.call_soon(self._go_on)
         return response
 

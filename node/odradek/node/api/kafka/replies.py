@@ -1,8 +1,7 @@
-"""What a session and the direct lanes share: the route of a request, and the place of its answer.
+"""Defines what a Kafka session shares with the fast paths: the route of a request, and its queued response.
 
-A *lane* serves the common form of a frequent request from its frame, and packs the answer itself. It leaves every
-other frame to the handler of its API, before it has changed anything. Both apply the same rules and give the same
-bytes.
+A *fast path* serves the common form of a frequent request straight from its frame. It leaves any other frame to the
+API's handler, before it has changed anything. Both apply the same rules and give the same bytes.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ from odradek.proto.kafka.schema import Buffer, Message
 
 _STEPS_WITHOUT_RESERVATION = 16
 LONG_RESPONSE_BYTES = 16 * 1024 * 1024
-"""Reserved for its objects or its bytes while the size is unknown. DescribeConfigs of 10,000 topics has 13 MB."""
+"""The memory reserved for a long response of still unknown size. DescribeConfigs of 10,000 topics has 13 MB."""
 
 
 @dataclass(slots=True)
 class SessionRoute:
-    """What the requests of one connection have in common whose headers differ only in the correlation id."""
+    """The decoded header, context and callbacks that a connection's requests of one API and version share."""
 
     api: Api
     version: int
@@ -42,17 +41,17 @@ class SessionRoute:
     complete: Callable[[Reply], None]
     """Tells the session that a reply which had to wait can be encoded."""
     fail: Callable[[Reply, Exception], None]
-    """Has the session close the connection."""
+    """Makes the session close the connection."""
     connection: KafkaConnection
     is_from_node: bool = False
-    """Its responses do not wait for memory behind those of clients."""
+    """Whether another node sent the requests. Its responses do not wait for memory behind those of clients."""
     fast_path: FastPath | None = None
     stamp: Callable[[Outcome], Outcome] | None = None
-    """Gives the response its throttle time: see `throttle`."""
+    """Sets the throttle time in a response (`api/kafka/throttle`)."""
 
 
 class Reply:
-    """One answer in the order of its connection. A lane's subclass is also what waits for the partitions."""
+    """The response to one request, queued in its connection's request order. Fast paths subclass it."""
 
     __slots__ = ("buffers", "correlation_id", "outcome", "route", "started_ns")
 
@@ -63,14 +62,14 @@ class Reply:
         self.route = route
         self.correlation_id = correlation_id
         self.buffers: Sequence[Buffer] | None = None
-        """The encoded answer; None while the request waits."""
+        """The encoded response, or None while the request waits."""
 
     def resolve(self, outcome: Outcome) -> None:
         self.outcome = outcome
         self.route.complete(self)
 
     def encode(self) -> Sequence[Buffer] | None:
-        """None for a long response, which completes when it is encoded. Raises PeerError to close the connection."""
+        """Return the encoded response, or None for a long one, which completes later. May raise PeerError."""
         if self.route.stamp is not None:
             self.outcome = self.route.stamp(self.outcome)
         outcome = self.outcome
@@ -126,11 +125,11 @@ class Reply:
         self.route.complete(self)
 
     def abandon(self) -> None:
-        """The connection is gone."""
+        """Stop the work on this response, because the connection has closed."""
 
 
 def _first_steps(encoding: slices.Steps[list[Buffer]]) -> slices.Steps[list[Buffer]]:
-    """No buffers if the encoding needs more steps."""
+    """Run the first steps of an encoding. Returns its buffers, or an empty list if it needs more steps."""
     buffers: list[Buffer] = []
     try:
         for _ in range(_STEPS_WITHOUT_RESERVATION):
@@ -141,4 +140,4 @@ def _first_steps(encoding: slices.Steps[list[Buffer]]) -> slices.Steps[list[Buff
 
 
 FastPath = Callable[[memoryview, int], Reply | None]
-"""Takes a frame and its correlation id. None leaves the frame to the handler."""
+"""Serves a frame, given with its correlation id. Returns None to leave the frame to the handler."""

@@ -1,12 +1,10 @@
-"""One Kafka connection: header, version check, dispatch to a lane or a handler, and answers in request order.
+"""Serves one Kafka connection: checks each header, calls a fast path or a handler, and responds in request order.
 
-Kafka serves one request of a connection at a time, and clients rely on what follows from it (a ListOffsets sent
-after a Produce sees its records). Here only Produce requests overlap, with Produce requests, because each waits for
-a group commit that others share; anything else waits until the answers before it have left. The connection reads on
-until such a request arrives, because pausing and resuming cost two system calls.
-
-Errors: an unknown key, an unsupported version or bytes that do not decode close this connection;
-only ApiVersions answers an unsupported version, in the layout of version 0 (KIP-511).
+Kafka serves one request of a connection at a time, and clients rely on it: a ListOffsets after a Produce sees its
+records. Here only Produce requests overlap, with each other, so that they share a group commit. Any other request waits
+for the responses before it. Reading stops only then, because to pause and resume costs two system calls.
+An unknown key, an unsupported version or bytes that do not decode close the connection. Only ApiVersions answers an
+unsupported version, in the layout of version 0 (KIP-511).
 """
 
 from __future__ import annotations
@@ -56,6 +54,8 @@ log = logging.getLogger(__name__)
 
 
 class _DeferredReply(Reply):
+    """The queued response to a request whose handler has returned a `Deferred`."""
+
     __slots__ = ("deferred",)
 
     deferred: Deferred[Outcome]
@@ -65,7 +65,7 @@ class _DeferredReply(Reply):
 
 
 class KafkaSession:
-    """`FrameHandler` of a connection on a Kafka listener."""
+    """Dispatches the request frames of one Kafka connection, and writes the responses in request order."""
 
     def __init__(
         self,
@@ -78,12 +78,12 @@ class KafkaSession:
         self._served = served
         self._make_context = make_context
         self._quotas = quotas
-        self._throttle: Throttle | None = None  # from the first request with a quota on
+        self._throttle: Throttle | None = None  # created at the first request that a quota applies to
         self._handshake_id: str | None = None
-        self._routes: dict[int, SessionRoute] = {}  # of the last request of each API that has a lane
+        self._routes: dict[int, SessionRoute] = {}  # the last one of each API that has a fast path
         self._replies: deque[Reply] = deque()
         self._may_overlap = False  # the replies that wait are those of Produce requests
-        self._held: memoryview | None = None  # a whole request that must wait for the answers before it
+        self._held: memoryview | None = None  # a request that must wait for the responses before it
         self._listing: MemoryClaim | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -116,7 +116,7 @@ class KafkaSession:
         return len(self._replies) + (self._held is not None)
 
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
-        """Requests of other nodes are kinds of their own, so that replication does not wait behind consumers."""
+        """Return a request's memory cost and queue. Nodes have their own, so replication never waits for clients."""
         key = _PREFIX.unpack_from(head)[0]
         is_node = head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE and self._may_be_node()
         sender = "node" if is_node else "client"
@@ -127,18 +127,18 @@ class KafkaSession:
             self._throttle.close()
         self._connection = self._held = self._throttle = None
         for route in self._routes.values():
-            route.fast_path = None  # they refer to each other, and would wait for the garbage collector
+            route.fast_path = None  # breaks the reference cycle of route and fast path
         self._routes.clear()
         if self._listing is not None and self._listing.is_reserved:
             self._listing.release()
         while self._replies:
             self._replies.popleft().abandon()
-        # Why tasks are not cancelled: what they began (a commit, a topic) has to end in one piece.
+        # Handler tasks are not cancelled: a commit or a topic creation that has begun must finish.
 
     # -- inside
 
     def _may_be_node(self) -> bool:
-        """Nodes of earlier releases do not greet, and have only their client id to show."""
+        """Whether the peer may be a node. Those of earlier releases send no handshake, only their client id."""
         if self._quotas is None or self._connection is None:
             return False
         return self._quotas.is_node(self._make_context(self._connection, CLIENT_ID))
@@ -181,7 +181,7 @@ class KafkaSession:
                 self._give_up("a throttled request", error)
 
     def _new_route(self, frame: memoryview) -> SessionRoute | None:
-        """None if the request is answered already."""
+        """Decode a request's header into a route. Returns None after it has refused the version of an ApiVersions."""
         assert self._connection is not None
         key, version, correlation_id = _PREFIX.unpack_from(frame)
         if key not in self._served:
@@ -269,7 +269,7 @@ class KafkaSession:
             self._fail(reply, error)
 
     def _complete(self, reply: Reply) -> None:
-        """Write the answers whose turn has come. Never raises, because the caller has others to answer."""
+        """Write the responses that are next in order. Never raises, because the caller has other requests to answer."""
         connection, replies = self._connection, self._replies
         if connection is None:
             return
@@ -310,7 +310,7 @@ class KafkaSession:
         self._give_up(f"{reply.route.api.key.name} request of version {reply.route.version}", error)
 
     def _give_up(self, request: str, error: Exception) -> None:
-        """A bug in a handler costs its connection, not the node."""
+        """Log the error and close the connection, so that a bug in a handler does not stop the node."""
         connection = self._connection
         if not isinstance(error, (DecodeError, PeerError)):
             log.error("bug: %s failed", request, exc_info=error)
@@ -321,7 +321,7 @@ class KafkaSession:
 
 
 def _decode_short(route: SessionRoute, frame: memoryview) -> Any:
-    """The request, or None if it needs more than one step."""
+    """Decode a request, or return None if that takes more than one step."""
     try:
         next(decode_steps(request_class(route.api.key), route.version, frame, route.body_at))
     except StopIteration as end:

@@ -1,8 +1,8 @@
 """Charges the requests of one Kafka connection to the quotas of its client, and throttles the connection.
 
 A request that finds its client in debt is answered as usual, with the throttle time. The node reads nothing from the
-connection until that time has passed after the response (KIP-219). Such a request takes no lane, because lanes pack
-their responses without a throttle time.
+connection until that time has passed after the response (KIP-219). Such a request takes no fast path, because
+those pack their responses without a throttle time.
 
 The bytes of a Produce count when it arrives. Those of a Fetch, and the time of a request, are known only afterwards,
 so they throttle the next request.
@@ -32,11 +32,11 @@ from odradek.proto.kafka.headers import decode_response_header
 _FETCH_LIMITS: Final = Struct(">iii")  # max_wait_ms, min_bytes, max_bytes
 _THROTTLE_TIME: Final = Struct(">i")
 _FETCHED_S_MIN: Final = 0.1
-"""A consumer that has saved nothing gets the bytes of so many seconds in one response, or one batch."""
+"""A consumer with no quota left still gets this many seconds' worth of bytes in a response, or one batch."""
 
 
 class Throttle:
-    """`on_unmuted` follows each pause of the connection."""
+    """Mutes one Kafka connection while its client exceeds a quota, and calls `on_unmuted` after each pause."""
 
     def __init__(self, quotas: Quotas, connection: KafkaConnection, on_unmuted: Callable[[], None]) -> None:
         self._quotas = quotas
@@ -45,15 +45,15 @@ class Throttle:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._muted_until = 0.0
-        self._context: RequestContext | None = None  # of the last request
+        self._context: RequestContext | None = None  # the last request's
         self._entered: set[QuotaType] = set()
-        self._fetched_from: QuotaBucket | None = None  # while a Fetch is under way
+        self._fetched_from: QuotaBucket | None = None  # the bucket to charge for the Fetch in flight
         self._has_waited_to_fetch = False
 
     def admit(
         self, route: SessionRoute, frame: memoryview, buckets: Mapping[QuotaType, QuotaBucket]
     ) -> SessionRoute | None:
-        """The route of this request, or None if it must come again after `on_unmuted`. Raises PeerError."""
+        """Charge a request and return its route, or None if it must be retried after `on_unmuted`. Raises PeerError."""
         self._context, now_ms, key = route.context, self._quotas.now_ms(), route.api.key
         if self._timer is not None or not self._enter(key, len(frame), buckets, now_ms):
             return None
@@ -69,7 +69,7 @@ class Throttle:
             if (bytes_ms := buckets[of_bytes].throttle_ms(now_ms)) > throttle_ms:
                 quota, throttle_ms = of_bytes, bytes_ms
         if key == ApiKey.FETCH:
-            # A connection that has waited has its turn. Else one consumer could starve the others of its quota.
+            # After one throttled Fetch the next is served. Else a consumer could starve others that share its quota.
             throttle_ms = 0 if self._has_waited_to_fetch else throttle_ms
             self._has_waited_to_fetch = throttle_ms > 0
             self._fetched_from = None if throttle_ms else buckets.get(QuotaType.FETCH)
@@ -81,7 +81,7 @@ class Throttle:
         return replace(route, fast_path=None, stamp=partial(self._stamp, route, throttle_ms))
 
     def account(self, bucket: QuotaBucket) -> WorkAccount:
-        """For the time of one request."""
+        """Return an account that charges the processing time of one request to `bucket`."""
         now_ms, seconds_max = self._quotas.now_ms, self._quotas.request_seconds_max(bucket)
         return WorkAccount(
             slices.clock_of(self._loop), lambda seconds: bucket.take(seconds, now_ms()), seconds_max
@@ -97,7 +97,7 @@ class Throttle:
         self._cancel_timer()
 
     def _enter(self, key: int, size: int, buckets: Mapping[QuotaType, QuotaBucket], now_ms: int) -> bool:
-        """See `QuotaBucket.first_request_wait_ms`. Fetch bytes are exempt, because a throttled Fetch is empty."""
+        """Delay a connection's first request if its client is in debt, except for fetch bytes (it gets no records)."""
         for quota in (
             (QuotaType.REQUEST, QuotaType.PRODUCE) if key == ApiKey.PRODUCE else (QuotaType.REQUEST,)
         ):
@@ -118,7 +118,7 @@ class Throttle:
         return True
 
     def _limit_fetch(self, route: SessionRoute, frame: memoryview, now_ms: int) -> None:
-        """Changes the request itself, so that it still moves its fetch session on."""
+        """Lower the limits of a Fetch in its frame. It is still served, so that its fetch session advances."""
         at = route.body_at + (4 if route.version < FIRST_WITH_REPLICA_STATE else 0)
         if len(frame) < at + _FETCH_LIMITS.size:
             return  # the decoder will say so
@@ -130,7 +130,7 @@ class Throttle:
             _FETCH_LIMITS.pack_into(frame, at, wait_ms, min_bytes, min(max_bytes, most))
 
     def _stamp(self, route: SessionRoute, throttle_ms: int, outcome: Any) -> Outcome:
-        """The response may have a throttle time already, from `controller_mutation_rate`."""
+        """Set the response's throttle time and mute the connection. A longer one from the mutation quota is kept."""
         key = route.api.key
         if isinstance(outcome, EncodedResponse):
             first = response_class(key).FIELDS[0]
@@ -162,7 +162,7 @@ class Throttle:
         self._quotas.on_change[self._on_change] = None
 
     def _on_change(self) -> None:
-        """A quota that is raised or removed shortens the pause."""
+        """Shorten the pause if a quota was raised or removed."""
         assert self._context is not None
         buckets, now_ms = self._quotas.buckets_of(self._context), self._quotas.now_ms()
         left_ms = max((bucket.throttle_ms(now_ms) for bucket in buckets.values()), default=0)

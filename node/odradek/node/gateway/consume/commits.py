@@ -1,4 +1,4 @@
-"""The OffsetCommit requests of one consumer, one after another: explicit commits, and acknowledged offsets."""
+"""Commits the offsets of a Consume stream: those of explicit commits, and those that the client has acknowledged."""
 
 from __future__ import annotations
 
@@ -30,12 +30,14 @@ RETRY_FOR_S: Final = 5.0
 _BEFORE_END_S: Final = 1.0
 _FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
 _Offset = tuple[str, int, int, str]
-"""Topic, partition, offset and metadata."""
+"""An offset to commit: topic, partition, offset and metadata."""
 _Held = tuple[ConsumeProgress | None, int]
 """A partition and the offset that is committed for it."""
 
 
 class Committer:
+    """Sends the OffsetCommit requests of one Consume stream, one at a time."""
+
     def __init__(
         self,
         router: Router,
@@ -59,14 +61,14 @@ class Committer:
         self._generation = -1
 
     async def commit(self, asked: pb.Commit) -> pb.ConsumeResponse:
-        """One attempt of an explicit commit."""
+        """Make one attempt at the client's explicit commit, and return the response for the client."""
         message = pb.ConsumeResponse(committed=pb.Committed(request_id=asked.request_id))
         results, asked_at = message.committed.partitions, tick()
 
         def own() -> Iterator[_Offset | None]:
             for one in asked.offsets:
                 result = results.add(topic=one.topic, partition=one.partition)
-                # A member commits for the partitions that it has; those of others it would set back.
+                # A member may commit only for its own partitions, or it could rewind another member's offset.
                 if (
                     self._membership is not None
                     and (one.topic, one.partition) not in self._progress
@@ -87,7 +89,7 @@ class Committer:
         return message
 
     async def _send(self, offsets: Iterable[_Offset | None], asked_at: int) -> list[ErrorCode]:
-        """Returns an outcome for each offset, in the order given. None is a step without an offset."""
+        """Send one OffsetCommit, and return an error code for each offset. A None in `offsets` is only a pause."""
         request = OffsetCommitRequest(group_id=self._subscription.group_id)
         if self._membership is not None:
             request.generation_id_or_member_epoch = min(self._generation, self._membership.generation)
@@ -119,30 +121,30 @@ class Committer:
         return held
 
     def on_assigned(self) -> None:
-        """Commits carry the generation in which the partitions were assigned. The member knows a newer one earlier."""
+        """Note the generation of the new assignment. Commits carry that one, even if the member knows a newer one."""
         if self._membership is not None:
             self._generation = self._membership.generation
 
     def acknowledge(self, progress: ConsumeProgress, offset: int) -> None:
-        """The reader is done with all before `offset`."""
+        """Note that the client has processed all records before `offset`, and schedule a commit."""
         if (offset := progress.past_gap(offset)) > progress.acknowledged:
             progress.acknowledged = offset
             self._commit_later()
 
     async def commit_before_error(self) -> None:
-        """Commits before the node ends the stream. After `on_client_gone`, other commits would have precedence."""
+        """Commit before the node ends a stream with an error. After `on_client_gone`, other commits would win."""
         if self._membership is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_BEFORE_END_S):
                     await self.commit_all()
 
     def on_client_gone(self) -> None:
-        """Keeps the remaining commits from undoing those of the reader's next stream. A member has its generation."""
+        """Keep late commits from undoing those of the client's next stream. For a member, its generation does so."""
         if self._membership is None:
             self._liveness.end()
 
     async def on_unstable(self) -> None:
-        """An open transaction has offsets for a partition that the stream is about to read."""
+        """Called while an open transaction has offsets for a partition that the stream is about to read."""
 
     def _commit_later(self) -> None:
         if self._timer is None and self._subscription.group_id and not self._is_over:
@@ -160,7 +162,7 @@ class Committer:
         return True
 
     async def _commit_acknowledged(self) -> set[ErrorCode]:
-        """Returns the errors. An offset that failed stays acknowledged, and is in the next commit."""
+        """Commit once and return the errors. An offset that failed stays acknowledged, and is in the next commit."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -1,14 +1,8 @@
-"""One reader at work: from a subscription and a way back to records, until it ends.
+"""Serves one Consume stream: joins its group, fetches, and delivers records within the client's credit.
 
-Decides: when to fetch and to deliver, what a rebalance waits for, where to read in a
-partition that has no position. Invariants: nothing is read from disk or from other nodes without credit, and what is
-read and not covered by credit is dropped; each partition is delivered in order and without gaps from its position on;
-a partition is delivered only while it is assigned.
-
-`run` is the one place that writes to the reader; everything else notes what it wants and wakes it. Only `run`
-adds, removes and reorders partitions, so its steps iterate over them without a copy.
-
-Source: Kafka's ConsumerCoordinator and Fetcher for the order of things in a rebalance.
+Nothing is fetched without credit, and fetched records beyond the credit are dropped. A partition is delivered only
+while it is assigned, in order and without gaps from its position on.
+Source: Kafka's ConsumerCoordinator and Fetcher for the order of the steps of a rebalance.
 """
 
 from __future__ import annotations
@@ -50,9 +44,11 @@ T = TypeVar("T")
 
 
 class StreamConsumer:
-    """`write` returns when the client can take more. `counts_bytes`: credit in bytes is needed too.
+    """The Kafka consumer that a node runs for one gRPC Consume stream.
 
-    `publish` is given for a stream with `exactly_once`.
+    Only `run` writes to the client and adds, removes or reorders partitions, so it iterates over them without a copy.
+    Other methods note what they want and wake it. `write` returns when the client can take more. With `counts_bytes`
+    the client grants credit in bytes too. `publish` is given for a stream with `exactly_once`.
     """
 
     def __init__(
@@ -75,13 +71,13 @@ class StreamConsumer:
         self._loop = asyncio.get_running_loop()
         self._progress: Progress = {}
         self._counts: Mapping[str, int] = {}
-        """Without a group: how many partitions of each topic it reads, or needs for those that are assigned."""
+        """For a stream that is no group member: how many partitions of each topic it reads, or its assignment needs."""
         self._is_released = False
         self._outbox: deque[pb.ConsumeResponse] = deque()
         self._seeks: deque[tuple[TopicPartition, SeekPosition, int]] = deque()
         self._awake = asyncio.Event()
         self.wake = self._awake.set
-        """There is something that `run` should look at."""
+        """Wakes `run`, which then looks for work."""
         self._is_ending = False
         self._is_stale = not subscription.assigned and not subscription.group_id
         self._failure: ConsumeError | None = None
@@ -102,33 +98,33 @@ class StreamConsumer:
 
     @property
     def is_static_member(self) -> bool:
-        """It has a name of its own in its group, under which it may open another stream."""
+        """Whether the client has an instance id, under which it may reconnect and keep its partitions."""
         return self.subscription.instance_id is not None
 
     @property
     def backlog(self) -> int:
-        """Requests that are not dealt with, and answers that the reader has not taken."""
+        """The number of pending requests, plus the responses that the client has not read."""
         return len(self._seeks) + len(self._outbox) + len(self._tasks)
 
-    # -- what the reader asks for
+    # -- the client's requests
 
     def grant(self, credit: int, credit_bytes: int = 0) -> None:
         self._delivery.grant(credit, credit_bytes)
         self.wake()
 
     def throttle(self, is_throttled: bool) -> None:
-        """A throttled client gets no records. Commits and rebalances go on."""
+        """Stop or resume the delivery of records because of a quota. Commits and rebalances go on."""
         self._delivery.is_throttled = is_throttled
         self.wake()
 
     def release(self, generation: int) -> None:
-        """The answer to `Revoking`: the rebalance need not wait any longer."""
+        """Take the client's answer to `Revoking`, after which the rebalance need not wait any longer."""
         if self.membership is not None and self.membership.generation == generation:
             self._is_released = True
             self.wake()
 
     def acknowledge(self, topic: str, partition: int, offset: int) -> None:
-        """The client is done with the record at `offset` and all before it."""
+        """Note that the client has processed the record at `offset` and all before it."""
         progress = self._progress.get((topic, partition))
         if progress is not None and offset >= progress.acknowledged:
             self._commits.acknowledge(progress, offset + 1)
@@ -139,7 +135,7 @@ class StreamConsumer:
         self._answer_later(self._commits.commit(request))
 
     async def transact(self, request: Transact) -> None:
-        """Returns when the transaction has ended, which a broken stream does not interrupt. Raises ConsumeError."""
+        """Run a transaction to its end, even if the stream breaks meanwhile. Raises ConsumeError."""
         assert isinstance(self._commits, TransactionalCommitter)
         await asyncio.wait([self._answer_later(self._commits.transact(request))])
         self._raise_failure()
@@ -158,23 +154,23 @@ class StreamConsumer:
         self.wake()
 
     def end(self) -> None:
-        """The reader has nothing more to say: commit, leave, return."""
+        """Make `run` return, because the client has half-closed the stream."""
         self._is_ending = True
         self.wake()
 
     def fail(self, failure: ConsumeError) -> None:
-        """End with an error."""
+        """Make `run` raise `failure`, which ends the stream."""
         self._failure = self._failure or failure
         self.wake()
 
     def on_image(self, changed: Set[str]) -> Steps[None]:
-        """Topics of these names came, went or changed. Few of them matter: a failover changes thousands."""
+        """React to created, deleted or changed topics. Filters them first, because a failover changes thousands."""
         counts = self._counts if self.membership is None else self.membership.counted
         if not counts.keys().isdisjoint(changed) or (yield from self.subscription.wants_any(changed)):
             yield from self._check_topics()
 
     def on_acls(self) -> Steps[None]:
-        """A stream ends when it loses a permission, also if no request of it would be refused for long."""
+        """End the stream if it has lost a permission. It might otherwise send no request for a long time."""
         yield from self._check_access()
         if self.subscription.pattern is not None:
             yield from self._check_topics()
@@ -196,9 +192,9 @@ class StreamConsumer:
     # -- the work
 
     async def run(self, waking: asyncio.Semaphore) -> None:
-        """Until `end`. Raises ConsumeError. May be cancelled: the reader is gone; `close` comes next.
+        """Serve the stream until `end`. Raises ConsumeError. It is cancelled if the client disconnects.
 
-        All consumers share `waking`. Each holds it for the turn in which it wakes.
+        `close` must follow. All consumers share `waking`, and each holds it for the turn of the loop in which it wakes.
         """
         self._waking = waking
         await run(self._check_access())
@@ -236,8 +232,7 @@ class StreamConsumer:
         self._commits.on_client_gone()
 
     async def close(self, reason: str, *, leaves: bool) -> bool:
-        """After `run`, however it ended: commit what is acknowledged, and give up the place in the group. Whether
-        all of it is committed."""
+        """Commit what is acknowledged, and leave the group if `leaves`. Returns whether the commit succeeded."""
         self._delivery.drop()
         if self._retry is not None:
             self._retry.cancel()
@@ -250,14 +245,14 @@ class StreamConsumer:
         return is_committed
 
     def clear(self) -> Steps[None]:
-        """After the last `close`. To free 50,000 partitions at once would be a long turn."""
+        """Free the partitions in steps, after the last `close`. Freeing 50,000 at once would block the event loop."""
         for partitions in (self._progress, self.subscription.assigned):
             while partitions:
                 partitions.popitem()
                 yield
 
     async def _wait(self) -> None:
-        """Until there is something to look at. Writes a waiting response instead, if there is one."""
+        """Wait for `wake`, or write a queued response if there is one."""
         if self._outbox:
             await self._write(self._outbox.popleft())
         else:
@@ -299,7 +294,7 @@ class StreamConsumer:
         yield from self._check_topics()
 
     def _all_partitions(self) -> Steps[Iterable[TopicPartition]]:
-        """All partitions of what is subscribed to."""
+        """Return all partitions of the subscribed topics, for a stream without a group."""
         image = self._controller.image
         counts = self._counts = yield from self.subscription.existing(image)
         self._is_stale = False
@@ -314,7 +309,7 @@ class StreamConsumer:
         is_busy = await run(self._is_client_busy()) and not membership.was_lost
         if is_busy and (self.is_exactly_once or not await membership.is_alone()):
             await self._let_finish()
-        if self._tasks:  # commits of the reader, which the next generation would reject
+        if self._tasks:  # the client's commits, which the next generation would reject
             await asyncio.wait(self._tasks)
         await self._commits.commit_all()
         partitions = await self._unless_ending(membership.join())
@@ -323,7 +318,7 @@ class StreamConsumer:
             await self._assign(partitions, keeps=keeps)
 
     async def _unless_ending(self, work: Coroutine[Any, Any, T]) -> T | None:
-        """What the work comes to; None if the reader ends meanwhile, which it may: others can take long."""
+        """Return the result of `work`, which may wait long for other nodes, or None if the client ends first."""
         task = self._loop.create_task(work)
         task.add_done_callback(lambda _: self.wake())
         try:
@@ -347,7 +342,7 @@ class StreamConsumer:
         return False
 
     async def _let_finish(self) -> None:
-        """Announce the revocation to the client, which has a while to acknowledge what it holds."""
+        """Announce the revocation, and give the client time to acknowledge the records that it holds."""
         wait_ms = self.subscription.rebalance_timeout_ms
         await self._write(pb.ConsumeResponse(revoking=pb.Revoking(wait_ms=wait_ms)))
         timer = self._loop.create_task(asyncio.sleep(wait_ms / 1000))
@@ -355,7 +350,9 @@ class StreamConsumer:
         try:
             while await run(self._is_client_busy()) and not self._is_ending and not timer.done():
                 self._raise_failure()
-                if self._seeks and not self._outbox:  # the reader may wait for the answer before it finishes
+                if (
+                    self._seeks and not self._outbox
+                ):  # the client may wait for this response before it finishes
                     await self._seek(*self._seeks.popleft())
                 else:
                     await self._wait()
@@ -363,7 +360,7 @@ class StreamConsumer:
             timer.cancel()
 
     async def _assign(self, partitions: Iterable[TopicPartition], *, keeps: bool) -> None:
-        """`keeps`: partitions that stay assigned continue at their positions."""
+        """Take over a new assignment and announce it. With `keeps`, retained partitions keep their positions."""
         self._delivery.drop()
         fresh = await run(self._replace(partitions, self._progress if keeps else {}))
         await run(self._check_access())
@@ -372,7 +369,7 @@ class StreamConsumer:
         await self._write(await run(self._assigned()))
 
     def _replace(self, partitions: Iterable[TopicPartition], kept: Progress) -> Steps[list[ConsumeProgress]]:
-        """Returns the partitions that are new."""
+        """Replace the assigned partitions, and return the new ones."""
         progress, fresh = {}, []
         for key in partitions:
             progress[key] = kept.get(key) or ConsumeProgress(*key)

@@ -1,7 +1,4 @@
-"""Turns the Fetch responses of one consumer into messages, as far as its credit goes, and writes them.
-
-A client that grants no credit or does not read holds no fetched records for long. They are dropped, and fetched again.
-"""
+"""Delivers the fetched records of a Consume stream to its client."""
 
 from __future__ import annotations
 
@@ -27,11 +24,11 @@ from odradek.proto.kafka.record_batch import InvalidBatchError
 from odradek.v1 import record_service_pb2 as pb
 
 MESSAGE_BYTES_MAX: Final = 1024 * 1024
-"""Of records in one message, unless one record is larger; well below what clients of gRPC take."""
+"""The most record bytes in one message, unless a single record is larger. Well below gRPC clients' limit."""
 KEPT_S: Final = 1.0
-"""How long records wait for the client."""
+"""How long fetched records are kept for a client that takes none."""
 TIGHT_DIVISOR: Final = 8
-"""Divides both while memory is short."""
+"""Divides `MESSAGE_BYTES_MAX` and `KEPT_S` while the node is short of memory."""
 CREDIT_MAX: Final = 1 << 31
 SKIPPED_BYTES: Final = 32
 
@@ -39,6 +36,11 @@ log = logging.getLogger(__name__)
 
 
 class Delivery:
+    """Turns the Fetch responses of one stream into gRPC messages, as far as the client's credit goes.
+
+    If the client grants no credit or does not read, the records are soon dropped, and fetched again later.
+    """
+
     def __init__(
         self,
         memory: MemoryLimit,
@@ -64,7 +66,7 @@ class Delivery:
         self._dropping: asyncio.TimerHandle | None = None
         self._message_bytes = 0
         self.is_throttled = False
-        """The client is over a quota, which counts as having no credit."""
+        """Whether the client exceeds a quota, which counts as having no credit."""
 
     @property
     def has_credit(self) -> bool:
@@ -79,7 +81,7 @@ class Delivery:
         self._credit_bytes += credit_bytes
 
     def drop(self) -> None:
-        """Forget all that was fetched or asked for, and not delivered."""
+        """Cancel the fetches in flight, and drop all records that were not delivered."""
         self._fetcher.cancel()
         self._drop_records()
 
@@ -95,7 +97,7 @@ class Delivery:
             self._dropping = None
 
     async def write(self, message: pb.ConsumeResponse) -> None:
-        """Returns when the client can take more."""
+        """Send a message, and return when the client can take more. If that takes long, drop the fetched records."""
         writing, timer = self._write(message), self._loop.call_later(KEPT_S / self._divisor, self.drop)
         del message  # the stream keeps only its bytes
         try:
@@ -104,7 +106,7 @@ class Delivery:
             timer.cancel()
 
     async def deliver(self) -> bool:
-        """Write at most one message. False: no response was there. Raises ConsumeError."""
+        """Write at most one message. Returns False if no Fetch response was ready. Raises ConsumeError."""
         if not self._fetched:
             if (fetch := self._fetcher.take_answered()) is None:
                 return False
@@ -143,7 +145,7 @@ class Delivery:
                         self._fetched.append((progress, one))
 
     def _fill(self, message: pb.ConsumeResponse) -> Steps[None]:
-        """An error is raised only if the message is empty, so that the records before it are delivered."""
+        """Add fetched records to `message`. Raises only if it is empty, so records before an error are delivered."""
         self._message_bytes = 0
         while self._fetched and self.has_credit:
             progress, fetched = self._fetched[0]
@@ -164,9 +166,9 @@ class Delivery:
     def _add(
         self, message: pb.ConsumeResponse, progress: ConsumeProgress, fetched: FetchResponse.PartitionData
     ) -> Steps[bool]:
-        """True if all records are added. Credit in bytes may be overdrawn by the records of one message."""
+        """Add a partition's records, and return whether all fit. One message may overdraw the credit in bytes."""
         key, limit, partition = progress.key, MESSAGE_BYTES_MAX // self._divisor, None
-        self._progress[key] = self._progress.pop(key)  # the others come first next time
+        self._progress[key] = self._progress.pop(key)  # the other partitions come first in the next Fetch
         aborted = [(one.first_offset, one.producer_id) for one in fetched.aborted_transactions or ()]
         end = fetched.last_stable_offset if self._fetcher.isolation_level else fetched.high_watermark
         before = progress.position
@@ -217,7 +219,7 @@ class Delivery:
 
 
 def _damaged(progress: ConsumeProgress, what: str) -> ConsumeError:
-    """As Kafka's consumers, which end here too: the reader decides whether to seek behind the damage."""
+    """Return the error that ends a stream at a corrupt batch. As in Kafka, the client may then seek past it."""
     message = f"partition {progress.index} of topic {progress.topic} is damaged: {what}"
     log.error("%s", message)
     return ConsumeError(ErrorCode.CORRUPT_MESSAGE, message)

@@ -1,9 +1,9 @@
-"""The commits of a stream with `exactly_once`. Each is a transaction that this node runs, with the reader's output.
+"""Commits the offsets of an `exactly_once` Consume stream in transactions, together with the client's output.
 
 Why no output is written twice:
 * A stream begins at stable committed offsets, and takes only inputs behind them that it has delivered itself.
 * The offsets carry the member and the generation in which that was checked, so the group refuses a former owner.
-* A failure ends the stream, because only the committed offsets tell what became of the transaction.
+* A failure ends the stream, because only the committed offsets tell the transaction's outcome.
 * The stream sends no OffsetCommit. A late one could set the group back.
 """
 
@@ -30,23 +30,27 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
 TRANSACTION_TIMEOUT_MS: Final = 15_000
-"""Longer than the election of a leader. Readers wait so long for the transaction of a node that has died."""
+"""Longer than a leader election. Consumers wait this long for the transaction of a node that has died."""
 _NOT_OURS: Final = "the stream has lost its partitions: open another one"
 
 
 class Transact(NamedTuple):
+    """A client's request to write `outputs` and commit the offsets of `inputs` in one transaction."""
+
     request_id: int
     inputs: Sequence[pb.Input]
     outputs: Sequence[PublishCommand]
 
 
 class TransactionalCommitter(Committer):
+    """Commits a stream's offsets in transactions that this node runs, instead of with OffsetCommit."""
+
     def __init__(self, publish: PublishService, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._publish = publish
         self._member = GroupMetadata(self._subscription.group_id, instance_id=self._subscription.instance_id)
         self._next: ProducerTransaction | None = None
-        """None before the first transaction, and after a failure."""
+        """The producer state for the next transaction. None before the first one, and after a failure."""
 
     def on_assigned(self) -> None:
         assert self._membership is not None
@@ -55,14 +59,14 @@ class TransactionalCommitter(Committer):
         )
 
     async def on_unstable(self) -> None:
-        """The transaction may be that of the reader's previous stream. Taking its id ends it before its timeout."""
+        """Abort a transaction that the client's previous stream may have left open, by taking over its id."""
         async with self._turn:
             if self._subscription.instance_id is not None:
                 with suppress(TransactionError):
                     self._next = self._next or await self._init(self._requests_for(REQUEST_TIMEOUT_S))
 
     async def transact(self, asked: Transact) -> pb.ConsumeResponse:
-        """Raises ConsumeError."""
+        """Run the client's transaction, unless its inputs are already committed. Raises ConsumeError."""
         async with self._turn:
             member, asked_at = self._member, tick()
             offsets = await run(self._offsets_of(asked.inputs))
@@ -73,7 +77,7 @@ class TransactionalCommitter(Committer):
         )
 
     def _offsets_of(self, inputs: Sequence[pb.Input]) -> Steps[list[tuple[str, int, int]]]:
-        """Empty if all inputs are committed."""
+        """Validate the inputs and return the offsets to commit, or none if all inputs are already committed."""
         offsets = []
         for one in inputs:
             progress = self._progress.get((one.topic, one.partition))
@@ -93,7 +97,7 @@ class TransactionalCommitter(Committer):
     async def _send(
         self, offsets: Iterable[tuple[str, int, int, str] | None], asked_at: int
     ) -> list[ErrorCode]:
-        """Only offsets behind markers and aborted records come here. If that fails, the next stream passes them too."""
+        """Commit offsets that only skip markers and aborted records. On failure, the next stream skips them again."""
         member = self._member
         passed = [one[:3] for one in await run(collect(offsets)) if one]
         if passed and self._next is not None:

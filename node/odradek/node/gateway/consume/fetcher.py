@@ -1,7 +1,4 @@
-"""The Fetch requests of one consumer: at most one for each node that leads partitions of it.
-
-Decides which node is asked for which partitions. The consumer says when, and takes or drops the responses.
-"""
+"""Sends the Fetch requests of a Consume stream to the partition leaders."""
 
 from __future__ import annotations
 
@@ -23,14 +20,16 @@ from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 
 FETCH_BYTES_MAX: Final = 256 * 1024
-"""Of records in one response, unless its first batch is larger."""
+"""The most record bytes in one Fetch response, unless its first batch is larger."""
 RECORD_COPIES: Final = 4
-"""The batches, their records, and a message with gRPC's copy of it."""
+"""Fetched data is in memory four times: as batches, as records, in a message, and in gRPC's copy of it."""
 WAIT_MS: Final = 30_000
 TIMEOUT_S: Final = WAIT_MS / 1000 + 2
 
 
 class InFlightFetch(NamedTuple):
+    """A Fetch request that was sent to one leader, with its offsets and the memory claim for its response."""
+
     offsets: dict[TopicPartition, int]
     response: asyncio.Task[FetchResponse]
     claim: MemoryClaim
@@ -41,6 +40,8 @@ class InFlightFetch(NamedTuple):
 
 
 class Fetcher:
+    """Keeps at most one Fetch in flight to each leader. The consumer says when to send, and takes the responses."""
+
     def __init__(
         self,
         router: Router,
@@ -59,7 +60,7 @@ class Fetcher:
         self._fetches: dict[int, InFlightFetch] = {}
 
     def take_answered(self) -> InFlightFetch | None:
-        """The oldest that has its response. The caller releases its claim."""
+        """Remove and return the oldest fetch that has its response. The caller releases its claim."""
         for node_id, fetch in self._fetches.items():
             if fetch.response.done():
                 return self._fetches.pop(node_id)
@@ -104,7 +105,7 @@ class Fetcher:
             fetch.cancel()
 
     def _request(self, image: MetadataImage, offsets: dict[TopicPartition, int]) -> Steps[FetchRequest]:
-        """Keeps the order of the partitions, because the first ones may use up `max_bytes`."""
+        """Build a Fetch. It keeps the order of the partitions, because the first ones may use up `max_bytes`."""
         topics: list[FetchRequest.FetchTopic] = []
         for (topic, index), offset in offsets.items():
             if not topics or topics[-1].topic != topic:
@@ -129,7 +130,7 @@ class Fetcher:
 
     async def _fetch(self, leader: int, request: FetchRequest, claim: MemoryClaim) -> FetchResponse:
         def ask(request: FetchRequest) -> Awaitable[FetchResponse]:
-            if leader == self._controller.node_id:  # it needs no timer
+            if leader == self._controller.node_id:  # a local Fetch needs no timeout
                 return settled(self._router.handle_locally(self._context, request))
             return self._router.attempt(self._context, request, after(TIMEOUT_S), to=leader)
 

@@ -1,12 +1,8 @@
-"""A member of a consumer group, on behalf of a gRPC stream: join, sync, heartbeat, leave.
+"""Takes part in a consumer group on behalf of a Consume stream: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-Decides: when to join again, and how partitions are divided where this member was chosen to do so. The group itself is
-the coordinator's; to it, and to the Kafka clients in the group, this is one more consumer of the classic protocol.
-
-Errors: ConsumeError where the coordinator rejects this member, or does not answer within `COORDINATOR_WAIT_S`.
-
-Source: KIP-62, KIP-345 and KIP-814 (static members), KIP-394; AbstractCoordinator and ConsumerCoordinator of
-kafka-clients.
+To the coordinator and to Kafka clients in the group, this is one more consumer of the classic protocol. It raises
+ConsumeError if the coordinator rejects the member, or does not answer within `COORDINATOR_WAIT_S`.
+Source: KIP-62, KIP-345 and KIP-814 (static members), KIP-394; Kafka's AbstractCoordinator and ConsumerCoordinator.
 """
 
 from __future__ import annotations
@@ -58,7 +54,7 @@ _LOST: Final = frozenset((ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERAT
 
 
 class GroupMembership:
-    """`wake`: something happened that the consumer should look at (`must_rejoin`, `failure`)."""
+    """One member of a classic consumer group. It calls `wake` after it has set `must_rejoin` or `failure`."""
 
     def __init__(
         self,
@@ -77,18 +73,18 @@ class GroupMembership:
         self.generation = -1
         self.must_rejoin = True
         self.was_lost = False
-        """Others may have had its partitions since the last join. The caller resets it after it has handled that."""
+        """Whether other members may have owned its partitions since the last join. The consumer resets it."""
         self.failure: ConsumeError | None = None
         self._joined_topics: Set[str] = frozenset()
-        self.counted: dict[str, int] = {}  # partitions of the group's topics, if this member leads
+        self.counted: dict[str, int] = {}  # partition counts by topic, if this member leads the group
         self._joined_alone = False
-        self._is_outdated = False  # the assignment was made for other partitions than `counted`
+        self._is_outdated = False  # the assignment was made for other partition counts than `counted`
         self._heartbeats: asyncio.Task[None] | None = None
         self._joining: asyncio.Task[tuple[ErrorCode, Any]] | None = None
         self._held_generation = -1  # the last one in which this member had partitions
 
     async def _ask(self, request: Message, timeout_s: float = REQUEST_TIMEOUT_S) -> tuple[ErrorCode, Any]:
-        """One attempt at the coordinator: the error, and the response if there is one."""
+        """Send a request to the coordinator once. Returns the error code, and the response if there is one."""
         try:
             response = await self._router.attempt(self._context, request, after(timeout_s))
         except NoAnswerError:
@@ -108,7 +104,7 @@ class GroupMembership:
                 give_up_s = loop.time() + COORDINATOR_WAIT_S
             if error is ErrorCode.NONE:
                 if 0 <= self._held_generation < joined.generation_id - 1:
-                    self.was_lost = True  # partitions were divided without this member meanwhile
+                    self.was_lost = True  # a whole generation has passed without this member
                 self.member_id, self.generation = joined.member_id, joined.generation_id
                 found = await self._sync(joined)
                 if not isinstance(found, ErrorCode):
@@ -116,7 +112,7 @@ class GroupMembership:
                     self.must_rejoin = False
                     self.stop()  # the answer to a heartbeat in flight is about the previous generation
                     self._heartbeats = asyncio.create_task(self._send_heartbeats())
-                    await run(self.check_topics())  # which may have changed meanwhile
+                    await run(self.check_topics())  # the topics may have changed during the rebalance
                     return found
                 error = found
             elif error is ErrorCode.MEMBER_ID_REQUIRED:
@@ -132,7 +128,7 @@ class GroupMembership:
                 await asyncio.sleep(RETRY_PAUSE_S)
 
     async def _ask_to_join(self) -> tuple[ErrorCode, JoinGroupResponse]:
-        """The join may succeed although its caller was cancelled: `leave` looks at its result."""
+        """Send a JoinGroup. It may succeed although the caller was cancelled, so `leave` looks at its result."""
         subscription = self._subscription
         session_ms = subscription.session_timeout_ms
         self._joined_topics = await run(subscription.matching(self._controller.image))
@@ -142,7 +138,7 @@ class GroupMembership:
             member_id=self.member_id,
             group_instance_id=subscription.instance_id,
             session_timeout_ms=session_ms,
-            # The reader has all of its timeout. The rest is the time to notice the rebalance, and to commit.
+            # The client gets its whole timeout. The rest is the time to notice the rebalance, and to commit.
             rebalance_timeout_ms=min(subscription.rebalance_timeout_ms + session_ms, _INT32_MAX),
             protocol_type=CONSUMER_PROTOCOL_TYPE,
             protocols=[
@@ -189,7 +185,7 @@ class GroupMembership:
         return ((topic, partition) for topic, indexes in assignment.items() for partition in indexes)
 
     def _assign(self, joined: JoinGroupResponse) -> Steps[dict[str, bytes]]:
-        """The assignment of each member. That of the leader ends with the checksum of `counted`.
+        """Compute each member's assignment, as the group leader. The leader's own ends with a checksum of `counted`.
 
         A static leader that comes back gets only its own old assignment. The checksum tells it whether topics have
         changed while it was away.
@@ -214,10 +210,10 @@ class GroupMembership:
         return assignments
 
     def _forget(self) -> None:
-        """The coordinator does not know this member."""
+        """Reset the member id and generation, because the coordinator no longer knows this member."""
         self.member_id, self.generation, self.was_lost = "", -1, True
 
-    # -- staying
+    # -- heartbeats
 
     async def is_alone(self) -> bool:
         """Whether the group has no other member, so that a rebalance cannot move a partition away."""
@@ -231,7 +227,7 @@ class GroupMembership:
         return bool(self.member_id) and await self._heartbeat() in confirming
 
     def check_topics(self) -> Steps[None]:
-        """Topics came, went or grew: perhaps partitions have to be divided anew."""
+        """Ask for a rebalance if subscribed topics were created, deleted or given more partitions."""
         if self.must_rejoin or self.generation < 0:
             return
         image, counted = self._controller.image, self.counted
@@ -273,13 +269,13 @@ class GroupMembership:
         elif answer in _REJECTED:
             self.failure = ConsumeError(answer)
         else:
-            return  # fine, or a coordinator that is on its way
+            return  # no error, or the coordinator is being elected
         self._wake()
 
     # -- leaving
 
     def stop(self) -> None:
-        """No more heartbeats. The place is kept until the session times out."""
+        """Stop the heartbeats. The member stays in the group until its session times out."""
         if self._heartbeats is not None:
             self._heartbeats.cancel()
             self._heartbeats = None  # its traceback will refer to this member
@@ -292,10 +288,10 @@ class GroupMembership:
         if joining is not None and joining.done() and not joining.cancelled() and not joining.exception():
             error, joined = joining.result()
             if error is ErrorCode.FENCED_INSTANCE_ID:
-                return  # another member has the place
+                return  # another member has the instance id now
             if joined is not None:
                 self.member_id = joined.member_id
-        # A new instance that still waits to join is known by its name only.
+        # A new instance that still waits to join is known only by its instance id.
         is_unnamed = joining is not None and not joining.done() and instance_id is not None
         if self.member_id or is_unnamed:
             member = LeaveGroupRequest.MemberIdentity(
@@ -313,9 +309,9 @@ def _checksum(counted: Mapping[str, int]) -> Steps[bytes]:
 
 
 def heartbeat_delay_s(session_timeout_ms: int, missed: int) -> float:
-    """Until the next heartbeat: a third of the session, and less after heartbeats without an answer.
+    """Return the time until the next heartbeat: a third of the session timeout, and less after missed ones.
 
-    The session may be nearly over by then, or over: then others read these partitions, and this member would go on.
+    After a miss the session may be about to expire. Other members would then read the same partitions as this one.
     """
     interval_s = session_timeout_ms / 3000
     return min(interval_s, RETRY_PAUSE_S * 2 ** min(missed - 1, 16)) if missed else interval_s

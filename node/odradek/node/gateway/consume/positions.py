@@ -1,7 +1,4 @@
-"""Where to begin in a partition: where the reader said, where its group has committed, or at an end.
-
-Errors: ConsumeError (OFFSET_OUT_OF_RANGE) where nothing says where and `offset_reset` is NONE.
-"""
+"""Finds the offset at which a Consume stream starts to read each partition."""
 
 from __future__ import annotations
 
@@ -31,10 +28,12 @@ from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.offsets import OffsetFetchRequest, OffsetFetchResponse
 
 ELECTION_WAIT_S: Final = 15.0
-"""For a leader or a coordinator that is being elected; then the stream ends, and its reader asks another node."""
+"""How long to wait for a leader or coordinator. Then the stream ends, and its client tries another node."""
 
 
 class PositionFinder:
+    """Sets a partition's position to the one the client gave, else the committed offset, else by `offset_reset`."""
+
     def __init__(
         self,
         router: Router,
@@ -55,7 +54,7 @@ class PositionFinder:
         for first in range(0, len(fresh), PARTITIONS_MAX):
             await self._find_few(fresh[first : first + PARTITIONS_MAX])
         await self.find_missing(fresh)
-        self._is_any_missing = True  # perhaps among the partitions that are not new
+        self._is_any_missing = True  # a retained partition may lack a position too
 
     async def _find_few(self, fresh: Sequence[ConsumeProgress]) -> None:
         given = self._subscription.assigned
@@ -75,7 +74,7 @@ class PositionFinder:
         await run(apply())
 
     async def find_missing(self, partitions: Iterable[ConsumeProgress]) -> list[ConsumeProgress]:
-        """Apply `offset_reset` to those without a position, and return those that got one.
+        """Apply `offset_reset` to the partitions without a position, and return those that got one.
 
         Each leader is asked once, so that a partition without a leader does not hold up the others.
         """
@@ -104,14 +103,14 @@ class PositionFinder:
         return positioned
 
     def reset(self, one: ConsumeProgress, message: str) -> None:
-        """Nothing says where to read: `find_missing` looks for the end that `offset_reset` names."""
+        """Clear a position for `find_missing` to reset. Raises OFFSET_OUT_OF_RANGE if `offset_reset` is NONE."""
         if self._subscription.offset_reset is None:
             raise ConsumeError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{message}, and the offset reset is NONE")
         one.seek(UNKNOWN_POSITION)
         self._is_any_missing = True
 
     async def look_up(self, positions: Mapping[TopicPartition, SeekPosition]) -> dict[TopicPartition, int]:
-        """The offsets of up to PARTITIONS_MAX positions. Raises ConsumeError."""
+        """Resolve up to PARTITIONS_MAX positions to offsets. Raises ConsumeError."""
         offsets = {key: at.offset for key, at in positions.items()}
         wanted = {key: at.timestamp for key, at in positions.items() if at.offset < 0}
         deadline = after(ELECTION_WAIT_S)
@@ -177,7 +176,7 @@ class PositionFinder:
 
 
 def _must_retry(listed: ListedOffset) -> bool:
-    """Raises ConsumeError for an error that is not retriable."""
+    """Whether a ListOffsets result has a retriable error. Raises ConsumeError for any other error."""
     if listed.error_code and not ErrorCode(listed.error_code).retriable:
         raise ConsumeError(ErrorCode(listed.error_code))
     return bool(listed.error_code)

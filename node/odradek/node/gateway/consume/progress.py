@@ -1,8 +1,4 @@
-"""How far a reader is in each of its partitions: delivered, acknowledged, committed. Pure.
-
-Offsets here are of the *next* record, as Kafka's committed offsets are. Invariant: acknowledging and committing never
-go back, except by a seek. A reader may acknowledge what was delivered on an earlier stream of its.
-"""
+"""Tracks the delivered, acknowledged and committed offsets of each partition of a Consume stream."""
 
 from __future__ import annotations
 
@@ -15,16 +11,21 @@ from odradek.node.gateway.consume.subscription import UNKNOWN_POSITION, TopicPar
 _NOTHING: Final = -1
 
 tick: Final = count(1).__next__
-"""Orders seeks and commits."""
+"""Returns the next value of a counter that orders seeks and commits."""
 
 
 @dataclass(slots=True)
 class ConsumeProgress:
+    """The offsets of a Consume stream in one partition. Each names the *next* record, as a committed offset does.
+
+    Only a seek moves `acknowledged` or `committed` back. A client may acknowledge records of its earlier streams.
+    """
+
     topic: str
     index: int
     position: int = UNKNOWN_POSITION
     start: int = UNKNOWN_POSITION
-    """The position from which on the stream has read without a seek."""
+    """The offset from which the stream has read without a seek."""
     delivered: int = _NOTHING
     acknowledged: int = _NOTHING
     committed: int = _NOTHING
@@ -32,7 +33,7 @@ class ConsumeProgress:
     retry_at_s: float = 0.0
     """After an error, the leader is not asked before this time."""
     moved_at: int = 0
-    """The `tick` of the last seek: what was committed before says nothing afterwards."""
+    """The `tick` of the last seek. The result of a commit from before it is ignored."""
 
     @property
     def key(self) -> TopicPartition:
@@ -40,11 +41,11 @@ class ConsumeProgress:
 
     @property
     def is_settled(self) -> bool:
-        """All that was delivered is acknowledged or committed."""
+        """Whether all delivered records are acknowledged or committed."""
         return self.delivered <= max(self.acknowledged, self.committed)
 
     def past_gap(self, offset: int) -> int:
-        """The position, if there is no record for the reader from `offset` up to it. Otherwise `offset`."""
+        """Return the position if no deliverable record lies between `offset` and it, else `offset`."""
         return self.position if 0 <= max(self.start, self.delivered) <= offset < self.position else offset
 
     def seek(self, offset: int) -> None:

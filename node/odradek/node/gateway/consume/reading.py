@@ -1,7 +1,4 @@
-"""The records of a fetched partition, from a position on. Pure.
-
-All that Consume does for each record is here or in `proto.kafka.records`, in plain loops for speed.
-"""
+"""Decodes fetched batches into the records of a Consume stream. It runs for each record, so it uses plain loops."""
 
 from __future__ import annotations
 
@@ -31,8 +28,11 @@ _offset = attrgetter("offset")
 
 
 class RecordReader:
-    """Keeps the batch in which its caller has stopped. The next grant of credit nearly always goes on there, and to
-    decode the batch again for each would cost more than everything else. The owner calls `drop` before long."""
+    """Decodes record batches from a position on, and skips control batches and aborted transactions.
+
+    It keeps the batch in which its caller stopped, because the next grant of credit nearly always goes on there, and
+    decoding the batch again each time would cost more than everything else. The owner must call `drop` before long.
+    """
 
     def __init__(self) -> None:
         self.drop()
@@ -52,12 +52,11 @@ class RecordReader:
         wanted: int = GATHERED_MAX,
         aborted: Iterable[tuple[int, int]] = (),
     ) -> Iterator[tuple[list[Record], int]]:
-        """Runs of the records at or behind `position`, each with the position behind it. A run is one step of work.
+        """Yield runs of the records from `position` on, each with the position after it. A run is one step of work.
 
-        Control batches have no records for readers, and a batch may have lost some to compaction: an empty run passes
-        them. `wanted` is the number of records that the caller can take. Raises InvalidBatchError at a damaged batch.
-
-        `aborted` has the first offset and the producer id of each transaction whose batches are passed too.
+        An empty run skips a control batch, or offsets that compaction has removed. `wanted` is the number of records
+        that the caller can take. `aborted` has the first offset and the producer id of each transaction to skip.
+        Raises InvalidBatchError at a damaged batch.
         """
         gathered: list[Record] = []
         wanted = min(wanted, GATHERED_MAX)
@@ -83,7 +82,7 @@ class RecordReader:
                 gathered = []
                 if position <= header.last_offset:
                     if is_hidden:
-                        _check(batches, at, header)  # it may be damage that hides it
+                        _check(batches, at, header)  # corruption could make a batch look like one to skip
                     else:
                         yield from self._read_batch(partition, batches, at, header, position)
                     position = header.last_offset + 1
@@ -113,7 +112,7 @@ class RecordReader:
 
 
 def _check(batches: Buffer, at: int, header: BatchHeader) -> None:
-    """A node leaves this to the readers, and here it is one."""
+    """Verify a batch's checksum. Fetch leaves that to consumers, and here the node is the consumer."""
     if compute_crc(batches, at, header.size) != header.crc:
         raise InvalidBatchError(f"the batch at offset {header.base_offset} has a wrong checksum")
 
@@ -129,7 +128,7 @@ def fitting(records: Sequence[Record], room: int) -> tuple[int, int]:
 
 
 def size_of(record: Record) -> int:
-    """About what a record takes in a message, in bytes."""
+    """Estimate the bytes that a record takes in a gRPC message."""
     size = 24
     if record.key is not None:
         size += len(record.key)
@@ -155,7 +154,7 @@ def add_consumed(partition: PartitionRecords, records: Sequence[Record]) -> None
 
 
 def printable(key: str) -> str:
-    """A header's key as a string of protobuf, which has no room for bytes that are not UTF-8."""
+    """Return a header key as a valid protobuf string, with the bytes that are not UTF-8 replaced."""
     if key.isascii():
         return key
     return key.encode("utf-8", "surrogateescape").decode("utf-8", "replace")

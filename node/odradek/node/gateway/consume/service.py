@@ -1,8 +1,4 @@
-"""Consume: consumers on a gRPC stream, at any node.
-
-Decides: which consumers there are, when they get new metadata, that they end when the node does, and what happens to a
-group member whose stream breaks: one with an `instance_id` keeps its place for `RECONNECT_GRACE_S`.
-"""
+"""Keeps track of the Consume streams of a node."""
 
 from __future__ import annotations
 
@@ -22,17 +18,22 @@ if TYPE_CHECKING:  # it imports protobuf, which a node without a gRPC listener d
 RECONNECT_GRACE_S: Final = 2.0
 STOP_TIMEOUT_S: Final = 2.0
 WOKEN_PER_TURN: Final = 12
-"""One record or image may wake thousands of consumers. They are tasks, whose time no slice counts."""
+"""The most consumers that wake in one turn of the loop. A record may wake thousands, outside of the time slices."""
 
 log = logging.getLogger(__name__)
 
 
 class ConsumeService:
+    """Runs the node's stream consumers, tells them of metadata changes, and closes them when their streams end.
+
+    A static member whose stream breaks stays in its group for `RECONNECT_GRACE_S`.
+    """
+
     def __init__(self) -> None:
         self._consumers: set[StreamConsumer] = set()
         self._closing: set[asyncio.Task[None]] = set()
         self._in_grace: set[asyncio.Task[Any]] = set()
-        """Those of `_closing` that wait for a member to come back."""
+        """The tasks of `_closing` that wait for a static member to reconnect."""
         self._is_stopping = False
         self._waking = asyncio.Semaphore(WOKEN_PER_TURN)
         self._changed: set[str] = set()
@@ -41,11 +42,11 @@ class ConsumeService:
         self._notifying: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
-        """Readers now."""
+        """Return the number of open streams."""
         return len(self._consumers)
 
     async def serve(self, consumer: StreamConsumer) -> None:
-        """Until the reader ends it. Raises ConsumeError; may be cancelled when the reader is gone."""
+        """Run a consumer until its stream ends. Raises ConsumeError. It is cancelled if the client disconnects."""
         if self._is_stopping:
             raise ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down")
         self._consumers.add(consumer)
@@ -60,7 +61,7 @@ class ConsumeService:
             if error.error is ErrorCode.NETWORK_EXCEPTION:
                 self._close_later(consumer, self._on_broken(consumer))
                 raise
-            # A fenced member has lost its place to another one, which must keep it.
+            # A fenced member must not leave: its instance id now belongs to another member.
             is_own = error.error is not ErrorCode.FENCED_INSTANCE_ID
             try:
                 await consumer.commit_before_error()
@@ -76,12 +77,12 @@ class ConsumeService:
         await run(consumer.clear())
 
     def on_image(self, changed: Set[str]) -> None:
-        """Topics of these names came, went or changed."""
+        """Notify the consumers that these topics were created, deleted or changed."""
         self._changed |= changed
         self._start_notifying()
 
     def on_acls(self, acls: object) -> None:
-        """The ACLs of each new image."""
+        """Notify the consumers if the ACLs of a new metadata image differ from the last ones."""
         if acls is not self._acls:
             self._acls, self._have_acls_changed = acls, True
             self._start_notifying()
@@ -108,7 +109,7 @@ class ConsumeService:
         for consumer in list(self._consumers):
             consumer.fail(ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
         for task in self._in_grace:
-            task.cancel()  # the member keeps its place, and may come back at another node
+            task.cancel()  # the member stays in its group, and may reconnect at another node
         deadline = after(STOP_TIMEOUT_S)
         while (self._consumers or self._closing) and (left_s := deadline - after(0)) > 0:
             await (asyncio.wait(self._closing, timeout=left_s) if self._closing else asyncio.sleep(0.01))
@@ -132,7 +133,7 @@ class ConsumeService:
             try:
                 await work
                 await run(consumer.clear())
-            except Exception:  # the boundary of this task: the group does without
+            except Exception:  # nobody awaits this task, and the member's session will time out
                 log.exception("a consumer could not leave its group")
 
         consumer.on_client_gone()

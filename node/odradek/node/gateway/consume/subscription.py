@@ -1,4 +1,4 @@
-"""What a Consume stream reads, as its first request says, and the error that ends a stream."""
+"""Defines what a Consume stream subscribes to, and the error that ends a stream."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ LATEST: Final = -1
 EARLIEST: Final = -2
 RETRY_PAUSE_S: Final = 0.1
 REQUEST_TIMEOUT_S: Final = 7.0
-"""For a request that a leader or a coordinator does not park."""
+"""The timeout of requests that a leader or a coordinator answers without waiting."""
 
 
 class SeekPosition(NamedTuple):
-    """An offset, or where `offset` is -1 a timestamp in ms (or EARLIEST or LATEST)."""
+    """Where to read in a partition: at `offset`, or if that is -1 at `timestamp` (ms, EARLIEST or LATEST)."""
 
     offset: int = UNKNOWN_POSITION
     timestamp: int = EARLIEST
 
 
 class Subscription(NamedTuple):
-    """Has `topics`, a `pattern` or `assigned` partitions. Without a `group_id`, the stream reads alone."""
+    """The settings of a Consume stream: its `topics`, `pattern` or `assigned` partitions, and its optional group."""
 
     group_id: str
     offset_reset: int | None
-    """EARLIEST or LATEST. None: a partition without a position ends the stream."""
+    """EARLIEST or LATEST. With None, a partition without a position ends the stream."""
     commit_interval_ms: int
     isolation_level: int
     topics: frozenset[str] = frozenset()
@@ -45,10 +45,10 @@ class Subscription(NamedTuple):
     transaction_timeout_ms: int = 0
     """Above 0 for a stream with `exactly_once`."""
     is_visible: Callable[[str], bool] = bool
-    """Whether the client may describe a topic. A pattern matches no other."""
+    """Tells whether the client may describe a topic. A pattern matches only such topics."""
 
     def matching(self, image: MetadataImage) -> Steps[Set[str]]:
-        """The subscribed topics. One that is subscribed to by name need not exist."""
+        """Return the subscribed topics. One that is subscribed to by name need not exist."""
         if self.pattern is None:
             return self.topics
         matched = set()
@@ -73,7 +73,7 @@ class Subscription(NamedTuple):
 
 
 class ConsumeError(Exception):
-    """The end of a stream, with the reason."""
+    """Ends a Consume stream with a Kafka error code."""
 
     def __init__(self, error: ErrorCode, message: str | None = None) -> None:
         super().__init__(message or error.name)
@@ -82,7 +82,7 @@ class ConsumeError(Exception):
 
 
 def partition_count(image: MetadataImage, name: str) -> int:
-    """0 for a topic that does not exist."""
+    """Return the number of partitions of a topic, or 0 if it does not exist."""
     topic = image.topic(name)
     return 0 if topic is None else len(topic.partitions)
 

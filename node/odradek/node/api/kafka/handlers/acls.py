@@ -1,4 +1,4 @@
-"""DescribeAcls, CreateAcls, DeleteAcls. `security/authorization/acls` has their rules."""
+"""Handles DescribeAcls, CreateAcls and DeleteAcls. Their rules are in `security/authorization/acls`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What brokers ask of the active controller, and UnregisterBroker.
+"""Handles the requests of brokers to the active controller (registration, heartbeats, ...), and UnregisterBroker.
 
 Brokers ask on the controller listener. Those of an earlier release ask on the inter-broker listener.
 Cordoned log directories (BrokerHeartbeat 2) are not implemented. The previous broker epoch is ignored: a broker names

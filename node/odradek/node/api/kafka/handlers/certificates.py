@@ -1,4 +1,4 @@
-"""The check of AlterConfigs and IncrementalAlterConfigs that only the broker can make, because it has the files."""
+"""Validates new `ssl.*` configs on the broker that they are for, because only that broker has the key store files."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _ASK_TIMEOUT_S: Final = 10
 
 
 async def check_stores(node: Node, context: RequestContext, request: Any) -> Any:
-    """The response if the listeners of the broker could not use the new `ssl.*` settings, else None."""
+    """Return an error response if the broker's listeners could not use the new `ssl.*` settings, else None."""
     broker = node.node_id if context.received_by is None else context.received_by
     own = ResourceType.BROKER, str(broker)
     resource = next((one for one in request.resources if (one.resource_type, one.resource_name) == own), None)
@@ -43,7 +43,7 @@ async def check_stores(node: Node, context: RequestContext, request: Any) -> Any
     try:
         config = node.config.with_dynamic(node.image.config(ResourceType.BROKER, ""), settings)
     except ConfigError:
-        return None  # this too
+        return None  # the controller refuses this too
     try:
         await node.certificates.check(config, {change.name for change in changes})
     except ConfigError as error:
@@ -54,7 +54,7 @@ async def check_stores(node: Node, context: RequestContext, request: Any) -> Any
 async def _ask(
     node: Node, context: RequestContext, request: Any, broker: int, changes: list[AlterConfigOp]
 ) -> Any:
-    """The gRPC API changes a broker through any node. That broker runs `check_stores` for a request in an Envelope."""
+    """Have another broker run `check_stores`, in an Envelope. gRPC clients can change a broker through any node."""
     changes = [one for one in changes if plain_name(one.name).startswith("ssl.")]
     if not changes or broker not in node.image.brokers:
         return None

@@ -1,4 +1,4 @@
-"""ApiVersions, DescribeCluster, UpdateFeatures.
+"""Handles ApiVersions, DescribeCluster and UpdateFeatures.
 
 Source: KIP-511, KIP-584, KIP-1022; Kafka 4.3 FeatureControlManager, compared.
 """
@@ -48,7 +48,7 @@ _ALSO_ON_CONTROLLERS: Final = (
 
 
 def is_served_by_controllers(api: Api) -> bool:
-    """Whether a controller listener has the API."""
+    """Whether a controller listener serves the API."""
     return api.owner is Owner.CONTROLLER or api.is_inter_broker or api.key in _ALSO_ON_CONTROLLERS
 
 
@@ -91,7 +91,7 @@ def _advertised(
         )
         for api in sorted(table)
         if (is_served_by_controllers(api) if is_controller else not api.is_inter_broker)
-        and api.key < ApiKey.OPEN_RAFT_STREAM  # from there on they are not Kafka's
+        and api.key < ApiKey.OPEN_RAFT_STREAM  # this key and higher ones are Odradek's own
         and (has_telemetry or api.key not in _TELEMETRY)
     ]
 
@@ -135,7 +135,7 @@ def describe_cluster(
 
 
 def _controllers(node: Node, context: RequestContext) -> tuple[int, list[BrokerAddress]]:
-    """The active controller, and where the client reaches the controllers."""
+    """Return the id of the active controller, and the controllers' addresses on the client's listener."""
     quorum, active_id = node.quorum, node.controller.active_controller_id
     members = {*quorum.voters, *node.image.controllers}
     known = quorum.peers.addresses_at(context.listener, node.image.controllers)
@@ -143,7 +143,7 @@ def _controllers(node: Node, context: RequestContext) -> tuple[int, list[BrokerA
     if context.listener in node.config.advertised_listeners or node.node_id not in addresses:
         addresses[node.node_id] = quorum.peers.own_addresses[context.listener]
     if active_id is not None and active_id not in addresses:
-        active_id = node.node_id  # it forwards
+        active_id = node.node_id  # this node forwards requests to the active controller
     controllers = [BrokerAddress(node_id, *address, None) for node_id, address in sorted(addresses.items())]
     return -1 if active_id is None else active_id, controllers
 
@@ -151,7 +151,7 @@ def _controllers(node: Node, context: RequestContext) -> tuple[int, list[BrokerA
 async def update_features(
     node: Node, context: RequestContext, request: UpdateFeaturesRequest, version: int
 ) -> UpdateFeaturesResponse:
-    """The features change together or not at all, and only to levels that every broker and controller supports."""
+    """Change all of the features or none, and only to levels that every broker and controller supports."""
     updates = []
     for one in request.feature_updates:
         kind = UpgradeType.SAFE_DOWNGRADE if one.allow_downgrade else one.upgrade_type
@@ -180,7 +180,7 @@ async def update_features(
 
 
 async def _unsupported(node: Node, node_id: int, wanted: Mapping[str, int]) -> str | None:
-    """Why a node does not support these levels, or None."""
+    """Ask a node whether it supports these feature levels. Returns the reason if it does not, else None."""
     who = f"{'Broker' if node_id in node.image.brokers else 'Controller'} {node_id}"
     request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
     try:

@@ -1,4 +1,4 @@
-"""DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
+"""Handles DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources.
 
 Resources are topics, brokers, loggers, groups and client metrics subscriptions. A client describes and changes the
 configs of a broker through that broker. Loggers cannot be changed.
@@ -137,7 +137,7 @@ def _security_findings(node: Node) -> ConfigEntry:
 def _entry(
     definition: ConfigDefinition, own: Configs, source: ConfigSource, config: NodeConfig, setting: str = ""
 ) -> ConfigEntry:
-    """A config of a group or a subscription; none of them is secret. The broker's `setting` is its default."""
+    """Describe a config of a group or a metrics subscription (never secret). The broker's `setting` is its default."""
     name, default = definition.name, ConfigSource.DEFAULT_CONFIG
     synonyms: list[tuple[str, str | None, ConfigSource]] = [(name, own[name], source)] if name in own else []
     if setting:
@@ -170,7 +170,7 @@ async def alter_configs(
 def _alterations(
     asked_node: int, request: Any, response: Any
 ) -> Steps[tuple[list[ConfigAlteration], list[Any]]]:
-    """The changes for the controller, and their elements of the response. The other elements get their errors."""
+    """Return the changes for the controller, and their entries in the response. Refused resources get errors here."""
     alterations, results = [], []
     for resource in request.resources:
         yield
@@ -197,7 +197,7 @@ def _fill_in(results: list[Any], outcomes: list[ConfigOutcome]) -> Steps[None]:
 
 
 def _refusal(asked: int, resource_type: int, name: str) -> Refusal | None:
-    """Why a change is not for the controller. `asked`: the node that the client sent it to."""
+    """Return the error for a change that must not reach the controller. The client sent it to the node `asked`."""
     if resource_type == ResourceType.BROKER and name:
         return _other_broker(asked, name)
     if resource_type == ResourceType.BROKER_LOGGER:

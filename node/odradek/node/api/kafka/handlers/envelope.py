@@ -1,6 +1,6 @@
-"""Requests that reach a node inside something else: an Envelope, or a message of Raft's connection or of a poll.
+"""Handles forwarded requests, which arrive in an Envelope, over a Raft connection or in a poll of the controller.
 
-A request in an Envelope is carried out as if its client had connected here, with its principal, address and listener.
+A request in an Envelope runs as if its client had connected here, with its principal, address and listener.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _NOT_CARRIED_OUT: Final = (
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_CONTROLLER,
 )
-"""Also the errors of a request that was overtaken while it was checked or prepared."""
+"""These errors also answer a request that a later one overtook while it was checked or prepared."""
 
 
 async def envelope(
@@ -78,7 +78,7 @@ async def _carry_out(node: Node, context: RequestContext, request: EnvelopeReque
         and bool(await slices.run(with_errors(response, _NOT_CARRIED_OUT)))
     ):
         return EnvelopeResponse(error_code=MAY_BE_LATE)
-    # The other broker looks for the next controller.
+    # NOT_CONTROLLER on the Envelope itself makes the forwarding broker look for the next controller.
     if api.owner is Owner.CONTROLLER and bool(
         await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,)))
     ):
@@ -88,7 +88,7 @@ async def _carry_out(node: Node, context: RequestContext, request: EnvelopeReque
 
 
 async def answer_node(node: Node, frame: bytes) -> bytes:
-    """The response on the controller listener. Raises ValueError for a request that is not served there."""
+    """Serve another node's request frame on the controller listener. Raises ValueError if its API is not served."""
     started_ns = perf_counter_ns()
     try:
         header, request = await slices.run(_decode(node, frame))
@@ -115,7 +115,7 @@ def _decode(node: Node, frame: bytes) -> Steps[tuple[RequestHeader, Message]]:
 
 
 def _encode(header: RequestHeader, response: Message) -> Steps[memoryview]:
-    """From its header on, without the size."""
+    """Encode a response with its header, but without the size prefix."""
     key, version, correlation_id, _ = header
     response = yield from for_client(response, key, version)
     frame = yield from response_frame_steps(correlation_id, key, version, response)

@@ -1,4 +1,4 @@
-"""The requests with which a node that is only a broker follows the controllers: see `quorum/feed`."""
+"""Handles the requests with which a broker-only node gets the metadata from the controllers (`quorum/feed`)."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ _QUORUM_TIMEOUT_S: Final = 1.0
 async def poll_controller(
     node: Node, context: RequestContext, request: PollControllerRequest, version: int
 ) -> PollControllerResponse:
-    """A request without a broker id only asks for the voters.
+    """Return new metadata to a broker. A request without a broker id gets only the voters.
 
-    The metadata has credentials. Without an authorizer, the listener for other brokers may be that of clients too.
+    The metadata has credentials, so only controller listeners serve it: clients may share the inter-broker listener.
     """
     if context.listener not in node.config.controller_listener_names:
         return PollControllerResponse(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED)

@@ -1,10 +1,8 @@
-"""Fetch: the handler, and the lane, which packs small answers without messages. `dataplane/fetch` has the rules of
-both.
+"""Handles Fetch requests. A fast path packs small responses without message objects. `dataplane/fetch` has the rules.
 
-Behaviour: incremental sessions (KIP-227), long poll until min_bytes, at least one whole batch (KIP-74).
-Version notes: 7 adds sessions, 9 the leader epoch, 11 racks (KIP-392), 12 is flexible, 13 names topics by id,
-15 moves the replica id, 16 tells who leads instead (KIP-951).
-Not implemented: tiered offsets.
+Supported: incremental sessions (KIP-227), waiting for min_bytes, at least one whole batch (KIP-74); not tiered offsets.
+Version 7 adds sessions, 9 the leader epoch, 11 racks (KIP-392), 12 is flexible, 13 names topics by id, 15 moves the
+replica id, and 16 names the current leader (KIP-951).
 """
 
 from __future__ import annotations
@@ -73,7 +71,7 @@ class _PendingFetch(FetchOperation):
 
 
 def _copy(region: Region) -> slices.Steps[Buffer]:
-    """No records if they are gone. The next request learns why."""
+    """Read a file region into memory. If its records are gone, return none: the next Fetch gets the error."""
     records = allocate(len(region))
     try:
         for at in range(0, len(records), PIECE_BYTES):
@@ -87,7 +85,7 @@ def _copy(region: Region) -> slices.Steps[Buffer]:
 def _fill(
     response: FetchResponse, node: Node, context: RequestContext, done: FetchOperation
 ) -> slices.Steps[None]:
-    """Empties `done.reads`, so that they are freed in steps too."""
+    """Build the response from `done.reads`. Empties that list, so that the reads are freed in steps too."""
     topics: list[FetchResponse.FetchableTopicResponse] = []
     response.error_code, response.session_id = done.plan.error, done.plan.session_id
     response.responses = topics
@@ -124,11 +122,11 @@ def _fill(
             add_leader_hint(node, context, response, answer, node.topic_name(topic_id) or "", index)
 
 
-# -- the lane
+# -- the fast path
 
 _DECODED_AT_ONCE_BYTES_MAX = 4096
 _COPIED_BYTES_MAX = 16 * 1024
-"""Of a partition's records. The general encoder passes larger ones on without a copy."""
+"""The most record bytes of a partition that the fast path copies. The general encoder needs no copy."""
 # Size, correlation id, session id, count of topics. The zeros between are throttle time and error.
 _HEAD, _FLEXIBLE_HEAD = Struct(">ii6xii"), Struct(">ii7xiB")
 # Index, three offsets, count of aborted transactions, preferred replica, and size of the records.
@@ -155,6 +153,8 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
 
 
 class _FetchReply(FetchOperation, Reply):
+    """A Fetch request on the fast path, which waits for records and then encodes its own response."""
+
     node: Node
     copied_bytes_max = DIRECT_BYTES_MAX
 
@@ -191,7 +191,7 @@ class _FetchReply(FetchOperation, Reply):
         return buffers
 
     def _pack(self) -> bytearray | None:
-        """The frame of an answer that has only offsets and few records, of one topic. None for any other."""
+        """Pack a response that has only offsets and a few records of one topic. Returns None for any other."""
         reads, first = self.reads, self.reads[0].asked
         is_flexible = self.version >= _FIRST_FLEXIBLE
         aborted = 0 if self.request.isolation_level == READ_COMMITTED else -1
@@ -222,7 +222,7 @@ class _FetchReply(FetchOperation, Reply):
                 out += _PARTITION.pack(asked.index, high, stable, start, aborted, -1, size)
                 out += records
         if is_flexible:
-            out += b"\0\0"  # nor for the topic and the response
+            out += b"\0\0"  # no tagged fields for the topic and the response
         head.pack_into(
             out, 0, len(out) - 4, self.correlation_id, self.plan.session_id, 2 if is_flexible else 1
         )

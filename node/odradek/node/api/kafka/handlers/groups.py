@@ -1,4 +1,4 @@
-"""FindCoordinator, and the members of classic consumer groups. `groups` decides what a group answers.
+"""Handles FindCoordinator and the APIs of classic consumer groups. The group's state machine is in `groups`.
 
 Source: Kafka's `GroupCoordinatorService` for the checks before the shard is asked.
 """
@@ -71,11 +71,11 @@ def find_coordinator(
 
 
 def _find(node: Node, context: RequestContext, kind: int, key: str) -> FindCoordinatorResponse.Coordinator:
-    """The empty group id has a coordinator too: offsets can be committed to it, as in Kafka."""
+    """Find the coordinator of one key. As in Kafka the empty group id has one too, and can have committed offsets."""
     found = FindCoordinatorResponse.Coordinator(key=key, node_id=-1, port=-1)
     leader_id = proxy_of(node.image, node.coordinators.leader_of(key))
     if leader_id is None and node.remote_quorum is not None:
-        # This broker repeats the requests until one is elected. librdkafka would stop asking after three errors.
+        # Name this broker, which retries until a coordinator is elected. librdkafka gives up after three errors.
         leader_id = node.node_id
     if kind not in _INTERNAL_TOPICS:
         found.error_code, found.error_message = ErrorCode.INVALID_REQUEST, _reject(node, context, kind)
@@ -88,7 +88,7 @@ def _find(node: Node, context: RequestContext, kind: int, key: str) -> FindCoord
 
 
 def unsupported(node: Node, context: RequestContext, request: Message, version: int) -> Any:
-    """Heartbeats of KIP-848 and KIP-932, answered as by a Kafka that has these protocols switched off.
+    """Reject the heartbeats of KIP-848 and KIP-932, as a Kafka does that has these protocols switched off.
 
     They are advertised because librdkafka waits without an error for a cluster that has them.
     """
@@ -97,7 +97,7 @@ def unsupported(node: Node, context: RequestContext, request: Message, version: 
 
 
 def _reject(node: Node, context: RequestContext, kind: int) -> str:
-    """The message is logged too, because some clients show only the error code."""
+    """Return the error message for an unsupported kind of group. Logs it too, as some clients show only the code."""
     message = f"this cluster does not support {_UNSUPPORTED.get(kind, 'this type of coordinator')}"
     node.warnings.warn(
         message, "rejected client %r at %s: %s", context.client_id, context.client_host, message
@@ -106,14 +106,14 @@ def _reject(node: Node, context: RequestContext, kind: int) -> str:
 
 
 def _write(node: Node, operation: Any, command: Any) -> Deferred[Any]:
-    """The result of the operation, or an ErrorCode."""
+    """Run an operation on the group's shard. The result is the operation's, or an ErrorCode."""
     if not command.group_id:
         return Deferred.resolved(ErrorCode.INVALID_GROUP_ID)
     return node.coordinators.write(GroupShard, command.group_id, operation, command)
 
 
 def _all(answers: Iterable[Deferred[Any]]) -> Steps[Deferred[list[Any]]]:
-    """Takes one of `answers` in each step. The result has their values in the same order."""
+    """Gather `answers`, one in each step, into a Deferred of their values in the same order."""
     values: list[Any] = []
     whole: Deferred[list[Any]] = Deferred()
     waiting, is_asking = 0, True
@@ -137,7 +137,7 @@ def _all(answers: Iterable[Deferred[Any]]) -> Steps[Deferred[list[Any]]]:
 def join_group(
     node: Node, context: RequestContext, request: JoinGroupRequest, version: int
 ) -> Deferred[JoinGroupResponse]:
-    """Answered when the join barrier opens, which may take the group's rebalance timeout."""
+    """Respond when all members have joined, which may take the group's rebalance timeout."""
 
     def respond(answer: JoinResult | ErrorCode) -> JoinGroupResponse:
         return _joined(
@@ -185,7 +185,7 @@ def _joined(result: JoinResult, version: int) -> JoinGroupResponse:
 def sync_group(
     node: Node, context: RequestContext, request: SyncGroupRequest, version: int
 ) -> Deferred[SyncGroupResponse]:
-    """Answered when the leader's assignment is committed."""
+    """Respond when the group leader's assignment is committed."""
     if version >= 5 and (request.protocol_type is None or request.protocol_name is None):
         return Deferred.resolved(_synced(ErrorCode.INCONSISTENT_GROUP_PROTOCOL))
     command = commands.SyncGroup(
@@ -222,7 +222,7 @@ def _heartbeat_error(node: Node, command: commands.MemberHeartbeat) -> ErrorCode
         return ErrorCode.INVALID_GROUP_ID
     shard = node.coordinators.read(GroupShard, command.group_id)
     if isinstance(shard, ErrorCode):
-        # No session times out while the groups are loading: the member keeps its place.
+        # No session times out while the groups are loading: the member stays in its group.
         return ErrorCode.NONE if shard is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS else shard
     return shard.heartbeat(command, node.coordinators.monotonic_ms())
 
@@ -305,7 +305,7 @@ def _described(
 def list_groups(
     node: Node, context: RequestContext, request: ListGroupsRequest, version: int
 ) -> Steps[ListGroupsResponse]:
-    """The groups of the shards that this node leads. Filters ignore case."""
+    """List the groups of the shards that this node leads. Filters ignore case."""
     states = {state.strip().lower() for state in request.states_filter}
     kinds = {kind.strip().lower() for kind in request.types_filter}
     response = ListGroupsResponse()
@@ -359,6 +359,7 @@ _ANSWERS = [Struct(layout) for layout in (">iih", ">ii4xh", ">ii4xh", ">ii4xh", 
 
 
 def heartbeat_fast_path(node: Node, route: SessionRoute) -> FastPath:
+    """Serve Heartbeat from its frame. A member repeats the same bytes for a generation, so they are decoded once."""
     answer, access = _ANSWERS[route.version], node.access
     last: tuple[bytes, commands.MemberHeartbeat] | None = None
 

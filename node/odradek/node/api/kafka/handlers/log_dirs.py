@@ -1,6 +1,6 @@
-"""AlterReplicaLogDirs, DescribeLogDirs.
+"""Handles AlterReplicaLogDirs and DescribeLogDirs.
 
-A move is answered when it begins. DescribeLogDirs shows its copy as a future replica. No directory is ever cordoned.
+The response to a move leaves when the move begins. Its copy is described as a future replica. No directory is cordoned.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""WriteTxnMarkers: a partition or a group shard stores the end of a transaction.
+"""Handles WriteTxnMarkers, which writes the commit or abort marker of a transaction to partitions and group shards.
 
-The markers of a coordinator are numbered (`transactions/states`). One that is not needed is a success too.
-Others come from an administrator, as in `kafka-transactions.sh abort`, and follow Kafka's rules.
+A coordinator's markers carry the transaction's number (`transactions/states`), and one that is not needed succeeds too.
+Markers without a number come from an administrator, as in `kafka-transactions.sh abort`, and follow Kafka's rules.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from odradek.proto.kafka.messages.transactions import WriteTxnMarkersRequest, Wr
 from odradek.proto.kafka.record_batch import EndTxnMarker
 
 _TIMEOUT_S: Final = 5.0
-"""The request has no timeout of its own."""
+"""How long to wait for the replication of markers. The request has no timeout of its own."""
 _NUMBERED_TIMEOUT_S: Final = 0.25
-"""Other markers wait for the coordinator's request to end. It asks again for those that are not confirmed."""
+"""Short, because the coordinator's next markers wait for this request. It resends those that are not confirmed."""
 _MARKERS_PER_STEP: Final = 16
 """The markers of one step share a round of syncs."""
 
@@ -37,7 +37,7 @@ _Written = tuple[WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult, Defer
 async def write_txn_markers(
     node: Node, context: RequestContext, request: WriteTxnMarkersRequest, version: int
 ) -> WriteTxnMarkersResponse:
-    """Answered when the markers are below the high watermark."""
+    """Write the markers, and respond when they are below the high watermark."""
     response: WriteTxnMarkersResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
     if not node.data_format.require():
         return response
@@ -85,7 +85,7 @@ def _to_groups(node: Node, marker: _Marker, index: int) -> Deferred[ErrorCode]:
 
 
 class _MarkerWrite(Deferred[ErrorCode]):
-    """The marker of one partition."""
+    """Appends a transaction marker to one partition, and resolves when the high watermark has passed it."""
 
     def __init__(
         self, node: Node, marker: _Marker, found: LocalPartition | ErrorCode, *, is_numbered: bool
@@ -112,7 +112,7 @@ class _MarkerWrite(Deferred[ErrorCode]):
 
 
 def _end_offset(partition: LocalPartition, marker: _Marker) -> int:
-    """The offset behind the marker. With busy producers, no repetition might see the log's end replicated."""
+    """Return the offset after the marker. Waiting for the log end offset could time out again and again under load."""
     entry = partition.log.producer(marker.producer_id)
     if entry is None:
         return partition.replica.log_end_offset
@@ -120,7 +120,7 @@ def _end_offset(partition: LocalPartition, marker: _Marker) -> int:
 
 
 def _is_superseded(partition: LocalPartition, marker: _Marker) -> bool:
-    """Whether the log has this marker or something later. An open transaction is then not the marker's own."""
+    """Whether the log has this marker or a later one. An open transaction there is then not the marker's own."""
     entry = partition.log.producer(marker.producer_id)
     return entry is not None and (
         marker.coordinator_epoch <= entry.coordinator_epoch or marker.producer_epoch < entry.epoch

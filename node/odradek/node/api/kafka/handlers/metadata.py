@@ -1,4 +1,4 @@
-"""Metadata, DescribeTopicPartitions.
+"""Handles Metadata and DescribeTopicPartitions.
 
 An empty list of topics asks for all in Metadata 0, and for none later. Versions 10 and 11 have topic ids that must not
 be used. Version 0 has no offline replicas: it leaves them out, with REPLICA_NOT_AVAILABLE.
@@ -34,7 +34,7 @@ _Partition = MetadataResponse.MetadataResponsePartition
 def metadata(
     node: Node, context: RequestContext, request: MetadataRequest, version: int
 ) -> Steps[MetadataResponse]:
-    """The whole response is of the image at the request's arrival."""
+    """Build the whole response from the metadata image at the request's arrival."""
     image, view = node.image, _ListenerView(node.image.brokers, context.listener)
     internal = node.internal_topics
     brokers, controller_id = node.cluster.brokers(context), node.cluster.controller_id
@@ -98,7 +98,7 @@ def metadata(
 def describe_topic_partitions(
     node: Node, context: RequestContext, request: DescribeTopicPartitionsRequest, version: int
 ) -> Steps[Any]:
-    """A page of partitions, by the name of their topic, from the cursor on. No topics ask for all."""
+    """Return a page of partitions from the cursor on, sorted by topic name. An empty topic list asks for all."""
     cursor = request.cursor or request.Cursor()
     if cursor.partition_index < 0:
         return (yield from error_response_steps(request, ErrorCode.INVALID_REQUEST))
@@ -139,7 +139,7 @@ def _missing(name: str) -> ErrorCode:
 
 
 class _ListenerView:
-    """The brokers as a client of one listener sees them."""
+    """Finds a partition's leader and offline replicas as a client of one listener sees them."""
 
     def __init__(self, brokers: Mapping[int, BrokerImage], listener: str) -> None:
         self._brokers = brokers
@@ -154,7 +154,7 @@ class _ListenerView:
         return image.leader, ErrorCode.NONE
 
     def offline(self, image: PartitionImage) -> list[int]:
-        """The replicas whose broker is not alive here, or has lost their log directory."""
+        """Return the replicas whose broker is fenced, lacks this listener, or has lost their log directory."""
         offline = []
         for index, broker_id in enumerate(image.replicas):
             broker = self._brokers.get(broker_id)
@@ -191,7 +191,7 @@ class _ListenerView:
 
 
 def _partitions(topic: TopicImage, view: _ListenerView) -> Iterator[_Partition]:
-    """Equal neighbours, which are one object in the image, share their lists of brokers."""
+    """Describe a topic's partitions. Neighbours that are one object in the image share their lists of brokers."""
     previous: PartitionImage | None = None
     for index, image in enumerate(topic.partitions):
         if image is not previous:

@@ -1,4 +1,4 @@
-"""OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete. `groups/offsets` decides all but the topics.
+"""Handles OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. It resolves topics for `groups/offsets`.
 
 A request is one entry of the shard's log, so it takes effect as a whole or not at all.
 From version 10 on (TxnOffsetCommit: 6), topics are named by id. Member epochs (OffsetFetch 9) are not implemented.
@@ -59,7 +59,7 @@ _Topic = OffsetFetchResponse.OffsetFetchResponseTopics
 def offset_commit(
     node: Node, context: RequestContext, request: OffsetCommitRequest, version: int
 ) -> Steps[Deferred[Any] | Awaitable[Any]]:
-    """Answered when the offsets are committed in the shard's log."""
+    """Respond when the offsets are committed in the shard's log."""
     commit = _Commit(node, context, request, version, OffsetCommitResponse())
     yield from commit.resolve(by_id=version >= _FIRST_WITH_TOPIC_IDS)
     if not commit.offsets:
@@ -92,7 +92,10 @@ async def txn_offset_commit(
 
 
 class _Admission:
-    """The `admit` of a command. The shard goes on with a large one also when its caller was cancelled."""
+    """Tells the group shard whether an offset commit or deletion may still be applied.
+
+    Not if a later request has overtaken it. Nor after a cancellation, which would not stop the shard's long work.
+    """
 
     def __init__(self, node: Node, context: RequestContext, request: Any, version: int) -> None:
         self._admit = partial(node.router.admit, context, request, version)
@@ -109,7 +112,7 @@ class _Admission:
 
 
 class _Commit:
-    """The offsets of one request, each with its slot in the response."""
+    """One OffsetCommit or TxnOffsetCommit in progress, with its offsets and their entries in the response."""
 
     def __init__(
         self,
@@ -150,7 +153,7 @@ class _Commit:
             yield
 
     def write_few(self) -> Deferred[Any]:
-        """`write` without the cost of a task."""
+        """Commit a few offsets, without the task that `write` needs."""
         return self._ask().map(lambda answer: finish(self.respond(answer)))
 
     async def write(self) -> Any:
@@ -167,7 +170,7 @@ class _Commit:
 
     def respond(self, answer: CommitResult | ErrorCode) -> Steps[Any]:
         if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
-            # The log rejects an entry for good only if it is too large.
+            # Raft's log rejects an entry permanently only if it is too large.
             answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
         errors = (answer,) * len(self._results) if isinstance(answer, ErrorCode) else answer.errors
         if any(errors):
@@ -184,7 +187,7 @@ def _fill_in(results: Sequence[Any], errors: Sequence[ErrorCode]) -> Steps[None]
 
 
 async def offset_fetch(node: Node, context: RequestContext, request: OffsetFetchRequest, version: int) -> Any:
-    """No offset is older than a commit that any coordinator acknowledged before the request."""
+    """Return committed offsets, none older than a commit that any coordinator acknowledged before the request."""
     asked: Sequence[Any] = request.groups if version >= _FIRST_WITH_GROUPS else [request]
     shards = await run(collect(node.coordinators.shard(one.group_id) for one in asked))
     distinct = dict.fromkeys(shards)
@@ -223,7 +226,7 @@ def _fetch(
     asked: Sequence[Any] | None,
     version: int,
 ) -> Steps[list[_Topic]]:
-    """`asked` None asks for all offsets of the group. A partition without one has offset -1 and no error."""
+    """Return the offsets of the topics in `asked`, or all for None. A partition without one gets -1 and no error."""
     by_id = version >= _FIRST_WITH_TOPIC_IDS
     image, deleted = node.image, node.coordinators.now().deleted_topics
 
@@ -294,7 +297,7 @@ async def offset_delete(
             yield
 
     await run(resolve())
-    # Also without a known partition, because the group may be unknown too.
+    # Ask the shard even if no partition is known, because the group may be unknown too.
     admission = _Admission(node, context, request, version)
     command = DeleteOffsets(request.group_id, tuple(known), admission)
     answer = await admission.wait(

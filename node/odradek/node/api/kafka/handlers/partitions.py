@@ -1,4 +1,4 @@
-"""ListOffsets, OffsetForLeaderEpoch, DeleteRecords, DescribeProducers."""
+"""Handles ListOffsets, OffsetForLeaderEpoch, DeleteRecords and DescribeProducers at the partition leader."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from odradek.proto.kafka.messages.transactions import (
 from odradek.storage.log.timestamps import search_newest, search_timestamp
 
 _CONSUMER, _DEBUGGER = -1, -2
-"""In the place of a replica id. A debugger may look at any replica."""
+"""Special values of a request's replica id. A debugging client may ask any replica, not only the leader."""
 _LATEST, _EARLIEST, _MAX_TIMESTAMP, _EARLIEST_LOCAL, _LATEST_TIERED, _PENDING_UPLOAD = range(-1, -7, -1)
 _FIRST_VERSION: Final = {_MAX_TIMESTAMP: 7, _EARLIEST_LOCAL: 8, _LATEST_TIERED: 9, _PENDING_UPLOAD: 11}
 _READ_COMMITTED: Final = 1
@@ -84,13 +84,13 @@ def _list_offset(
     is_catching_up = replica.high_watermark < replica.epoch_start_offset
     found = yield from _look_up(partition, at.timestamp, end)
     depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
-    if depends_on_end and is_catching_up:  # an earlier leader may have told a later end
+    if depends_on_end and is_catching_up:  # an earlier leader may have reported a higher end offset
         return _Listed(error_code=ErrorCode.OFFSET_NOT_AVAILABLE)
     return found
 
 
 def _look_up(partition: LocalPartition, timestamp: int, end: int) -> Steps[_Listed]:
-    """`end` is where the log ends for this client."""
+    """Find the offset for a timestamp. `end` is the offset at which the log ends for this client."""
     log, epoch = partition.log, partition.replica.leader_epoch
     if timestamp == _LATEST:
         return _Listed(offset=end, leader_epoch=epoch)
@@ -142,7 +142,7 @@ def offset_for_leader_epoch(
 async def delete_records(
     node: Node, context: RequestContext, request: DeleteRecordsRequest, version: int
 ) -> DeleteRecordsResponse:
-    """Answered when no live replica has the records, or at the timeout."""
+    """Respond when no live replica has the records any more, or at the timeout."""
     response: DeleteRecordsResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
     deletions = await run(_begin_deletions(node, request, response))
     with contextlib.suppress(TimeoutError):
@@ -167,7 +167,7 @@ def _begin_deletions(
 
 
 class _Deletion(Deferred[None]):
-    """Deletes the records below `offset`, or with -1 below the high watermark, and waits for the followers."""
+    """Deletes a partition's records below `offset` (-1: the high watermark), and waits for the followers to do so."""
 
     def __init__(
         self,

@@ -1,12 +1,9 @@
 """Handles Produce requests. One for a single partition takes a fast path, which builds no message objects.
 
-Both only translate: `dataplane/produce` has the rules. The fast path returns None for all that it cannot append at
-once, and the handler then gets the request.
-
-Behaviour: one batch per partition; acks 0 gets no response, and closes the connection when it fails.
-Version notes: 13 names topics by id in both directions; 10 names the current leader (KIP-951); 9 is flexible; 8 adds
-record errors; 5 the log start offset.
-From version 12 on, a transactional batch adds its partition to the transaction (`transactions/verification`).
+`dataplane/produce` has the rules of both paths. The fast path leaves all that it cannot append at once to the handler.
+A request has one batch per partition. With acks=0 it gets no response, and a failure closes the connection.
+Version 5 adds the log start offset, 8 record errors, 9 is flexible, 10 names the current leader (KIP-951), 12 adds the
+partition of a transactional batch to its transaction (`transactions/verification`), and 13 names topics by id.
 """
 
 from __future__ import annotations
@@ -54,7 +51,7 @@ _UNPAUSED_PARTITIONS = 8
 log = logging.getLogger(__name__)
 
 _Topic = tuple[str, bytes, list[int]]
-"""Name, id and partitions. The name is empty if the request has an id that is unknown."""
+"""A topic's name, id and partition indexes. The name is empty if the request has an unknown topic id."""
 
 
 def produce(node: Node, context: RequestContext, request: ProduceRequest, version: int) -> Deferred[Outcome]:
@@ -83,7 +80,7 @@ class _PendingProduce(Deferred[Outcome]):
         self._verified: Verified | None = None
 
     def begin_verification(self, request: ProduceRequest) -> asyncio.Future[None] | None:
-        """It runs beside those of the connection's earlier requests. None if no batch opens a transaction."""
+        """Start to verify the transaction, in parallel with earlier requests. None if no batch opens a transaction."""
         self._verified = Verified(NO_PRODUCER, NO_PARTITIONS, ErrorCode.NONE)
         opening = run(self._opening(request))
         if opening.done() and not opening.result()[1]:
@@ -98,7 +95,7 @@ class _PendingProduce(Deferred[Outcome]):
         return asyncio.create_task(verify_all())
 
     def _opening(self, request: ProduceRequest) -> Steps[tuple[ProducerIdAndEpoch, Partitions]]:
-        """The partitions that are led here and in which a batch would open a transaction, with the first's producer."""
+        """Return the producer, and the partitions led here in which one of the batches would open a transaction."""
         node, producer = self._node, None
         found: dict[str, set[int]] = {}
         for topic in request.topic_data:
@@ -126,7 +123,7 @@ class _PendingProduce(Deferred[Outcome]):
         return internal.name if internal else name or ""
 
     def guarded(self, steps: Steps[None]) -> Steps[None]:
-        """After a pause the session would not hear of an exception, and the client would wait for ever."""
+        """Close the connection if `steps` raise. After a pause the session would miss the error, and never respond."""
         try:
             yield from steps
         except Exception:
@@ -271,7 +268,7 @@ def _answer(index: int, result: AppendResult) -> ProduceResponse.PartitionProduc
 
 @cache
 def _layouts(version: int, length: int) -> tuple[struct.Struct, struct.Struct, bytes]:
-    """A request for one partition up to its batch, the answer, and the bytes that end an answer without error.
+    """Return the layouts of a one-partition request up to its batch and of its response, and the response's tail.
 
     `length` is the last byte of the length field of the topic's name.
     """
@@ -280,7 +277,7 @@ def _layouts(version: int, length: int) -> tuple[struct.Struct, struct.Struct, b
         end = bytes(4) + b"\xff\xff" + bytes(4) if version >= _FIRST_WITH_RECORD_ERRORS else bytes(4)
         request, answer = f">hhiih{length}siii", f">iiih{length}sii2xqqq{len(end)}s"
     else:
-        end = b"\x01" + bytes(8)  # the same, and three times no tagged fields
+        end = b"\x01" + bytes(8)  # no record errors, message or throttle time, and no tagged fields
         topic = "0s16s" if version >= _FIRST_WITH_TOPIC_IDS else f"b{length - 1}s"
         request, answer = f">BhiB{topic}BiB", f">iixB{topic}Bi2xqqq{len(end)}s"
     return struct.Struct(request), struct.Struct(answer), end
@@ -291,7 +288,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
     if version < _FIRST_WITH_LOG_START:
         return None
     is_flexible, by_id = version >= _FIRST_FLEXIBLE, version >= _FIRST_WITH_TOPIC_IDS
-    # How this version writes a null string and a count of one, and how many counts of tagged fields end it.
+    # How this version writes a null string and a count of one, and how many tagged-field counts end a request.
     null, one, tags = (0, 2, 3) if is_flexible else (-1, 1, 0)
     length_at = body_at + (8 if is_flexible else 13)
     produces, get_leader, topic_name = node.produce, node.replicas.get_leader, node.topic_name

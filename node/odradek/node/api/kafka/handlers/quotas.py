@@ -1,4 +1,4 @@
-"""AlterClientQuotas and DescribeClientQuotas.
+"""Handles AlterClientQuotas and DescribeClientQuotas.
 
 Source: KIP-546; Kafka 4.4's ClientQuotaControlManager and ClientQuotasImage.
 """
@@ -41,7 +41,7 @@ async def alter(
 
 
 def _new_hosts(table: QuotaTable, request: AlterClientQuotasRequest) -> Steps[set[str]]:
-    """The quota of a host that has lost its address can still be removed."""
+    """Return the hosts to resolve: only new ones, so that the quota of a vanished host can still be removed."""
     hosts = set()
     for entry in request.entries:
         yield
@@ -54,7 +54,7 @@ def _new_hosts(table: QuotaTable, request: AlterClientQuotasRequest) -> Steps[se
 def _alter(
     table: QuotaTable, request: AlterClientQuotasRequest, unknown_hosts: Container[str]
 ) -> Steps[ControllerResult[AlterClientQuotasResponse]]:
-    """Each entity succeeds or fails alone."""
+    """Turn the request into quota records. Each entity succeeds or fails alone."""
     response = AlterClientQuotasResponse()
     rows: dict[QuotaEntity, QuotaRecord] = {}
     for entry in request.entries:

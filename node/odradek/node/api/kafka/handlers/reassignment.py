@@ -1,4 +1,4 @@
-"""ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments. Each partition succeeds or fails alone.
+"""Handles ElectLeaders and the two APIs of partition reassignments. Each partition succeeds or fails alone.
 
 Source: KIP-183, KIP-455, KIP-460; Kafka 4.3 ReplicationControlManager, compared.
 """
@@ -32,7 +32,7 @@ _UNCLEAN: Final = 1
 async def elect_leaders(
     node: Node, context: RequestContext, request: ElectLeadersRequest, version: int
 ) -> ElectLeadersResponse:
-    """Without partitions it elects for all that are not led as asked."""
+    """Elect leaders for the named partitions, or without a list for all partitions that need this election."""
     if request.election_type not in (_PREFERRED, _UNCLEAN):
         message = f"unknown election type {request.election_type}: 0 is preferred, 1 is unclean"
         raise ControllerError(ErrorCode.INVALID_REQUEST, message)
@@ -66,7 +66,7 @@ def _elected(outcomes: list[ElectionOutcome]) -> Steps[ElectLeadersResponse]:
 async def alter(
     node: Node, context: RequestContext, request: AlterPartitionReassignmentsRequest, version: int
 ) -> AlterPartitionReassignmentsResponse:
-    """Null replicas cancel a reassignment."""
+    """Start reassignments. A null list of replicas cancels one."""
     may_resize = request.allow_replication_factor_change
     moves = await slices.run(
         collect(

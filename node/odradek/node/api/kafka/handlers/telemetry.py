@@ -1,4 +1,4 @@
-"""GetTelemetrySubscriptions, PushTelemetry (KIP-714). The state is in `telemetry`."""
+"""Handles GetTelemetrySubscriptions and PushTelemetry (KIP-714). `node/telemetry` keeps the clients' metrics."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Delegation tokens: who may ask for one, renew and expire it, and how long it lasts. `security/authorization/rules`
-has the ACLs.
+"""Handles the APIs that create, renew, expire and describe delegation tokens. ACLs: `security/authorization/rules`.
 
 Source: KIP-48, KIP-373; the order of the checks in Kafka 4.4.0's KafkaApis and DelegationTokenControlManager.
 """
@@ -104,7 +103,7 @@ def describe(
 
 
 def _refusal(node: Node, context: RequestContext) -> ErrorCode:
-    """A client that has logged in with a token could otherwise prolong its access for ever."""
+    """Refuse anonymous clients, and those that logged in with a token, which could prolong their access for ever."""
     if context.is_token_login or context.principal == "User:ANONYMOUS":
         return ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
     return (
@@ -124,7 +123,7 @@ def _refusal_to_create(request: CreateDelegationTokenRequest) -> ErrorCode:
 async def _set_expiry(
     node: Node, context: RequestContext, secret: bytes, until_ms: int | None
 ) -> tuple[ErrorCode, int]:
-    """The error, and when the token expires. None removes it."""
+    """Set a token's expiry time, or remove the token if `until_ms` is None. Returns the error and the new expiry."""
 
     def change(image: MetadataImage) -> Steps[ControllerResult[tuple[ErrorCode, int]]]:
         token = yield from _find(image, secret, node.authenticator.tokens.hmac_of)
@@ -156,7 +155,7 @@ def _find(image: MetadataImage, secret: bytes, hmac_of: Callable[[str], bytes]) 
 
 
 def _after(node: Node, asked_ms: int, limit: str, now_ms: int) -> int:
-    """The end of a period that a client asks for. The setting `limit` is its default, too."""
+    """Return the end of the period that a client asks for. The setting `limit` is its maximum and its default."""
     limit_ms = int(str(node.config.value(limit)))
     return min(now_ms + (min(asked_ms, limit_ms) if asked_ms > 0 else limit_ms), _TIME_MS_MAX)
 

@@ -1,4 +1,4 @@
-"""CreateTopics, DeleteTopics, CreatePartitions. Each topic succeeds or fails alone (`controller/topics`).
+"""Handles CreateTopics, DeleteTopics and CreatePartitions. Each topic succeeds or fails alone (`controller/topics`).
 
 CreateTopics takes -1 for the broker's defaults also before version 4, as Kafka 4 does.
 
@@ -34,7 +34,7 @@ from odradek.proto.kafka.schema import ZERO_UUID
 
 
 class _MutationQuota:
-    """What the quota of a client allows of one request."""
+    """Charges the partitions that one request creates or deletes to its client's `controller_mutation_rate`."""
 
     def __init__(self, node: Node, context: RequestContext, is_strict: bool) -> None:
         self._node = node
@@ -46,7 +46,7 @@ class _MutationQuota:
     async def charge(
         self, trial: Callable[[], Awaitable[list[TopicOutcome]]], cost: Callable[[TopicOutcome], int]
     ) -> set[str | bytes | None]:
-        """The names and ids of the topics to leave out. Those that fail in the trial cost nothing."""
+        """Charge the topics that pass the dry run `trial`. Returns the names and ids of those that exceed the quota."""
         return set() if self._bucket is None else await slices.run(self._charge(await trial(), cost))
 
     def _charge(
@@ -168,7 +168,7 @@ async def delete_topics(
 
 
 def _to_delete(request: DeleteTopicsRequest) -> Steps[tuple[list[str], list[bytes], list[TopicOutcome]]]:
-    """Names, ids, and the errors of topics that have both or neither."""
+    """Return the names and the ids to delete, and errors for the topics that have both or neither."""
     names, topic_ids, outcomes = list(request.topic_names), [], []
     for topic in request.topics:
         yield

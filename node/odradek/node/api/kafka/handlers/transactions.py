@@ -1,4 +1,4 @@
-"""The APIs of the transaction coordinator. `transactions/states` decides what they do.
+"""Handles the APIs of the transaction coordinator. The state table in `transactions/states` decides what they do.
 
 EndTxn follows protocol V2 from version 5 on. AddPartitionsToTxn is a client's request up to version 3, and from 4 on
 that of a partition leader (`transactions/verification`). Two-phase commit (KIP-939) is not implemented.
@@ -47,15 +47,16 @@ from odradek.proto.kafka.messages.transactions import (
 _FIRST_BATCHED: Final = 4
 _FIRST_OF_V2: Final = 5
 _NOT_YET: Final = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
-"""As in Kafka while there is no producer id: a producer takes the errors of the controller as fatal."""
+"""Kafka's error while no producer id is available. A producer would take the controller's own errors as fatal."""
 _STATE_NAMES: Final = {*(state.title for state in TxnState), "Dead", "PrepareEpochFence"}
 _TopicResult = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
 
 
 async def _ask(node: Node, request: TxnRequest) -> tuple[ErrorCode, TxnResponse]:
-    """A node that was paused may have been replaced. So an answer without a record needs a quorum's confirmation.
+    """Run a request on the shard of its transactional id.
 
-    A partition in a transaction does not: its number makes a stale answer harmless.
+    A paused coordinator may have been replaced, so an answer that wrote no record needs a quorum's confirmation. A
+    successful add or verify does not: the transaction's number makes a stale answer harmless.
     """
     if not request.transactional_id:
         return ErrorCode.INVALID_REQUEST, TxnResponse(ErrorCode.INVALID_REQUEST)
@@ -154,7 +155,7 @@ async def _add(
     *,
     may_name_groups: bool,
 ) -> tuple[list[_TopicResult], int]:
-    """The results, and the number of the transaction. One partition that cannot take part keeps all out."""
+    """Add or verify partitions, all or none. Returns their results and the number of the transaction."""
 
     def refusal(name: str, index: int) -> ErrorCode:
         if name in INTERNAL_TOPIC_IDS:
@@ -215,7 +216,7 @@ async def add_offsets_to_txn(
 async def end_txn(
     node: Node, context: RequestContext, request: EndTxnRequest, version: int
 ) -> EndTxnResponse:
-    """Answered when the outcome is in the shard's log. The markers follow."""
+    """Respond when the outcome is in the shard's log. The markers are written afterwards."""
     events = (
         (TxnEvent.ABORT, TxnEvent.COMMIT)
         if version >= _FIRST_OF_V2
@@ -260,7 +261,7 @@ async def describe_transactions(
 def list_transactions(
     node: Node, context: RequestContext, request: ListTransactionsRequest, version: int
 ) -> Steps[ListTransactionsResponse]:
-    """The transactional ids of the shards that this node leads."""
+    """List the transactional ids of the shards that this node leads."""
     text = request.transactional_id_pattern
     try:
         pattern = compile_pattern(text) if text else None

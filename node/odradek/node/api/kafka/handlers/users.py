@@ -1,4 +1,4 @@
-"""SCRAM users, and the SASL requests that are no part of a login (`api/kafka/login` has the others).
+"""Handles the APIs for SCRAM credentials, and rejects SASL requests outside of a login (`api/kafka/login`).
 
 Source: KIP-554; the errors of Kafka 4.4.0's ScramControlManager and ScramImage.
 """

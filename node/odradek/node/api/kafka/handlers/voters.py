@@ -1,4 +1,4 @@
-"""The APIs of the controller quorum. `quorum/voters` carries a change out, and `dynamic_quorum` is the other side.
+"""Handles the APIs that describe the controller quorum and change its voters. `quorum/voters` carries changes out.
 
 Offsets are Raft indexes: the entry at index i has offset i, and an end offset is one more. A new voter has registered
 or is in `controller.quorum.voters`. Voters can change once the feature kraft.version is 1.
@@ -85,7 +85,7 @@ async def describe_quorum(
 
 
 def _brokers_that_observe(node: Node, status: Status) -> list[DescribeQuorumResponse.ReplicaState]:
-    """Brokers without the role controller are no members of the Raft group: they poll its entries."""
+    """Describe the broker-only nodes as observers. They poll the metadata log, and are no members of its Raft group."""
     members = {member.node_id for member in status.members}
     return [
         DescribeQuorumResponse.ReplicaState(
@@ -141,7 +141,7 @@ def find_quorum(
     if not node.config.controller_listeners:
         return FindQuorumResponse(error_code=ErrorCode.INVALID_REQUEST)
     quorum = node.quorum
-    if not quorum.directory_id:  # it is reading its log, and would seem to have none
+    if not quorum.directory_id:  # the node is still loading its Raft log, and would seem to have none
         return FindQuorumResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     has_log = bool(quorum.groups) and not quorum.history.is_blank()
     leader_id = quorum.metadata.leader_id if has_log else None
@@ -244,7 +244,7 @@ async def _is_taken(node: Node, row: ControllerRecord) -> bool:
 def _changeable(
     node: Node, request: AddRaftVoterRequest | RemoveRaftVoterRequest
 ) -> tuple[VoterChanges, frozenset[int]]:
-    """What changes the voters, and the present voters. Raises ControllerError."""
+    """Check that the voters can be changed. Returns the `VoterChanges` and the voters. Raises ControllerError."""
     _check_voter_key(node, request)
     if node.quorum.voter_changes is None or not node.image.features.get(KRAFT_VERSION):
         message = f"voters cannot be changed without a controller listener, or while {KRAFT_VERSION} is 0"
@@ -272,7 +272,7 @@ def _listeners(node: Node, voter_id: int) -> list[tuple[str, str, int]]:
 
 
 def _directory_id(node: Node, node_id: int) -> bytes:
-    """Of the metadata directory. For a controller that has not registered, its first log directory has to do."""
+    """Return the id of a node's metadata directory, or of its first log directory if no controller has registered."""
     if (row := node.image.controllers.get(node_id)) is not None:
         return row.directory_id
     broker = node.image.brokers.get(node_id)
