@@ -1,4 +1,4 @@
-"""Validates and converts the request fields that several gRPC services share. A bad one raises RefusalError."""
+"""Validates and converts the request fields that several gRPC services share. Pure; raises RefusalError."""
 
 from __future__ import annotations
 

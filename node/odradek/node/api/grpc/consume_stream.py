@@ -76,10 +76,8 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
     _check_credit(first)
     node, counts_bytes, publish = call.node, first.credit_bytes > 0, None
     if first.subscribe.exactly_once:
-        publish, timeout_ms = (
-            node.publish,
-            min(TRANSACTION_TIMEOUT_MS, node.config.transaction_max_timeout_ms),
-        )
+        publish = node.publish
+        timeout_ms = min(TRANSACTION_TIMEOUT_MS, node.config.transaction_max_timeout_ms)
         subscription = subscription._replace(transaction_timeout_ms=timeout_ms, isolation_level=1)
     consumer = StreamConsumer(
         node.router,
@@ -138,7 +136,7 @@ async def _read(call: GrpcCall, stream: Stream, consumer: StreamConsumer) -> Non
         consumer.fail(failure)
     except RefusalError as refusal:
         consumer.fail(_WrongRequestError(refusal))
-    except Exception as error:  # the boundary of this task; gRPC raises it when the stream broke
+    except Exception as error:  # nobody awaits this task, and gRPC raises here when the stream breaks
         consumer.fail(ConsumeError(ErrorCode.NETWORK_EXCEPTION, f"the stream cannot be read: {error!r}"))
 
 

@@ -9,11 +9,12 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, in_order, release, run
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of, required
-from odradek.node.api.grpc.log_service import EARLIEST, LATEST, timestamp_of
+from odradek.node.api.grpc.log_service import timestamp_of
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, is_retriable, refused
 from odradek.node.api.grpc.topic_service import require
+from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained, list_offsets
 from odradek.node.groups.classic.consumer_protocol import (
     CONSUMER_PROTOCOL_TYPE,
@@ -100,7 +101,7 @@ async def _groups_at(call: GrpcCall, node: int, states: list[str], paging: Pagin
                 coordinator_id=node,
             )
         shards = listed.shards
-        if shards is None:  # a node of an earlier release does not name them
+        if shards is None:  # a node of an earlier release does not list its shards
             shards = [
                 shard for shard, leader in enumerate(call.node.coordinators.leaders()) if leader == node
             ]
@@ -123,7 +124,7 @@ async def get_group(call: GrpcCall, request: pb.GetGroupRequest) -> pb.GetGroupR
         protocol_type=described.protocol_type,
         assignor=described.protocol_data,
         coordinator_id=-1 if coordinator_id is None else coordinator_id,
-        generation=max([0, *response.generations]),  # a node of an earlier release sends none
+        generation=max([0, *response.generations]),  # a node of an earlier release sends no generations
     )
     answer = pb.GetGroupResponse(group=group)
 

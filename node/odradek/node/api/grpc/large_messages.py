@@ -1,6 +1,6 @@
 """Parses and encodes large protobuf messages a few fields at a time, so that they do not block the event loop.
 
-Source: protobuf.dev/programming-guides/encoding.
+Pure. Source: protobuf.dev/programming-guides/encoding.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Encodes gRPC's FetchResponse and decodes its ProduceRequest by hand, to copy records once and not three times.
 
 The protobuf library copies bytes into a message and out again, which is most of a call's cost at hundreds of megabytes
-a second. It still encodes everything but the records. Source: protobuf.dev/programming-guides/encoding.
+a second. It still encodes everything but the records. Pure. Source: protobuf.dev/programming-guides/encoding.
 """
 
 from __future__ import annotations

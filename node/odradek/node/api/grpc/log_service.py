@@ -29,11 +29,7 @@ TIGHT_BYTES_MAX: Final = 256 * 1024
 """Replaces `RESPONSE_BYTES_MAX` while the node is short of memory."""
 FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
 FETCH_WAIT_MS_MAX: Final = 60_000
-ACKS: Final = {
-    record_pb2.ACKS_UNSPECIFIED: -1,
-    record_pb2.ACKS_ALL: -1,
-    record_pb2.ACKS_LEADER: 1,
-}
+ACKS: Final = {record_pb2.ACKS_UNSPECIFIED: -1, record_pb2.ACKS_ALL: -1, record_pb2.ACKS_LEADER: 1}
 _LED_ELSEWHERE: Final = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH))
 
 
@@ -233,7 +229,7 @@ async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.Lis
     requests = await run(_to_list(request))
     for asked in drained(requests):
         adding = add_results(await call.handle_locally(asked))
-        await (later(adding) if requests else run(adding))  # many short requests would never pause
+        await (later(adding) if requests else run(adding))  # else many short ones would never pause
     return answer
 
 

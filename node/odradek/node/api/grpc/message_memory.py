@@ -89,7 +89,7 @@ class MessageMemory:
         closed = 0
         with suppress(OSError), os.scandir("/dev/fd") as descriptors:
             for entry in descriptors:
-                with suppress(OSError):  # it was closed meanwhile, or has no peer
+                with suppress(OSError):  # the descriptor was closed meanwhile, or has no peer
                     closed += self._close_if_among(int(entry.name), stalled)
                 yield
         if closed:
@@ -100,7 +100,7 @@ class MessageMemory:
     def _close_if_among(self, descriptor: int, peers: set[tuple[str, int]]) -> bool:
         if not stat.S_ISSOCK(os.fstat(descriptor).st_mode):
             return False
-        # A duplicate, because gRPC's threads may close the descriptor and get its number again at any time.
+        # Work on a duplicate, because gRPC's threads may close the descriptor and reuse its number at any time.
         with socket.fromfd(descriptor, socket.AF_INET6, socket.SOCK_STREAM) as one:
             own, peer = one.getsockname(), one.getpeername()
             is_among = isinstance(own, tuple) and own[1] == self._port and (_plain(peer[0]), peer[1]) in peers

@@ -69,10 +69,10 @@ class GrpcCall:
         timeout_s = self.timeout_ms() / 1000
         self.give_up_s = self.now_s() + timeout_s - min(ANSWER_S_MAX, ANSWER_PART * timeout_s)
 
-    def timeout_ms(self, default_ms: int = TIMEOUT_MS) -> int:
-        """Return the time until the client's deadline, or `default_ms` without one. It fits Kafka's int32."""
+    def timeout_ms(self) -> int:
+        """Return the time until the client's deadline, or `TIMEOUT_MS` without one. It fits Kafka's int32."""
         if self.deadline_s is None:
-            return default_ms
+            return TIMEOUT_MS
         return min(max(1, int((self.deadline_s - self.now_s()) * 1000)), 2**31 - 1)
 
     async def send(self, request: Message) -> Any:
@@ -95,15 +95,11 @@ class GrpcCall:
             if failure.error is not ErrorCode.REQUEST_TIMED_OUT:
                 error, message = ErrorCode.BROKER_NOT_AVAILABLE, f"node {node_id} cannot be reached"
             elif self.now_s() < deadline_s - 0.01:  # timers may fire a tick early
-                error, message = (
-                    ErrorCode.NETWORK_EXCEPTION,
-                    f"the connection to node {node_id} broke: {failure}",
-                )
+                error = ErrorCode.NETWORK_EXCEPTION
+                message = f"the connection to node {node_id} broke: {failure}"
             elif deadline_s < self.give_up_s:
-                error, message = (
-                    ErrorCode.BROKER_NOT_AVAILABLE,
-                    f"node {node_id} did not answer within {timeout_s:g} s",
-                )
+                error = ErrorCode.BROKER_NOT_AVAILABLE
+                message = f"node {node_id} did not answer within {timeout_s:g} s"
             else:
                 error, message = ErrorCode.REQUEST_TIMED_OUT, f"node {node_id} did not answer in time"
             raise refused(error, message) from None

@@ -2,7 +2,7 @@
 
 A page begins after the key of the previous page's last item. So the list may change between two pages, and an item that
 stays in it appears exactly once. A token is valid only for the list and the filters that produced it. It holds nothing
-secret, and every node understands it. Source: google.aip.dev/158.
+secret, and every node understands it. Pure. Source: google.aip.dev/158.
 """
 
 from __future__ import annotations

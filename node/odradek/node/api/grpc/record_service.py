@@ -16,14 +16,13 @@ from odradek.node.partition.replicas import ACKS_ALL
 from odradek.node.requests.router import after
 from odradek.v1 import record_service_pb2 as pb
 
-PUBLISH_TIMEOUT_MS: Final = 30_000
 PRODUCER_NAME_BYTES_MAX: Final = 255
 MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 """The largest request. gRPC blocks the event loop while it copies one."""
 
 
 async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
-    deadline = after(call.timeout_ms(PUBLISH_TIMEOUT_MS) / 1000)
+    deadline = after(call.timeout_ms() / 1000)
     try:
         async with call.node.publish.in_order(request.topic, request.producer_name):
             command = await run(_command_of(request, call.node.wall_ms()))

@@ -1,4 +1,4 @@
-"""Maps Kafka's error codes to gRPC statuses and default messages.
+"""Maps Kafka's error codes to gRPC statuses and default messages. Pure.
 
 `grpc-status-details-bin` holds a `google.rpc.Status` with an `ErrorInfo` (reason: Kafka's name, domain "odradek.dev")
 and, if the same call may succeed later, a `RetryInfo`. Source: google.aip.dev/193, and grpc.io's meaning of the codes.
@@ -174,7 +174,7 @@ def refused(error: ErrorCode, message: str | None = None, **metadata: str) -> Re
 def check(error_code: int, message: str | None = None, **metadata: str) -> None:
     """Refuses the call if a Kafka response has an error."""
     if error_code == ErrorCode.NOT_CONTROLLER:
-        message = None  # the response's "this node" may be another one than the client has asked
+        message = None  # the response's "this node" may not be the node that the client asked
     if error_code:
         raise refused(ErrorCode(error_code), message, **metadata)
 

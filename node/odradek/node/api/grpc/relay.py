@@ -83,14 +83,12 @@ class TlsRelay:
 
     def close(self) -> None:
         for transport in list(self._open):
-            if hasattr(transport.get_protocol(), "transport"):  # it is connected
+            if hasattr(transport.get_protocol(), "transport"):  # the connection is established
                 transport.abort()
 
     def _accept(self) -> asyncio.BaseProtocol:
-        tls, outer = (
-            self._certificates.of(GRPC_LISTENER),
-            RelaySocket(self._buffer, lambda end: end.transport.pause_reading()),
-        )
+        tls = self._certificates.of(GRPC_LISTENER)
+        outer = RelaySocket(self._buffer, lambda end: end.transport.pause_reading())
 
         def address() -> str:
             host, port, *_ = outer.transport.get_extra_info("peername") or ("", 0)

@@ -185,7 +185,7 @@ async def delete_records(call: GrpcCall, request: pb.DeleteRecordsRequest) -> pb
 
 
 async def _delete_at(call: GrpcCall, leader: int, part: list[TopicPartitionOffset]) -> None:
-    """Reimages each offset of `part` by the new log start offset."""
+    """Delete records at one leader, and replace each offset of `part` by the new log start offset."""
     # The leader gives up before this node does, so that the client learns that it waited for replicas.
     asked = DeleteRecordsRequest(timeout_ms=call.timeout_ms() * 3 // 4)
 

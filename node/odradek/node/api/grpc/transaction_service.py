@@ -108,7 +108,7 @@ async def list_transactions(
                 node, DescribeTransactionsRequest(transactional_ids=page), LIST_TIMEOUT_S
             )
             for one in details.transaction_states:
-                if one.error_code != ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:  # else it has just expired
+                if one.error_code != ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:  # else the id has just expired
                     check(one.error_code)
                     found[one.transactional_id] = _description(one, node)
         except RefusalError:

@@ -1,4 +1,4 @@
-"""Replaces the error codes in a response that the client's API version does not know. Every response passes here.
+"""Replaces the error codes in a response that the client's API version does not know. All responses pass here. Pure.
 
 Source: the comments in Kafka's message definitions; KafkaApis, ReplicaManager and OffsetMetadataManager of Kafka 4.4.
 """

@@ -222,11 +222,9 @@ class SaslGate:
 
     def _check_provisional(self, key: int) -> None:
         """Allow no change and no token secret to a login that was checked against credentials that may be outdated."""
-        users, transport, route = (
-            self._node.authenticator.users,
-            self._connection.transport,
-            self._served.get(key),
-        )
+        users = self._node.authenticator.users
+        transport = self._connection.transport
+        route = self._served.get(key)
         if transport is None or transport.is_closing():
             raise PeerError("its login was provisional, and the connection has ended")
         if not users.is_current and key not in _ABOUT_THE_QUORUM:

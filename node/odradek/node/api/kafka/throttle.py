@@ -121,7 +121,7 @@ class Throttle:
         """Lower the limits of a Fetch in its frame. It is still served, so that its fetch session advances."""
         at = route.body_at + (4 if route.version < FIRST_WITH_REPLICA_STATE else 0)
         if len(frame) < at + _FETCH_LIMITS.size:
-            return  # the decoder will say so
+            return  # the decoder will reject the short frame
         if self._has_waited_to_fetch:
             _FETCH_LIMITS.pack_into(frame, at, 0, 0, NO_RECORDS)
         elif (bucket := self._fetched_from) is not None:

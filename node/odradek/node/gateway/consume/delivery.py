@@ -119,7 +119,7 @@ class Delivery:
         if self._message_bytes:
             writing, held = self.write(message), self._claim.size
             del message
-            self._claim.hold(max(0, held - 2 * self._message_bytes))  # the stream counts these meanwhile
+            self._claim.hold(max(0, held - 2 * self._message_bytes))  # the gRPC stream counts the message
             await writing
             if self._fetched:
                 self._claim.hold(held)
@@ -141,7 +141,9 @@ class Delivery:
                 yield
                 if one.records or one.error_code:
                     progress = self._progress[topic.topic, one.partition_index]
-                    if progress.position == offsets[progress.key]:  # else another leader has served it
+                    if (
+                        progress.position == offsets[progress.key]
+                    ):  # else another Fetch has moved the position
                         self._fetched.append((progress, one))
 
     def _fill(self, message: pb.ConsumeResponse) -> Steps[None]:

@@ -122,7 +122,7 @@ class TransactionalCommitter(Committer):
                     command = output._replace(transaction=transaction)
                     await self._publish.publish(self._context, command, requests.deadline)
             except (TransactionError, PublishError):
-                with suppress(TransactionError):  # then it times out
+                with suppress(TransactionError):  # if the abort fails, the transaction times out
                     await self._requests_for(REQUEST_TIMEOUT_S).end(transaction, commits=False)
                 raise
             self._next = await requests.end(transaction, commits=True)
@@ -138,7 +138,7 @@ class TransactionalCommitter(Committer):
         await run(self._note_committed(offsets, asked_at))
 
     async def _has_lost_partitions(self, error: ErrorCode) -> bool:
-        """A static member that joins again after its session has expired fences its own earlier member id."""
+        """Whether `error` means a lost assignment. A static member that rejoins after expiry fences its own old id."""
         assert self._membership is not None
         if error is ErrorCode.FENCED_INSTANCE_ID:
             return await self._membership.holds_instance_id()

@@ -92,7 +92,7 @@ class Fetcher:
         for leader in sorted(lacking):
             request, claim = (yield from self._request(image, readable[leader])), MemoryClaim(self._memory)
             if leader in self._fetches:
-                self._fetches[leader].cancel()  # it lacks a partition, and may stay parked for long
+                self._fetches[leader].cancel()  # that Fetch lacks a partition, and may stay parked for long
             self._fetches[leader] = InFlightFetch(
                 readable[leader], asyncio.create_task(self._fetch(leader, request, claim)), claim
             )

@@ -81,7 +81,7 @@ class GroupMembership:
         self._is_outdated = False  # the assignment was made for other partition counts than `counted`
         self._heartbeats: asyncio.Task[None] | None = None
         self._joining: asyncio.Task[tuple[ErrorCode, Any]] | None = None
-        self._held_generation = -1  # the last one in which this member had partitions
+        self._held_generation = -1  # the last generation in which this member had partitions
 
     async def _ask(self, request: Message, timeout_s: float = REQUEST_TIMEOUT_S) -> tuple[ErrorCode, Any]:
         """Send a request to the coordinator once. Returns the error code, and the response if there is one."""
@@ -191,7 +191,7 @@ class GroupMembership:
         changed while it was away.
         """
         subscriptions, order, wanted = {}, {}, set[str]()
-        decoded: dict[bytes, Set[str]] = {}  # most members have the same
+        decoded: dict[bytes, Set[str]] = {}  # most members have the same subscription
         for one in joined.members:
             if (metadata := bytes(one.metadata)) not in decoded:
                 decoded[metadata] = (yield from subscribed_topics_steps(metadata)) or frozenset()
@@ -255,7 +255,7 @@ class GroupMembership:
         while True:
             await asyncio.sleep(heartbeat_delay_s(self._subscription.session_timeout_ms, missed))
             answer = await self._heartbeat()
-            missed = missed + 1 if answer.retriable else 0  # no coordinator has counted it
+            missed = missed + 1 if answer.retriable else 0  # no coordinator has counted this heartbeat
             self._on_heartbeat(answer)
 
     def _on_heartbeat(self, answer: ErrorCode) -> None:
@@ -278,7 +278,7 @@ class GroupMembership:
         """Stop the heartbeats. The member stays in the group until its session times out."""
         if self._heartbeats is not None:
             self._heartbeats.cancel()
-            self._heartbeats = None  # its traceback will refer to this member
+            self._heartbeats = None  # the task's traceback would keep this member alive
 
     async def leave(self, reason: str) -> None:
         """Leave the group, if the coordinator can be reached."""

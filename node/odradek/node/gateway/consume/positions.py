@@ -134,7 +134,7 @@ class PositionFinder:
         self, timestamps: Iterable[tuple[TopicPartition, int]]
     ) -> dict[TopicPartition, ListedOffset]:
         def ask(_leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
-            # Without the leader's id, so that the attempt ends when a frozen leader is repositioned.
+            # Without the leader's id, so that the attempt ends when a frozen leader is replaced.
             return self._router.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
 
         return await list_offsets(ask, self._controller.image, timestamps, self._subscription.isolation_level)
@@ -152,7 +152,7 @@ class PositionFinder:
         ]
         group = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=topics)
         request = OffsetFetchRequest(groups=[group], require_stable=True)
-        while True:  # the coordinator of a transaction ends it within its timeout
+        while True:  # this ends, because the coordinator ends an open transaction within its timeout
             response: OffsetFetchResponse = await self._router.send(
                 self._context, request, after(ELECTION_WAIT_S)
             )

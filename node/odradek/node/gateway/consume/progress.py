@@ -1,4 +1,4 @@
-"""Tracks the delivered, acknowledged and committed offsets of each partition of a Consume stream."""
+"""Tracks the delivered, acknowledged and committed offsets of each partition of a Consume stream. Pure."""
 
 from __future__ import annotations
 
@@ -50,7 +50,9 @@ class ConsumeProgress:
 
     def seek(self, offset: int) -> None:
         self.position = self.start = offset
-        if not self.committed < self.acknowledged <= offset:  # records before the new position stay done
+        if (
+            not self.committed < self.acknowledged <= offset
+        ):  # records before the new position stay acknowledged
             self.acknowledged = _NOTHING
         self.delivered = self.committed = _NOTHING
         self.retry_at_s = 0.0

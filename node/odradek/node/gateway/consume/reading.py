@@ -1,4 +1,4 @@
-"""Decodes fetched batches into the records of a Consume stream. It runs for each record, so it uses plain loops."""
+"""Decodes fetched batches into the records of a Consume stream. Pure, and in plain loops for speed."""
 
 from __future__ import annotations
 

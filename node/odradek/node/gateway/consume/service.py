@@ -12,7 +12,7 @@ from odradek.node.gateway.consume.subscription import ConsumeError
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 
-if TYPE_CHECKING:  # it imports protobuf, which a node without a gRPC listener does not load
+if TYPE_CHECKING:  # `consumer` imports protobuf, which a node without a gRPC listener does not load
     from odradek.node.gateway.consume.consumer import StreamConsumer
 
 RECONNECT_GRACE_S: Final = 2.0

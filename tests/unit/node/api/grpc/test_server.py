@@ -84,7 +84,7 @@ async def test_a_call_knows_its_client_and_how_long_it_waits(served):
     first, second = await served.calls.get(), await served.calls.get()
     assert (first.context.client_id, second.context.client_id) == ("me", None)
     assert (first.context.client_host, first.context.local_host) == ("127.0.0.1", "a-host")
-    assert 50_000 < first.timeout_ms(5) <= 102_000 and second.timeout_ms(5) == 5
+    assert 50_000 < first.timeout_ms() <= 102_000 and second.timeout_ms() == 30_000
     assert first.deadline_s - first.give_up_s == pytest.approx(1, abs=0.2)
 
 

@@ -181,9 +181,7 @@ def _partition(outcome: IsrChangeOutcome) -> AlterPartitionResponse.PartitionDat
     )
 
 
-def _directories(
-    outcomes: list[DirectoryOutcome],
-) -> Steps[list[AssignReplicasToDirsResponse.DirectoryData]]:
+def _directories(outcomes: list[DirectoryOutcome]) -> Steps[list[AssignReplicasToDirsResponse.DirectoryData]]:
     grouped: dict[bytes, dict[bytes, list[AssignReplicasToDirsResponse.PartitionData]]] = {}
     for one in outcomes:
         yield

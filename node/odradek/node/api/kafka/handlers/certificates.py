@@ -39,7 +39,7 @@ async def check_stores(node: Node, context: RequestContext, request: Any) -> Any
         before, changes, lambda name: known.value if (known := broker_definition(name)) else None
     )
     if settings is None:
-        return None  # the controller refuses it
+        return None  # the controller refuses such a change
     try:
         config = node.config.with_dynamic(node.image.config(ResourceType.BROKER, ""), settings)
     except ConfigError:

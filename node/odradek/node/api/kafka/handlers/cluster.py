@@ -34,7 +34,7 @@ _CONTROLLERS: Final = 2
 _ENDPOINT_TYPES: Final = {_BROKERS: "brokers", _CONTROLLERS: "controllers"}
 _ASK_TIMEOUT_S: Final = 2
 _TELEMETRY: Final = (ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY)
-"""Advertised only by a node that can show the metrics, because each librdkafka client logs a line about them."""
+"""These APIs are advertised only if the node can show the metrics, as each librdkafka client logs a line about them."""
 _ALSO_ON_CONTROLLERS: Final = (
     ApiKey.API_VERSIONS,
     ApiKey.SASL_HANDSHAKE,

@@ -52,11 +52,9 @@ def describe_configs(
     shared = lru_cache(SHARED_ENTRIES_MAX)(partial(_result, request))
     for resource in request.resources:
         yield
-        kind, name, wanted = (
-            resource.resource_type,
-            resource.resource_name,
-            set(resource.configuration_keys or ()),
-        )
+        kind = resource.resource_type
+        name = resource.resource_name
+        wanted = set(resource.configuration_keys or ())
         result = response.DescribeConfigsResult(resource_type=kind, resource_name=name, error_message=None)
         entries = _describe(node, kind, name, wanted)
         if isinstance(entries, tuple):

@@ -59,11 +59,9 @@ async def _carry_out(node: Node, context: RequestContext, request: EnvelopeReque
     if api.owner is not Owner.CONTROLLER and not node.controller.is_open:
         return EnvelopeResponse(error_code=ErrorCode.BROKER_NOT_AVAILABLE)
     client = replace(client, client_id=header.client_id)
-    order, stamp, subjects = (
-        node.router.order,
-        client.stamp,
-        subjects_of(api, client, inner, header.api_version),
-    )
+    order = node.router.order
+    stamp = client.stamp
+    subjects = subjects_of(api, client, inner, header.api_version)
     if stamp and order.may_be_late(stamp, subjects):
         return EnvelopeResponse(error_code=MAY_BE_LATE)
     response = None

@@ -230,7 +230,7 @@ def _heartbeat_error(node: Node, command: commands.MemberHeartbeat) -> ErrorCode
 def leave_group(
     node: Node, context: RequestContext, request: LeaveGroupRequest, version: int
 ) -> Steps[Deferred[LeaveGroupResponse]]:
-    """Before version 3 one member leaves, and its error is that of the response."""
+    """Remove members from a group. Before version 3 only one leaves, and its error is that of the response."""
 
     def respond(result: LeaveResult | ErrorCode) -> LeaveGroupResponse:
         error, left = LeaveResult(result) if isinstance(result, ErrorCode) else result
@@ -328,7 +328,7 @@ def list_groups(
     if request.include_shards:
         response.shards = shards
     elif response.error_code:
-        yield from release(response.groups)  # a Kafka client could not tell which are missing
+        yield from release(response.groups)  # a Kafka client could not tell which groups are missing
     return response
 
 

@@ -21,10 +21,7 @@ from odradek.proto.kafka.messages.list_offsets import (
     OffsetForLeaderEpochResponse,
 )
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
-from odradek.proto.kafka.messages.transactions import (
-    DescribeProducersRequest,
-    DescribeProducersResponse,
-)
+from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, DescribeProducersResponse
 from odradek.storage.log.timestamps import search_newest, search_timestamp
 
 _CONSUMER, _DEBUGGER = -1, -2
@@ -170,11 +167,7 @@ class _Deletion(Deferred[None]):
     """Deletes a partition's records below `offset` (-1: the high watermark), and waits for the followers to do so."""
 
     def __init__(
-        self,
-        node: Node,
-        topic: str,
-        offset: int,
-        result: DeleteRecordsResponse.DeleteRecordsPartitionResult,
+        self, node: Node, topic: str, offset: int, result: DeleteRecordsResponse.DeleteRecordsPartitionResult
     ) -> None:
         super().__init__()
         self._replicas = node.replicas

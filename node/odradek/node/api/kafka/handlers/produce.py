@@ -55,7 +55,7 @@ _Topic = tuple[str, bytes, list[int]]
 
 
 def produce(node: Node, context: RequestContext, request: ProduceRequest, version: int) -> Deferred[Outcome]:
-    """The buffers of the batches must stay valid until the response."""
+    """Append the request's batches. Their buffers must stay valid until the response."""
     pending = _PendingProduce(node, context, request, version)
     gate = None if request.transactional_id is None else pending.begin_verification(request)
     node.produce.in_order(context.connection_id, pending.guarded(pending.append_all(request)), gate)

@@ -97,7 +97,7 @@ def _of_client(context: RequestContext, event: TxnEvent, request: Any) -> TxnReq
 async def init_producer_id(
     node: Node, context: RequestContext, request: InitProducerIdRequest, version: int
 ) -> Any:
-    """Without a transactional id the producer id is always new: there is no state in which to bump an epoch."""
+    """Return a producer id and epoch. Without a transactional id, the id is always new and no epoch is bumped."""
     if (request.producer_id < 0) != (request.producer_epoch < 0) or request.transactional_id == "":
         return error_response(request, ErrorCode.INVALID_REQUEST)
     if request.enable2_pc or request.keep_prepared_txn:

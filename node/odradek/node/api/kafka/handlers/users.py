@@ -71,8 +71,8 @@ async def alter(
     await node.authenticator.users.write_initial_users()
     response = await node.controller.run(lambda image: _alter(image, request))
     if not all(one.error_code for one in response.results):
-        # A voter stores that an entry is committed only with the next one. Without that it would accept the old
-        # password after a restart, until it has a quorum.
+        # Write one more entry, because a voter stores that an entry is committed only with the next one. Otherwise
+        # it would accept the old password after a restart, until it has a quorum.
         with suppress(ControllerError):
             await node.controller.run(lambda _: ControllerResult([NO_SCRAM_USER], None))
     return response
