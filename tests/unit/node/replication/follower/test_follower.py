@@ -141,15 +141,15 @@ async def test_a_bug_does_not_end_replication(cluster, monkeypatch):
     await following(cluster)
     catch_up = cluster.nodes[3].replication.fetchers._ports.catch_up
     broken = [True]
-    take = type(catch_up).take
+    apply = type(catch_up).apply
 
     def fail_once(self, *arguments):
         if self is catch_up and broken:
             broken.clear()
             raise RuntimeError("a bug")
-        return take(self, *arguments)
+        return apply(self, *arguments)
 
-    monkeypatch.setattr(type(catch_up), "take", fail_once)
+    monkeypatch.setattr(type(catch_up), "apply", fail_once)
     assert (await cluster.result(cluster.nodes[1].produce(batch()))).error is ErrorCode.NONE
     assert not broken
 
