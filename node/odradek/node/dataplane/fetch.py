@@ -49,19 +49,20 @@ log = logging.getLogger(__name__)
 
 SESSION_EVICTION_MS_MIN: Final = 120_000
 DISK_GRACE_MS: Final = 2_000
-"""Then a request is answered without its cold records, so that a disk that hangs does not stop other partitions."""
+"""After this time a request is answered without its uncached records, so a hung disk stops no other partition."""
 LATE_MS: Final = 5
-"""kafka-go, which asks with versions before 11, goes back to offset 1 after an answer that has only an empty batch,
-unless its own wait is over. So at these versions that batch counts as no bytes, and a wait is so much longer."""
+"""Before version 11, an empty batch counts as no bytes and the wait is this much longer. Otherwise kafka-go goes back
+to offset 1 when it gets only an empty batch before its own wait is over.
+"""
 STEPS_AT_ONCE = 24
-"""So many steps are done without `slices`, whose future would make a small request dearer."""
+"""A request does this many steps at once, because a future of `slices` would make small requests slower."""
 _UNKNOWN: Final = frozenset(
     (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 )
 
 
 class FetchService:
-    """What the Fetch requests of a node share. `bytes_max` is `fetch.max.bytes`."""
+    """The state that all Fetch requests of a broker share: sessions, timeouts and `fetch.max.bytes` (`bytes_max`)."""
 
     def __init__(
         self,
@@ -105,12 +106,14 @@ class FetchService:
 
 
 class FetchOperation(FetchParams):
-    """One request, from `start` until `plan` and `reads` hold its answer. Without a session it is a `FetchWaiter`."""
+    """Serves one Fetch request: reads its partitions, and waits for more records like Kafka's DelayedFetch.
+
+    In the end `plan` and `reads` hold the response. A request without a session is its own `FetchWaiter`."""
 
     copied_bytes_max: int
     """Records beyond so many bytes of the answer stay in their files, as regions."""
     frees_request = False
-    """Whether the partitions of the request are dropped when they have been taken in."""
+    """Whether the request's partition lists are freed, in steps, once they have been copied."""
     _acls: object = None
     _work: asyncio.Future[None] | None = None
     _watch: _SessionWatch | None = None
@@ -127,7 +130,7 @@ class FetchOperation(FetchParams):
         request: FetchRequest,
         version: int,
     ) -> bool:
-        """True if the answer is there. Otherwise `on_answer` follows."""
+        """Start to serve the request. True if the response is ready at once; otherwise `on_answer` follows."""
         self._fetches = fetches
         self.request = request
         self.version = version
@@ -169,7 +172,7 @@ class FetchOperation(FetchParams):
         return not self._is_open
 
     def _authorize(self, access: Access, context: RequestContext) -> None:
-        """Only a node is a follower, whose fetch offsets move the high watermark (CVE-2018-1288)."""
+        """Set up the ACL checks. Only a node may fetch as a follower and move the high watermark (CVE-2018-1288)."""
         self._acls = access.image().acls
         if self.replica_id < 0:
             self.refusal = partial(access.topic_refusal, context, "FETCH", Operation.READ)
@@ -179,7 +182,7 @@ class FetchOperation(FetchParams):
 
     @abstractmethod
     def on_answer(self) -> None:
-        """The answer is there, after `start` has returned."""
+        """Called when the response is ready, if that is after `start` has returned."""
 
     def run(self, steps: Steps[None]) -> None:
         """Do work that `abandon` cancels."""
@@ -243,7 +246,7 @@ class FetchOperation(FetchParams):
     # -- reading
 
     def _read(self) -> Steps[bool]:
-        """Read every partition that may have news. True if that is the answer."""
+        """Read every partition that may have changed. True if the result is the response."""
         watch, reader, is_incremental = self._watch, self._fetches.reader, self.plan.incremental
         room, min_bytes = min(self.request.max_bytes, self._fetches.bytes_max), self.request.min_bytes
         self.copy_room = self.copied_bytes_max
@@ -290,7 +293,7 @@ class FetchOperation(FetchParams):
             must_answer
             or self._is_due
             or size >= min_bytes
-            # Why not at once for one unknown topic among others: its client would ask again and again.
+            # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
             or unknown == len(watch.session.partitions if watch else self._asked)
         )
         if not is_answer:
@@ -359,7 +362,7 @@ class FetchOperation(FetchParams):
             self.run(self._serve(self._may_answer()))
 
     def _may_answer(self) -> Steps[bool]:
-        """A request that waits for many bytes would otherwise read the first of them again and again."""
+        """Whether a new read could complete the request. This spares rereads during a wait for many bytes."""
         if self._pending_reads and not self.skips_cold:
             return False
         if self.request.min_bytes <= 1 or self._is_due or self._is_broken or self._was_cold:
@@ -374,7 +377,7 @@ class FetchOperation(FetchParams):
         return size >= self.request.min_bytes
 
     def expire(self) -> None:
-        """Answer with what there is."""
+        """End the wait, and answer with the records that are available."""
         self._is_due = True
         self.wake()
 
@@ -409,7 +412,7 @@ class FetchOperation(FetchParams):
                 self.on_answer()
 
     def abandon(self) -> None:
-        """Wait and work no longer."""
+        """Cancel the request's work, and remove it from all wait lists."""
         if self._work is not None:
             self._work.cancel()
         if not self._is_open:
@@ -430,7 +433,7 @@ class FetchOperation(FetchParams):
 
 
 class _SessionWatch:
-    """The `FetchWaiter` that keeps `session.dirty` up to date, with or without a parked request."""
+    """Marks the partitions of a fetch session as dirty when they change, and wakes the session's parked request."""
 
     def __init__(self, fetches: FetchService, session: FetchSession) -> None:
         self.session = session
@@ -487,5 +490,5 @@ def _is_told(read: PartitionRead) -> bool:
 
 
 def _is_cut_short(read: PartitionRead) -> bool:
-    """A read ends at the end of its segment. Then more is there already, and waiting for it would be in vain."""
+    """Whether the read stopped early, as at the end of a segment. More records exist then, so waiting is useless."""
     return next_offset(read.records) < read.end_offset

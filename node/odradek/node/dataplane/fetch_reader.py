@@ -3,7 +3,7 @@
 A consumer reads below the high watermark or the last stable offset: from the leader or, from version 11 on, from a
 follower. A follower reads up to the log end of its leader, and its fetch offset tells the leader what it has.
 
-A consumer gets an empty batch (`storage/segment/gaps`) only if no record follows that it may read: it takes it to the
+A consumer gets an empty batch (`storage/segment/gaps`) only if no readable record follows, to move its position to the
 end. A follower that asks again for what it was sent may have refused it, so the leader checks those batches.
 
 Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs).
@@ -63,7 +63,7 @@ class FetchParams:
 
 @dataclass(slots=True)
 class PartitionRead:
-    """What a read has found. Offsets are -1 where there is an error."""
+    """The result of reading one partition for a Fetch response. Offsets are -1 if there is an error."""
 
     asked: FetchPartition
     error: ErrorCode
@@ -74,7 +74,7 @@ class PartitionRead:
     """Up to where the client may read; -1 if it gets an error, a diverging epoch or another replica instead."""
     records: Buffer | Region = b""
     is_at_end: bool = False
-    """There are no records to read. Not so if they did not fit, or if the replication throttle kept them."""
+    """Whether the client is at `end_offset`. False if records did not fit, or the throttle withheld them."""
     diverging: tuple[int, int] | None = None
     """Epoch and end offset to truncate to, where the client's last epoch ends earlier here."""
     preferred_read_replica: int = -1
@@ -87,6 +87,8 @@ class PartitionRead:
 
 
 class FetchReader:
+    """Validates one partition of a Fetch request (access, role, epochs, offset) and reads its records."""
+
     def __init__(
         self,
         replication: Replication,
@@ -99,7 +101,7 @@ class FetchReader:
         self._topic_name = topic_name
 
     def look_up(self, fetch: FetchParams, asked: FetchPartition) -> Steps[None] | None:
-        """Before the first `read`. For a partition that is not open, returns the work that loads its log."""
+        """Find the partition before its first `read`. If it is not open, return the work that loads its log."""
         topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
         if topic is None:
             return None
@@ -113,11 +115,10 @@ class FetchReader:
     def read(
         self, fetch: FetchParams, asked: FetchPartition, room: int, is_first: bool, behind_gap: int = -1
     ) -> PartitionRead | None:
-        """`room`: the bytes left in the response, which the first partition with records may exceed.
+        """Read one partition. None if the read waits for the disk; the log then calls `fetch.on_read_ready`.
 
-        None if the log's read is pending. The log then calls `fetch.on_read_ready`.
-        `behind_gap`: that of the read before, which this one continues.
-        """
+        `room`: the bytes left in the response, which the first partition with records may exceed. `behind_gap`: the
+        offset at which the previous read, which found only empty batches, has to go on."""
         if fetch.refusal is not None and (refusal := fetch.refusal(asked.topic, asked.topic_id)):
             return PartitionRead(asked, refusal.error)
         partition = self._find(fetch, asked)
@@ -251,7 +252,7 @@ class FetchReader:
         return read
 
     def discard(self, fetch: FetchParams, read: PartitionRead) -> None:
-        """These records are not sent, so they do not count against the replication throttle."""
+        """Give the bytes of a read that is not sent back to the replication throttle."""
         if fetch.replica_id >= 0 and read.asked.partition is not None:
             self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
 
@@ -265,7 +266,7 @@ def _note_sent(partition: LocalPartition, replica_id: int, offset: int) -> None:
     before, times = partition.sent.get(replica_id, (-1, 0))
     times = times + 1 if before == offset else 1
     partition.sent[replica_id] = offset, times
-    # Ever more rarely, because a follower with a full disk repeats too.
+    # Check at the 2nd, 4th, 8th... repeat only, because a follower with a full disk repeats too.
     if times > 1 and times.bit_count() == 1:
         check_refused(partition.log, offset)
 

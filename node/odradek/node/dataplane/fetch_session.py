@@ -1,16 +1,13 @@
-"""Incremental fetch sessions (KIP-227): what a fetcher asked for before, and what it was told before. Pure.
+"""The leader's cache of incremental fetch sessions (KIP-227; Kafka's FetchSession and FetchManager).
 
-A session is a list of partitions with the last request's positions and the last answer's offsets; an incremental
-request names only what changed, and the answer omits what did not. Neither costs anything for the others: a session
-knows which of its partitions may have something to tell (`dirty`), because whoever reads them notes their changes.
+A session has each partition's last fetch position and the offsets last sent. An incremental request lists only what
+changed, and so does its response. Other partitions cost nothing, because only the `dirty` ones are read.
 
-Answering with session id 0 is always legal: the client falls back to full fetches. Slots are few, so a full cache
-evicts a session that was not used for `min.incremental.fetch.session.eviction.ms`, or one that is smaller than the
-newcomer; a consumer's session never displaces a follower's. The partitions of all consumers' sessions have a limit too.
+Answering with session id 0 is always legal: the client falls back to full fetches. A full cache evicts a session that
+was not used for `min.incremental.fetch.session.eviction.ms`, or one that is smaller than the new one. A consumer's
+session never displaces a follower's. The partitions of all consumers' sessions have a limit too.
 
-Invariant: a partition that is not dirty has, from the position the session knows, nothing that was not told.
-
-Source: KIP-227; Kafka's FetchSession and FetchManager.
+Invariant: a partition that is not dirty has nothing new for the client from its fetch position on.
 """
 
 from __future__ import annotations
@@ -29,12 +26,12 @@ _NONE = ErrorCode.NONE
 _EPOCH_MAX = 2**31 - 1
 
 Key = tuple[str | bytes, int]
-"""Topic id (16 bytes) or topic name, and partition: how the request named it."""
+"""A topic id or name, whichever the request uses, and a partition index."""
 
 
 @dataclass(slots=True, eq=False)
 class FetchPartition:
-    """One partition of a fetch: what is asked (offsets of records, bytes), and in a session what was answered."""
+    """One partition of a Fetch request: its position and limit and, in a session, the offsets last sent for it."""
 
     topic: str
     topic_id: bytes
@@ -48,13 +45,13 @@ class FetchPartition:
     sent_last_stable_offset: int = -1
     sent_log_start_offset: int = -1
     is_reported: bool = False
-    """Whether the position was taken note of: a follower's says what it has."""
+    """Whether a follower's current fetch offset was passed to the leader replica."""
     partition: LocalPartition | None = None
-    """What it was found to be when it was last read."""
+    """The local partition that the last read found."""
     seen_bytes: int = 0
-    """How many bytes had ever become readable when it was last read."""
+    """The partition's count of readable bytes at the last read."""
     has_changed: bool = False
-    """Since it was last read."""
+    """Whether the partition has changed since the last read."""
 
     def update_from(self, asked: FetchPartition) -> None:
         self.fetch_offset = asked.fetch_offset
@@ -65,7 +62,7 @@ class FetchPartition:
         self.is_reported = False
 
     def is_told(self, high_watermark: int, last_stable_offset: int, log_start_offset: int) -> bool:
-        """Whether the last answer said the same."""
+        """Whether the last response had the same offsets."""
         return (
             high_watermark == self.sent_high_watermark
             and last_stable_offset == self.sent_last_stable_offset
@@ -93,23 +90,25 @@ class FetchPartition:
 
 @dataclass(slots=True, eq=False)
 class FetchSession:
+    """One fetch session: the partitions that a consumer or follower reads, and the epoch of its next request."""
+
     session_id: int
     uses_topic_ids: bool
     is_replica: bool
     last_used_ms: int
     size: int
-    """Its partitions, also while the first request still adds them."""
+    """The number of its partitions, including those that the first request has yet to add."""
     owner: object
-    """Nobody else can use or close it."""
+    """The principal and listener that created the session. Nobody else can use or close it."""
     checked_with: object = None
     """The ACLs with which its partitions were last read."""
     epoch: int = 1  # of the next request
     partitions: dict[Key, FetchPartition] = field(default_factory=dict)
     dirty: dict[FetchPartition, None] = field(default_factory=dict)
-    """What an answer has to look at, in the order in which it became so: whoever was served goes last."""
+    """The partitions that the next response must read, oldest first, so that those just served come last."""
 
     def put(self, key: Key, asked: FetchPartition) -> bool:
-        """A request names this partition. True if it is new."""
+        """Add or update a partition from a request, and mark it dirty. True if it is new."""
         known = self.partitions.setdefault(key, asked)
         if known is not asked:
             known.update_from(asked)
@@ -126,7 +125,7 @@ class FetchSession:
 
 @dataclass(slots=True)
 class FetchPlan:
-    """The session of one request, and how the answer is to be told."""
+    """The session lookup's result for one Fetch request: an error, or its session and whether it is incremental."""
 
     error: ErrorCode
     session_id: int = 0
@@ -135,7 +134,7 @@ class FetchPlan:
 
 
 class FetchSessions:
-    """The session cache of one node. `new_id` yields random positive int32 session ids."""
+    """The cache of a broker's fetch sessions. `new_id` returns random positive int32 session ids."""
 
     def __init__(
         self,
@@ -206,7 +205,7 @@ class FetchSessions:
         return self._sessions.get(session_id)
 
     def resize(self, session: FetchSession, size: int) -> None:
-        """Above the limit, consumers lose their sessions: the unused, then the largest, perhaps this one."""
+        """Set a session's size. Above the limit, evict consumers' sessions: unused, then largest, perhaps this one."""
         if not session.is_replica and self._sessions.get(session.session_id) is session:
             self._free_partitions -= size - session.size
         session.size = size

@@ -18,6 +18,8 @@ from odradek.node.transactions.shard import TransactionShard
 
 
 class InternalTopics:
+    """Presents the coordinator shards to clients as the partitions of Kafka's two internal topics."""
+
     def __init__(self, coordinators: CoordinatorRuntime, image: Callable[[], MetadataImage]) -> None:
         self._coordinators = coordinators
         self._image = image

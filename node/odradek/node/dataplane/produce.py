@@ -92,7 +92,7 @@ class ProduceService:
             self._drained.set()
 
     def find(self, topic: str, index: int) -> Steps[LocalPartition | ErrorCode]:
-        """`Replicas.find`, in a step in which the partition has no long append."""
+        """Look up the leader partition like `Replicas.find`, and first finish any long append that it has."""
         yield from self._replicas.prepare(topic, index)
         while isinstance(found := self._replicas.find(topic, index), LocalPartition) and found.long_append:
             next(found.long_append, None)  # to wait would only take slices from it
@@ -166,10 +166,9 @@ class ProduceService:
         checked: Validated | Rejected | None = None,
         verified: Verified | None = None,
     ) -> tuple[AppendResult, bool]:
-        """The result, and whether the batch is not safe yet. Then `waiter` hears of it later and calls `finish`.
+        """Append a batch. Return the result and whether `waiter` has to wait; it is then notified and calls `finish`.
 
-        `verified` is None for a request without a transactional id.
-        """
+        `verified` is None for a request without a transactional id."""
         if (
             records is not None
             and len(records) >= HEADER_SIZE
@@ -192,7 +191,7 @@ class ProduceService:
         return result, True
 
     def finish(self, waiter: WaitingProduce) -> bool:
-        """The request waits no longer. False if it had timed out before."""
+        """Remove a request from the waiting ones. False if it had timed out before."""
         was_waiting = self._deadlines_ms.pop(waiter, None) is not None
         if self._drained is not None and not self._deadlines_ms:
             self._drained.set()
@@ -205,7 +204,7 @@ class ProduceService:
             await self._drained.wait()
 
     def stop(self) -> None:
-        """Append nothing more of the requests that have paused."""
+        """Cancel the appends that have paused."""
         while self.appending:
             self.appending.popitem()[1].stop()
 

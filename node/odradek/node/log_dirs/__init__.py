@@ -1,5 +1,4 @@
-"""A broker's log directories as the cluster sees them: their ids, lost logs, moves between directories, and the timers
-of retention and compaction.
+"""Manages a broker's log directories: their ids, lost logs, moves, and the timers of retention and compaction.
 
-Start with `identity` and `directories`.
+Start with `identity` and `directories`. The files of the logs belong to `storage`.
 """

@@ -1,10 +1,10 @@
-"""When compacted logs are compacted, and how fast. One log at a time, the dirtiest first.
+"""Schedules and throttles log compaction: one log at a time, the dirtiest first.
 
-The work runs on the event loop, in far shorter slices than other long work (`proto.slices`), because it may go on for
+The work runs on the event loop, in far shorter slices than other long work (`common/slices`), because it may go on for
 minutes and every Produce would wait for a slice. The busier the loop is, the longer they are, so it is never starved.
 
-Each replica compacts its own log. It removes tombstones and markers only while all replicas are in the ISR, because
-one that is behind would have to copy the whole log again (`storage/log/purge_point`).
+Each replica compacts its own log. It removes tombstones and markers only while all replicas are in the ISR, because one
+that is behind would have to copy the whole log again (`storage/log/purge_point`).
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _PAUSE_S_MAX: Final = 1.0
 
 
 class LogCleaner:
-    """`may_write_format` is asked when a log is due. `clock` gives wall-clock ms."""
+    """Finds the logs that are due and compacts them, if `may_write_format` allows. `clock` gives wall-clock ms."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class LogCleaner:
             self._task.cancel()
 
     def schedule(self) -> None:
-        """There is another compacted log, or the settings have changed."""
+        """Schedule the next search for dirty logs, for example after a new compacted log or a change of settings."""
         if self._is_running and self._task is None and self._logs.schedule.compacted:
             backoff_ms = min(max(self._config().log_cleaner_backoff_ms, _BACKOFF_MS_MIN), _BACKOFF_MS_MAX)
             self._timer.schedule(self._timer.monotonic_ms() + backoff_ms)
@@ -123,7 +123,7 @@ class LogCleaner:
             return CompactionPlan()
 
     def _is_wanted(self, log: PartitionLog) -> bool:
-        """A move to another directory would begin anew after each swap."""
+        """Whether the log may be compacted. Not during a move, which would restart after each segment swap."""
         is_moving = self._logs.future(log.topic, log.partition) is not None
         return log.config.is_compacted and not log.is_offline and not is_moving
 
@@ -158,7 +158,7 @@ class LogCleaner:
             self._logs.schedule.compacted[log] = self._timer.monotonic_ms() + _RETRY_MS
 
     def _count(self, work: Compaction) -> float:
-        """Take the bytes that it has read and written since the last call. Returns the seconds that they may take."""
+        """Add the compaction's new I/O to the counters. Return the seconds that the throttle allots to those bytes."""
         moved = work.read_bytes + work.written_bytes
         self.read_bytes += work.read_bytes
         self.written_bytes += work.written_bytes

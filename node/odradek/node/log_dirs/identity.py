@@ -1,20 +1,18 @@
-"""Whose directory it is: `meta.properties` in every data directory, and the lock against a second process.
+"""Checks, locks and formats a node's data directories at its start, by the `meta.properties` in each.
 
-Decides: what makes a directory ours, which one has the node's metadata, when an empty one is initialised, and the
-sentence with which another one is refused. Nothing is written before every directory has been looked at, so a refused
-start changes nothing.
+Nothing is written before every directory has been checked, so a refused start changes nothing.
 
-The metadata is used where it is found, whatever the order of `log.dirs`. A node that finds partitions or the name of a
-cluster, but no metadata, would hide that data behind an empty cluster: it does not start, unless other voters may have
-the metadata. So that the first start of a new node can be repeated after any crash, directories get the cluster's name
-only when the metadata is on disk (`join_cluster`).
+The metadata is used where it is found, whatever the order of `log.dirs`. A node that finds partitions or a cluster id,
+but no metadata, would hide that data behind an empty cluster: it does not start, unless other voters may have the
+metadata. Directories get the cluster id only when the metadata is on disk (`join_cluster`), so that the first start of
+a new node can be repeated after any crash.
 
 `meta.properties` has version 1 of Kafka's format: version, cluster.id, node.id, directory.id. A cluster id may be any
-text, as for Kafka; the one that a node makes is a UUID. A directory
-formatted by Kafka's own tool is refused: its metadata is in Kafka's metadata log, which is not read here.
-A last line, a comment to whoever does not know it, is the CRC of those before: a turned bit in an id makes
-another valid id, and a node that believes it belongs to no cluster.
-Source: Kafka's MetaProperties and StorageTool (KIP-858), tried."""
+text, as in Kafka; a node generates a UUID. A last comment line has the CRC of the others, because a flipped bit makes
+another valid id. A directory formatted by Kafka's own tool is refused, because Kafka's metadata log is not read here.
+
+Source: Kafka's MetaProperties and StorageTool (KIP-858), tried.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +43,7 @@ from odradek.storage.disk.port import (
 
 META_PROPERTIES: Final = "meta.properties"
 METADATA_FOLDER: Final = "raft"
-"""In one of the directories: the logs of all Raft groups, the cluster's metadata among them."""
+"""The folder, in one of the directories, with the logs of all Raft groups, including the cluster's metadata."""
 _CRC_LINE: Final = b"#odradek.crc32="
 LOCK_FILE: Final = ".lock"
 _KAFKA_TRACES: Final = ("bootstrap.checkpoint", "__cluster_metadata-0")
@@ -58,10 +56,10 @@ log = logging.getLogger(__name__)
 
 
 class NodeIdentity(NamedTuple):
-    """What the directories of a node say about it."""
+    """The cluster id, the directory ids and the metadata directory that a node found in its data directories."""
 
     cluster_id: str
-    """Of the data, else of the settings; empty while neither says it."""
+    """From the directories, else from the settings; empty if neither has one."""
     directory_ids: Mapping[str, bytes]
     """16 raw bytes for each log directory that can be read."""
     failed: Mapping[str, str]
@@ -70,12 +68,12 @@ class NodeIdentity(NamedTuple):
     """The directory that has the metadata, or gets it."""
     has_metadata: bool
     lost_metadata: str = ""
-    """What shows that this node had metadata, where no directory has any. The other voters have it, or nothing does."""
+    """If no directory has metadata: the evidence that this node once had some. Only other voters can restore it."""
     metadata_directory_id: bytes = b""
 
 
 class _Meta(NamedTuple):
-    """One meta.properties. `cluster_id` is empty until the metadata is on disk."""
+    """The content of one `meta.properties`. `cluster_id` is empty until the metadata is on disk."""
 
     cluster_id: str
     node_id: str
@@ -83,13 +81,13 @@ class _Meta(NamedTuple):
 
 
 class _Content(NamedTuple):
-    """What is in a directory; `meta` is None where there is no meta.properties."""
+    """What the start found in one data directory. `meta` is None if it has no `meta.properties`."""
 
     meta: _Meta | None
     partitions: Sequence[str]
     has_metadata: bool
     is_bare: bool
-    """Besides meta.properties there is nothing."""
+    """Whether the directory has nothing but `meta.properties`."""
 
 
 def random_uuid(random_bytes: Callable[[int], bytes] = os.urandom) -> bytes:
@@ -119,10 +117,10 @@ def parse_uuid(text: str) -> bytes:
 
 
 def lock_directories(disk: Disk, directories: Sequence[str]) -> list[Lock]:
-    """Take the directories for this process, making them if they are missing.
+    """Lock the directories for this process, and create those that are missing.
 
-    A directory that cannot be written is skipped: `identify` reports it. Raises `ConfigError` if another
-    process has one of them; then none is taken."""
+    A directory that cannot be written is skipped: `identify` reports it. Raises `ConfigError` if another process has
+    locked one of them; then none stays locked."""
     locks: list[Lock] = []
     for directory in dict.fromkeys(directories):
         try:
@@ -151,10 +149,9 @@ def claim_directories(
     is_alone: bool = True,
     random_bytes: Callable[[int], bytes] = os.urandom,
 ) -> NodeIdentity:
-    """Lock, `identify`, and let go again: for a caller whose logs take the locks themselves.
+    """Run `identify` under the directories' locks and release them, because the logs take the locks themselves.
 
-    A process that gets in between finds the directories initialised, and one of the two is refused when it locks
-    them."""
+    If another process gets in between, it finds the directories formatted, and one of the two fails to lock them."""
     metadata_dir = _known_name(directories, metadata_dir or directories[0])
     for directory in [*directories, metadata_dir]:
         with contextlib.suppress(DiskError):  # `identify` reports it
@@ -184,7 +181,7 @@ def claim_directories(
 
 
 def _refuse_other_accents(disk: Disk, name: str, directory: str) -> None:
-    """macOS stores é as two characters, and Linux takes that for another name. Raises `ConfigError`, DiskError."""
+    """Raise `ConfigError` if the directory exists in another Unicode form: macOS stores é as two characters."""
     for form in ("NFC", "NFD"):
         other = unicodedata.normalize(form, directory)
         if other != directory and disk.exists(other):
@@ -281,7 +278,7 @@ def _holder_of_metadata(found: Mapping[str, _Content]) -> str | None:
 
 
 def _refuse_wrong_place(disk: Disk, directory: str, found: Mapping[str, _Content]) -> None:
-    """A directory of a new node whose name shows that the data is elsewhere. Raises `ConfigError`."""
+    """Raise `ConfigError` if the parent of a new directory has the data of a node."""
     above, slash, _ = directory.rpartition("/")
     if above not in found and disk.exists(f"{above}{slash}{META_PROPERTIES}"):
         raise ConfigError(
@@ -291,7 +288,7 @@ def _refuse_wrong_place(disk: Disk, directory: str, found: Mapping[str, _Content
 
 
 def _trace_of_cluster(found: Mapping[str, _Content], failed: Mapping[str, str]) -> str:
-    """What shows that a node without metadata had some; empty if nothing does."""
+    """Describe the evidence that a node without metadata once had some; empty if there is none."""
     for directory, content in found.items():
         if content.partitions:
             return (
@@ -312,10 +309,9 @@ def _trace_of_cluster(found: Mapping[str, _Content], failed: Mapping[str, str]) 
 
 
 def join_cluster(disk: Disk, identity: NodeIdentity, cluster_id: str) -> None:
-    """Note in the directories to which cluster the node belongs, once its metadata is on disk.
+    """Write the cluster id to each `meta.properties`, once the metadata is on disk.
 
-    Why not earlier: a directory of a cluster without any metadata has lost it. One that cannot be written now gets its
-    note at the next start."""
+    Not earlier, because a cluster id without metadata counts as a loss. A failed write is retried at the next start."""
     for directory in {*identity.directory_ids, identity.metadata_dir}:
         try:
             meta = _read_meta(disk, directory)
@@ -333,7 +329,7 @@ def _initialise(disk: Disk, directory: str, meta: _Meta) -> None:
 
 
 def _look_at(disk: Disk, directory: str, *, is_log_dir: bool) -> _Content:
-    """What is in a directory. Raises `ConfigError` for one that belongs to something else, DiskError."""
+    """Inspect a directory. Raises `ConfigError` if it belongs to something else, DiskError."""
     names = disk.listdir(directory)
     if any(trace in names for trace in _KAFKA_TRACES):
         raise ConfigError(
@@ -353,12 +349,12 @@ def _look_at(disk: Disk, directory: str, *, is_log_dir: bool) -> _Content:
 
 
 def _others(names: Sequence[str]) -> Set[str]:
-    """What is not the node's unless `meta.properties` says that the directory is."""
+    """The names that a directory without `meta.properties` must not contain."""
     return {name for name in names if not name.startswith(".")}.difference(_ALLOWED, [META_PROPERTIES])
 
 
 def _refuse_foreign_files(disk: Disk, directory: str, names: Sequence[str]) -> None:
-    """A directory without an identity holds nothing that is not the node's. Raises `ConfigError`."""
+    """Raise `ConfigError` if a directory without `meta.properties` has files that are not this node's."""
     for name in sorted(names):
         if disk.exists(f"{directory}/{name}/{META_PROPERTIES}"):
             raise ConfigError(
@@ -373,7 +369,7 @@ def _refuse_foreign_files(disk: Disk, directory: str, names: Sequence[str]) -> N
 
 
 def _read_meta(disk: Disk, directory: str) -> _Meta | None:
-    """The identity in a directory, None if it has none. Raises `ConfigError` for one that is damaged, DiskError."""
+    """Read a directory's `meta.properties`; None if it has none. Raises `ConfigError` if damaged, DiskError."""
     try:
         text = text_files.decode(_checked(directory, disk.read(f"{directory}/{META_PROPERTIES}")))
         text_files.checked(re.sub(r"(?m)^#.*", "", text))
@@ -385,7 +381,7 @@ def _read_meta(disk: Disk, directory: str) -> _Meta | None:
 
 
 def _checked(directory: str, data: bytes) -> bytes:
-    """The same bytes. Raises `ConfigError` when they are not those that were written; without a checksum all are."""
+    """Return `data` if its checksum is right or absent. Raises `ConfigError` otherwise."""
     told, mark, crc = data.rpartition(_CRC_LINE)
     if mark and crc.strip() != _crc_of(told):
         raise ConfigError(

@@ -1,9 +1,8 @@
-"""What this node may lack at its start although it has acknowledged it.
+"""Finds the topics of which this broker may have lost acknowledged records, to report them when it registers.
 
-Decides which topics the controller hears of when the node registers: those whose records were acknowledged before they
-were synced (`flush.messages` above 1), where the page cache with the last of them is gone; and those with a log whose
-whole directory is missing. Another replica may have these records, so the controller takes this one out of the ISR and
-the eligible leaders first. Smaller losses are found when a log is loaded (`damaged`).
+These are topics with `flush.messages` above 1 after the page cache was lost, and topics with a missing partition
+directory. Another replica may have the records, so the controller first removes this one from the ISR and the eligible
+leader replicas. Smaller losses are found when a log is loaded (`partition/damaged_replica`).
 
 The present configs count. A topic whose `flush.messages` was set to 1 while this node was down is not found.
 """
@@ -26,7 +25,7 @@ def topics_that_may_lack_records(
     node_id: int,
     log_config: Callable[[str], LogConfig],
 ) -> list[bytes]:
-    """Their ids."""
+    """Return the ids of the topics whose local replicas may lack acknowledged records."""
     has_lost_logs = any(log_dir.lost_names for log_dir in log_dirs.dirs)
     if not log_dirs.have_lost_writes and not has_lost_logs:
         return []

@@ -1,4 +1,4 @@
-"""When the logs are looked after: the timer that `storage.log_schedule` asks for and does not own."""
+"""Runs the periodic work of logs, such as retention, at the times that `storage/manager/log_schedule` computes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _HANG_CHECK_S: Final = 1.0
 
 
 class LogMaintenance:
-    """Runs what is due. The logs speak wall-clock time (their files carry it), timers are monotonic."""
+    """The timer and the task for the periodic work of logs. It converts their wall-clock times to monotonic ones."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class LogMaintenance:
         self._is_stopped = False
 
     def schedule(self, due_ms: int) -> None:
-        """A log wants to be looked after at `due_ms` (wall clock)."""
+        """Run the maintenance at the wall-clock time `due_ms`, or earlier."""
         self._timer.schedule(self._monotonic(due_ms))
 
     def start(self) -> None:
@@ -79,7 +79,7 @@ class LogMaintenance:
 
 
 async def run_in_worker(log_dir: LogDirectory, blocking: BlockingJob) -> None:
-    """Return early if the disk hangs. The caller then goes on with the other directories."""
+    """Run a blocking job in the directory's thread. Return early if the disk hangs, so that other disks go on."""
     ended = asyncio.get_running_loop().create_future()
 
     def on_done(error: Exception | None) -> None:

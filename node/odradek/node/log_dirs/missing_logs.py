@@ -1,13 +1,12 @@
-"""Logs that this node had and does not find: their disk is not mounted, or `log.dirs` leaves their directory out.
+"""Detects at the start that logs are missing, because a disk is not mounted or `log.dirs` omits their directory.
 
-Decides whether the node may start without them. An empty mount point looks like a new disk, so the node keeps notes
-beside its metadata of the logs that it has in other directories. A log that was never written has no note, and nothing
-of it is lost. Without notes (data of a release that kept none, or a new disk for the metadata) the directories count
-that the metadata has for the replicas.
+An empty mount point looks like a new disk, so the node lists the logs of its other directories in a file beside its
+metadata. A log that was never written is not listed, as it has nothing to lose. Without that file (data of an older
+release, or a new metadata disk), the directory assignments in the metadata count.
 
-Partitions with other replicas are filled by those. The only replica of a partition would go on, empty, and its records
-would disappear from view: the node refuses to start, unless the operator has given the directory up by its id. An
-option without the id would stay in a script, and hide the data of the next disk that is not mounted.
+A partition with other replicas is copied from those. An only replica would go on empty, so the node refuses to start
+unless the operator has given the directory up by its id. An option without the id would stay in a script, and hide the
+data of the next disk that is not mounted.
 """
 
 from __future__ import annotations
@@ -31,13 +30,13 @@ log = logging.getLogger(__name__)
 
 
 class KnownLog(NamedTuple):
-    """A log of this node, in the directory with that id."""
+    """A log that this node should have, with the id of its log directory."""
 
     name: str
     topic_id: bytes
     directory_id: bytes
     is_only: bool = False
-    """No other node has a replica; the notes do not say it."""
+    """Whether no other node has a replica. This is not stored in the file."""
 
 
 def look_for_missing_logs(
@@ -48,7 +47,7 @@ def look_for_missing_logs(
     node_id: int,
     given_up: Collection[str],
 ) -> None:
-    """Compare what the cluster has on this node with what is here, and have new logs noted from now on.
+    """Compare the replicas that the metadata assigns to this node with the logs on disk, and list new logs.
 
     `given_up`: ids of directories. Raises ConfigError where records would disappear from view, DiskError."""
     ids = identity.directory_ids
@@ -83,7 +82,7 @@ def look_for_missing_logs(
 
 
 class LogNotes:
-    """A file with a line for each log. A later line for a name replaces an earlier one."""
+    """The file that lists the logs outside the metadata directory, one a line. A later line for a name wins."""
 
     def __init__(self, disk: Disk, folder: str) -> None:
         self._disk = disk
@@ -91,7 +90,7 @@ class LogNotes:
         self._text: str | None = None
 
     def read(self) -> dict[str, KnownLog] | None:
-        """By name; None without a file. A line that a power cut left incomplete does not count. Raises DiskError."""
+        """Return the logs by name, or None without a file. A line torn by a power cut is ignored. Raises DiskError."""
         try:
             text = self._text = self._disk.read(self._path).decode("ascii", "replace")
         except MissingFileError:
@@ -99,13 +98,13 @@ class LogNotes:
         return {one.name: one for line in text.splitlines(keepends=True) if (one := _parse(line)) is not None}
 
     def write(self, logs: Iterable[KnownLog]) -> None:
-        """Replace what was read, durably. Raises DiskError."""
+        """Replace the file durably, if its content changes. Raises DiskError."""
         text = "".join(map(_format, logs))
         if text != self._text:
             replace_file(self._disk, self._path, text.encode("ascii"))
 
     def add(self, directory_id: bytes, name: str, topic_id: bytes) -> Sequence[Syncable]:
-        """Note one more log, in a file that is there; what has to be synced for it. Raises DiskError."""
+        """Append a log to the existing file, and return what has to be synced. Raises DiskError."""
         file = self._disk.open(self._path)
         try:
             file.append([_format(KnownLog(name, topic_id, directory_id)).encode("ascii")])

@@ -1,8 +1,7 @@
-"""Log directories: what is in them, and moving a replica from one to another while it is served.
+"""Serves DescribeLogDirs and AlterReplicaLogDirs, which moves a replica to another disk while it is in use.
 
-Decides: which moves are refused, how many run at once and how fast (`replica.alter.log.dirs.io.max.bytes.per.second`).
-How a log is copied and changes places is the storage's (`future_log`, `LogDirs.finish_move`). A move lasts as long as
-the process: one that a stop or a crash has interrupted is asked for again.
+Moves are limited in number and by `replica.alter.log.dirs.io.max.bytes.per.second`. `storage/manager/future_log` copies
+the log. A move that a stop or a crash has interrupted must be requested again.
 
 Source: KIP-113; Kafka 4.3 ReplicaManager.alterReplicaLogDirs, compared.
 """
@@ -29,18 +28,16 @@ from odradek.storage.manager.log_dirs import DescribedDir, LogDirs
 
 MOVES_AT_ONCE: Final = 2
 STEP_BYTES: Final = 512 * 1024
-"""Copied before the loop may do something else: about a millisecond."""
+"""A move copies this much before it yields to the event loop, which takes about a millisecond."""
 _UNIQUE_LENGTH: Final = 32
 
 log = logging.getLogger(__name__)
 
 
 class LogDirsService:
-    """`topics` gives every topic of the metadata. `unique` makes 32 characters that no other move has; `rate` is in
-    bytes per second, for all moves. `on_moved` is called for each log after its move.
+    """Describes the log directories and moves replicas between them. Paths are absolute, as Kafka's tools expect.
 
-    Directories are reported and named by their absolute paths, as Kafka's tools want it.
-    """
+    `unique` returns 32 characters that no other move has. `rate` is in bytes per second, for all moves together."""
 
     def __init__(
         self,
@@ -71,7 +68,7 @@ class LogDirsService:
     def _add_unwritten(
         self, directories: Sequence[DescribedDir], wanted: Collection[tuple[str, int]] | None
     ) -> Steps[None]:
-        """Replicas without a log, which is made when it is first written to: they are empty, where it will be."""
+        """Add the replicas that have no log yet, with size 0, to the directory where their first write will go."""
         by_path = {log_dir.path: log_dir.partitions for log_dir in directories if log_dir.online}
         known: defaultdict[str, set[int]] = defaultdict(set)
         for log_dir in directories:
@@ -150,7 +147,7 @@ class LogDirsService:
         await asyncio.gather(*self._moves, return_exceptions=True)
 
     async def _carry_out(self, future: FutureLog) -> None:
-        """The task boundary of a move: whatever happens to it, the log goes on."""
+        """Run one move to its end. If the move fails, the partition keeps its old log."""
         source, path = future.source, future.target.path
         try:
             async with self._turns:
@@ -175,6 +172,6 @@ class LogDirsService:
         self._on_moved(moved)
 
     def _fail_if_lost(self, source: PartitionLog) -> None:
-        """The old log had to be given up before the new one could be used: what waits for it is answered."""
+        """Fail the waiting requests if the old log went offline before the new one could be used."""
         if source.is_offline:
             self._replicas.on_log_dir_failure([source])

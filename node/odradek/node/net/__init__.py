@@ -1,4 +1,4 @@
-"""Sockets of the Kafka protocol, without TLS or SASL: listeners, flow control, and connections to other nodes.
+"""The sockets of the Kafka protocol, without TLS or SASL: listeners, flow control, and connections to other nodes.
 
-Start with `listener` and `connection`; `peer` is the client's side.
+Start with `listener`, the server's side. `peer` is the client's side.
 """

@@ -1,8 +1,4 @@
-"""Requests to the controller listener of another node, in Kafka's protocol over the connection that Raft has to it.
-
-Decides how a node of an earlier release is asked: at its endpoint for other brokers, because its controller listener
-takes Raft's messages alone. Decides also whether a node is there at all. Does not decide which node is asked.
-"""
+"""Sends Kafka requests to the controller listener of another node, over the connection that Raft has to it."""
 
 from __future__ import annotations
 
@@ -22,7 +18,10 @@ from odradek.raft.ports import Address, CannotBeAskedError, NotAskedError
 
 
 class ControllerRequests:
-    """`ask` and `address_of` are those of `LocalQuorum`. `brokers` asks the nodes of an earlier release."""
+    """The client for requests to other controllers. `ask` and `address_of` are the methods of `Quorum`.
+
+    A node of an earlier release is asked through `brokers`, because its controller listener takes only Raft messages.
+    """
 
     def __init__(
         self,
@@ -35,7 +34,7 @@ class ControllerRequests:
         self._brokers = brokers
 
     async def request(self, node_id: int, message: Message, version: int, timeout_ms: int) -> Message:
-        """The answer of `node_id`. Raises PeerUnavailableError or another ConnectionError, TimeoutError."""
+        """Send a request and return the response. Raises PeerUnavailableError, other ConnectionErrors, TimeoutError."""
         frame = await slices.run(encode_request(message, version, CLIENT_ID))
         try:
             answer = await self._ask(node_id, frame, timeout_ms)
@@ -46,8 +45,5 @@ class ControllerRequests:
         return await slices.run(decode_response(answer, api_key_of(message), version))
 
     async def is_listening(self, node_id: int) -> bool:
-        """False only if the controller listener of `node_id` refuses a connection: the process is gone.
-
-        Why that listener: clients alone may be able to reach the others.
-        """
+        """False only if the node's controller listener refuses connections. Other listeners may be unreachable."""
         return await self._probes.is_listening(node_id)

@@ -14,10 +14,12 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLi
 from odradek.proto.kafka.frames import FrameReader, keep
 
 Cost = Callable[[memoryview, int], tuple[int, str]]
-"""Takes the beginning of a frame and its size. Returns the size and the kind of its reservation."""
+"""Takes the beginning of a frame and its size. Returns the size and the kind of its memory reservation."""
 
 
 class Inbox:
+    """The memory reservations for the large requests of one connection."""
+
     def __init__(self, memory: MemoryLimit, cost: Cost, on_room: Callable[[], None]) -> None:
         self._memory = memory
         self._cost = cost
@@ -46,7 +48,7 @@ class Inbox:
         return True
 
     def on_answered(self, count: int) -> None:
-        """So many requests of the connection have their response."""
+        """Release the memory of the connection's first `count` requests, which have their responses."""
         while self._in_work and self._in_work[0][0] < count:
             self._in_work.popleft()[1].release()
 

@@ -1,7 +1,4 @@
-"""The limits of a listener's connections and of their memory, from the settings of the node.
-
-Decides: which addresses `max.connections.per.ip.overrides` is about; a host name stands for all of its addresses.
-"""
+"""Builds a listener's connection limits and the node's memory limit from the settings."""
 
 from __future__ import annotations
 
@@ -19,11 +16,10 @@ UNLIMITED = 2**31 - 1
 
 @dataclass(frozen=True, slots=True)
 class ConnectionLimits:
-    """`max.connections`, `max.connections.per.ip`, `connections.max.idle.ms`, `socket.request.max.bytes`.
+    """A listener's limits: `max.connections` and its variants, idle time, request size and connection rate.
 
-    `by_address`: where the limit of one address differs. `connections_max` and `rate_max` are for all listeners of
-    the node together. They never refuse or delay a connection of the listener that `is_protected`.
-    """
+    `by_address` has the per-IP overrides. `connections_max` and `rate_max` are for all listeners of the node together.
+    They never refuse or delay a connection of the inter-broker listener if it `is_protected`."""
 
     connections_max: int
     connections_per_ip_max: int
@@ -45,7 +41,9 @@ def memory_limit(config: NodeConfig) -> MemoryLimit:
 
 
 def connection_limits(config: NodeConfig, listener: str = "") -> ConnectionLimits:
-    """Raises `ConfigError` for a host name without an address. Waits for the name server, as Kafka does."""
+    """Read a listener's limits. A host name in the overrides stands for all of its addresses.
+
+    This waits for the name server, as Kafka does. Raises `ConfigError` for a host name without an address."""
     by_address: dict[str, int] = {}
     for host, most in config.max_connections_per_ip_overrides.items():
         try:

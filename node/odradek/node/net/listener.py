@@ -1,4 +1,8 @@
-"""One Kafka listener: its address, the limits of its connections, and what they share."""
+"""A Kafka listener and its accepted connections: connection limits, framing, flow control and orderly close.
+
+Bytes are received into one buffer per listener and cut into frames in place (`proto/kafka/frames`). A session gets each
+frame as a view that is valid only during the call.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ from odradek.storage.disk.descriptors import refusal
 from odradek.storage.log.region import RegionGoneError
 
 _RATE_WAIT_MS_MAX = 10_000
-"""Clients give a connection up after so long."""
+"""A connection is refused rather than delayed for longer than this, because clients would give up."""
 _CANDIDATES = 100
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
 _LARGE_READS_PER_TURN = 2
@@ -42,27 +46,27 @@ log = logging.getLogger(__name__)
 
 
 class PeerError(Exception):
-    """The peer broke the protocol above the framing: log once, close its connection."""
+    """The client broke the protocol above the framing. The connection is closed, with one log line."""
 
 
 class FrameHandler(Protocol):
-    """What a connection drives: one session of a Kafka client."""
+    """The session of one Kafka client, to which a connection passes its request frames."""
 
     def receive(self, frame: memoryview) -> bool:
         """Take one frame; False asks for no more until the session calls `KafkaConnection.resume`."""
 
     def unanswered(self) -> int:
-        """How many of the frames that it took have no response yet. Responses are in order."""
+        """The number of received frames that have no response yet. Responses are sent in order."""
 
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
-        """See `inbox.Cost`."""
+        """Return the size and kind of the memory reservation for a frame of `size` bytes that begins with `head`."""
 
     def closed(self) -> None:
-        """The connection is gone; nothing can be written."""
+        """Called when the connection is gone, so that nothing more can be written."""
 
 
 class _Rate:
-    """Of new connections. Its limit may change."""
+    """A token bucket for `max.connection.creation.rate`, which is replaced when the limit changes."""
 
     _bucket: TokenBucket | None = None
 
@@ -78,7 +82,7 @@ class _Rate:
 
 
 class NodeConnections:
-    """What the listeners of a node count together."""
+    """The connections of all listeners of a node, for the limits that apply to the whole node."""
 
     def __init__(self) -> None:
         self.of_clients: dict[KafkaConnection, None] = {}  # in the order of their coming
@@ -91,7 +95,7 @@ class NodeConnections:
 
 
 class _FewPerTurn:
-    """Calls `action` for up to `count` connections in each turn, in the order of `add`."""
+    """A queue that calls `action` for at most `count` connections in each turn of the event loop."""
 
     def __init__(self, count: int, action: Callable[[KafkaConnection], None]) -> None:
         self._count = count
@@ -99,7 +103,7 @@ class _FewPerTurn:
         self._waiting: deque[KafkaConnection] = deque()
 
     def add(self, connection: KafkaConnection) -> bool:
-        """True if it has to wait longer than for the next turn."""
+        """Queue a connection. True if it has to wait longer than for the next turn."""
         if not self._waiting:
             asyncio.get_running_loop().call_soon(self._take_turn)
         self._waiting.append(connection)
@@ -113,7 +117,7 @@ class _FewPerTurn:
 
 
 class SocketListener:
-    """One bound address and its connections."""
+    """Accepts connections on one address within the limits, and holds the buffer and counters that they share."""
 
     def __init__(
         self,
@@ -124,7 +128,7 @@ class SocketListener:
         throttle_ms: Callable[[str], int] = lambda host: 0,
         node: NodeConnections | None = None,
     ) -> None:
-        """`throttle_ms` counts a new connection against the quota of its address."""
+        """Create an unbound listener. `throttle_ms` counts a new connection against the quota of its address."""
         self.wrap: Callable[[KafkaConnection], asyncio.BaseProtocol] = lambda connection: connection
         """Gives the protocol of an accepted socket, such as TLS around the connection."""
         self._throttle_ms = throttle_ms
@@ -180,7 +184,6 @@ class SocketListener:
 
     @property
     def connection_count(self) -> int:
-        """Connections that are open now."""
         return len(self._connections)
 
     @property
@@ -221,7 +224,7 @@ class SocketListener:
         self._turn_reads = 0
 
     def admit(self, connection: KafkaConnection) -> bool:
-        """Count the connection in, or close it. It may have to wait for its first request."""
+        """Register a new connection, or close it and return False. A rate limit may delay its first request."""
         loop, limits = asyncio.get_running_loop(), self.limits
         if (reason := self._refusal(connection)) is not None:
             self._refuse(connection, reason)
@@ -253,7 +256,7 @@ class SocketListener:
         return True
 
     def _refusal(self, connection: KafkaConnection) -> str | None:
-        # Why while some are left: without any, libuv closes what it accepts and says nothing.
+        # Refuse while some file descriptors are left: without any, libuv silently closes what it accepts.
         if (scarce := refusal(connection.descriptor)) is not None:
             return scarce
         limits = self.limits
@@ -293,7 +296,10 @@ class SocketListener:
 
 
 class KafkaConnection(asyncio.BufferedProtocol):
-    """One accepted socket."""
+    """One accepted socket, which passes request frames to its session and writes the responses.
+
+    Reading stops while the session is busy, a request waits for memory (`inbox`), or a response waits for the client
+    (`outbox`). A connection that is silent for `connections.max.idle.ms` is closed."""
 
     __slots__ = (
         "_active",
@@ -360,14 +366,14 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self.connected_ms = 0
         self.liveness: ClientLiveness | None = None
         self.principal = "User:ANONYMOUS"
-        """TLS and the login set it."""
+        """The client's principal, which TLS or the SASL login sets."""
         self.is_token_login = False
 
     # -- asyncio's side
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        # Why: asyncio's own writelines never tells the protocol to pause before 3.12.9 and 3.13.2 (CVE-2024-12254).
+        # asyncio's own writelines never tells the protocol to pause before 3.12.9 and 3.13.2 (CVE-2024-12254).
         self._has_writelines = type(transport).__module__.startswith(("uvloop", "odradek"))
         accepted = transport.get_extra_info("socket")
         self.descriptor = accepted.fileno() if accepted else -1
@@ -475,10 +481,9 @@ class KafkaConnection(asyncio.BufferedProtocol):
                 self.close()  # a half-closed peer has all its answers
 
     def release_when_sent(self, reservation: MemoryClaim) -> None:
-        """For the response that was written last. The outbox counts its bytes, but the reservation keeps its place.
+        """Keep the reservation of the last response, with size 0, until the outbox has sent that response.
 
-        Otherwise each slow reader in turn would get the one reservation that may exceed the memory limit.
-        """
+        Otherwise each slow reader in turn would get the one reservation that may exceed the memory limit."""
         if self._outbox is None:
             reservation.release()
         else:
@@ -486,7 +491,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
             self._outbox.reservations.append(reservation)
 
     def resume(self) -> None:
-        """The session can take frames again."""
+        """Go on passing frames to the session, which is no longer busy."""
         self._busy = False
         self._drain()
 
@@ -510,7 +515,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
                 transport.close()
 
     def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
-        """The socket leaves the listener and speaks another protocol. The peer must be waiting for a response."""
+        """Detach the socket from the listener and give it to another protocol. The peer must be awaiting a response."""
         self._uncork()
         transport = self.transport
         if transport is None or transport.is_closing():
@@ -574,7 +579,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._settle()
 
     def _take_frames(self) -> bool:
-        """One step. True if there may be more."""
+        """Pass a few frames to the session. True if there may be more."""
         self._corked, self._corked_bytes = [], 0
         try:
             for _ in range(_FRAMES_PER_STEP):
@@ -702,7 +707,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self.abort()
 
     def _reject(self, error: Exception) -> None:
-        """The boundary of one connection's work: a protocol error or a bug costs it, not the node."""
+        """Log a protocol error or a bug and close this connection, so that the node goes on."""
         failure = str(error)
         if not isinstance(error, (FrameError, DecodeError, PeerError, RegionGoneError)):
             log.error("a request from %s failed", self.peer_host, exc_info=error)
@@ -714,7 +719,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self.close()
 
     def _idle_check(self) -> None:
-        """Runs once per idle period, not per request: a request only sets a flag."""
+        """Close the connection if it was idle. This runs once per idle period, so a request only sets a flag."""
         idle_ms_max = self._listener.limits.idle_ms_max
         if idle_ms_max < 0 or self.transport is None:
             return

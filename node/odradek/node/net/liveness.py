@@ -1,7 +1,9 @@
-"""Whether a client still waits for its responses, and when it last did. `requests/request_order` needs that.
+"""Asks the kernel whether a client is still connected, and whether it still reads its responses.
 
-The event loop reports a close only after all bytes before it, and not while reading is paused. So the kernel is asked.
-Source: `struct tcp_info` in linux/tcp.h.
+The event loop cannot tell. It reports a close only after all earlier bytes, and not while reading is paused. Linux
+reports a socket as writable only when a third of its buffer is free, which may be more than a megabyte.
+
+Source: tcp(7), and `struct tcp_info` in linux/tcp.h.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ _KERNEL_TICK_MS: Final = 10
 
 
 class ClientLiveness:
-    """Tracks the client of one connection or stream. Times are microseconds of the event loop's clock."""
+    """Tracks when a client was last connected, for `requests/request_order`. Times are µs of the loop's clock."""
 
     __slots__ = ("_began_us", "_is_over", "_seen_us", "_transport")
 

@@ -1,4 +1,4 @@
-"""The responses of one connection that its socket has not taken yet.
+"""Buffers the responses of one connection that its socket has not taken yet.
 
 They leave in pieces, as fast as the peer reads. Records are read from their file only for the piece that is next. So a
 consumer that asks for 50 MB and does not read costs one piece.
@@ -27,7 +27,7 @@ _PART_OBJECT_BYTES: Final = 100
 
 
 class Outbox:
-    """Its memory counts until `close`. `buffered_bytes` are in the transport already."""
+    """The queue of a connection's unsent response parts. It counts against the memory limit until `close`."""
 
     def __init__(self, memory: MemoryLimit, buffered_bytes: int) -> None:
         self.parts: deque[Part] = deque()
@@ -39,7 +39,7 @@ class Outbox:
         self.claim = MemoryClaim(memory)
         self.claim.hold(max(buffered_bytes, self._piece_bytes))
         self.reservations: list[MemoryClaim] = []
-        """See `Connection.release_when_sent`."""
+        """The reservations of the queued responses: see `KafkaConnection.release_when_sent`."""
 
     def close(self) -> None:
         for claim in self.claim, *self.reservations:
@@ -51,7 +51,7 @@ class Outbox:
         self.claim.hold(self.claim.size + copied + _PART_OBJECT_BYTES * len(parts))
 
     def next_piece(self, on_ready: Callable[[], None]) -> tuple[list[Buffer], bool]:
-        """With True if the rest waits for the disk, and `on_ready` follows. Raises RegionGoneError."""
+        """Return the next buffers, and whether the rest awaits the disk and `on_ready`. Raises RegionGoneError."""
         parts, room = self.parts, self._piece_bytes
         piece: list[Buffer] = []
         while parts and room and len(piece) < _PIECE_PARTS_MAX:

@@ -1,7 +1,7 @@
-"""The host under which others find a node that listens on every address and advertises none.
+"""Chooses the host name to advertise for a listener that binds all interfaces and has no advertised address.
 
-Decides: the name of the machine, as in Apache Kafka (`Utils.getCanonicalHostName`), when there are other nodes; a
-container's name is known to the others in its network. A node on its own is on the machine of its clients.
+In a cluster that is the machine's name, as in Kafka (`Utils.getCanonicalHostName`), which also works between containers
+of one network. A standalone node uses localhost.
 """
 
 from __future__ import annotations

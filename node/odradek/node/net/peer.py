@@ -1,13 +1,8 @@
-"""Requests of this node to other brokers, in the Kafka protocol: connections that are kept, one request on each at a
-time.
+"""Sends Kafka requests from this node to other brokers, over a pool of connections.
 
-A node answers the requests of a connection in order, and some of them wait long (a fetch, a topic creation), so
-requests that are under way together travel on connections of their own; those that are done wait for the next.
-Decides nothing about what is asked; retrying is the caller's. A request that timed out takes its connection with it,
-because its answer would be taken for that of the next.
-
-What `request` returns is valid for as long as it is held: frames that arrive in the shared buffer are copied, larger
-ones have a buffer of their own.
+A broker answers the requests of a connection in order, and some wait long (Fetch, CreateTopics). So each connection has
+one request in flight. A timeout closes the connection, because the late response would be taken for the next one. The
+caller retries. A response stays valid as long as it is held: it never refers to the shared receive buffer.
 """
 
 from __future__ import annotations
@@ -36,7 +31,7 @@ CLIENT_ID = "odradek"
 _RECEIVE_BUFFER_BYTES = 256 * 1024
 _FRAME_BYTES_MAX = 1024 * 1024 * 1024
 _TURN_BYTES_MAX = 1024 * 1024
-"""Of a response, in one turn. libuv would read 32 buffers, and fresh memory can take 3 ms for each MB."""
+"""The bytes of a response read in one turn. libuv would read 32 buffers, and fresh memory can take 3 ms a MB."""
 _IDLE_PER_PEER_MAX = 32
 
 
@@ -45,7 +40,7 @@ class PeerUnavailableError(ConnectionError):
 
 
 class PeerNotReachedError(PeerUnavailableError):
-    """There was no connection: nothing was sent."""
+    """No connection to the node could be made, so the request was not sent."""
 
 
 def api_key_of(message: Message) -> ApiKey:
@@ -55,13 +50,13 @@ def api_key_of(message: Message) -> ApiKey:
 
 
 def encode_request(message: Message, version: int, client_id: str | None) -> Steps[bytes]:
-    """A request from its header on, to travel inside another message."""
+    """Encode a request with its header but without the size prefix, to be sent inside another message."""
     header = RequestHeader(int(api_key_of(message)), version, 0, client_id)
     return b"".join((yield from request_frame_steps(header, message)))[4:]
 
 
 def decode_response(frame: Buffer, key: ApiKey, version: int) -> Steps[Message]:
-    """The response to such a request. Raises PeerUnavailableError."""
+    """Decode the response to a request of `encode_request`. Raises PeerUnavailableError."""
     try:
         _, position = decode_response_header(frame, int(key), version)
         return (yield from decode_steps(response_class(key), version, memoryview(frame), position))
@@ -70,7 +65,7 @@ def decode_response(frame: Buffer, key: ApiKey, version: int) -> Steps[Message]:
 
 
 class PeerConnection(asyncio.BufferedProtocol):
-    """One connection to one node."""
+    """A client connection to another node, with at most one Kafka request in flight."""
 
     def __init__(self, buffer: memoryview) -> None:
         self._reader = FrameReader(buffer, _FRAME_BYTES_MAX)
@@ -123,7 +118,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         client_id: str = CLIENT_ID,
         claim: MemoryClaim | None = None,
     ) -> Message:
-        """Raises PeerUnavailableError, TimeoutError; then the connection is closed."""
+        """Send a request and return the response. Closes and raises on PeerUnavailableError and TimeoutError."""
         assert self._answer is None, "one request at a time"
         key = api_key_of(message)
         self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
@@ -152,7 +147,7 @@ class PeerConnection(asyncio.BufferedProtocol):
             self._answer = self._claim = None
 
     def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
-        """The socket speaks another protocol from here on. The other node must not have sent any of it yet."""
+        """Give the socket to another protocol. The other node must not have sent anything in that protocol yet."""
         transport, self._transport = self._transport, None
         if transport is None:
             raise PeerUnavailableError("the connection is closed")
@@ -180,7 +175,7 @@ class PeerConnection(asyncio.BufferedProtocol):
 
 
 class Peers:
-    """Connections to all other nodes, made when they are needed. `resolve` gives the address of a node."""
+    """The pool of connections to other nodes, opened on demand. `resolve` returns the address of a node."""
 
     def __init__(
         self,
@@ -189,8 +184,9 @@ class Peers:
         connect_timeout_ms: int = 2_000,
         handshake_id: str = "",
     ) -> None:
-        """Only `is_listening` needs no `connect`. `handshake_id` is the client id of this broker: see
-        `requests/context`."""
+        """Create the pool. `handshake_id` is the client id that marks a broker: see `requests/context`.
+
+        A pool that is used only for `is_listening` needs no `connect`."""
         self._handshake_id = handshake_id
         self._open = connect
         self._resolve = resolve
@@ -209,10 +205,9 @@ class Peers:
         client_id: str = CLIENT_ID,
         claim: MemoryClaim | None = None,
     ) -> Message:
-        """The answer of `node_id`, asked on behalf of `client_id`. Raises PeerUnavailableError, TimeoutError.
+        """Send a request to `node_id` and return the response. Raises PeerUnavailableError, TimeoutError.
 
-        Its bytes are added to `claim` as they arrive, without waiting for room. The caller releases them.
-        """
+        The response's bytes are added to `claim` as they arrive, without waiting for room. The caller releases them."""
         address = self._resolve(node_id)
         if address is None:
             raise PeerNotReachedError(f"node {node_id} has not registered an address")
@@ -247,7 +242,7 @@ class Peers:
         return True
 
     def close(self) -> None:
-        """Requests under way fail with PeerUnavailableError."""
+        """Close all connections. Requests in flight fail with PeerUnavailableError."""
         self._is_closed = True
         for connection in [*self._busy, *(one for idle in self._idle.values() for one in idle)]:
             connection.close()

@@ -1,11 +1,11 @@
-"""Answers the writes that wait in a partition, when they are safe.
+"""Acknowledges the writes that wait in a partition, as soon as they cannot be lost.
 
-Below the high watermark a record is on every replica that the controller may elect, whatever it has decided meanwhile
-(`replica`). So `acks=all` needs no lease. An unclean election loses such a record whenever it was acknowledged.
+`acks=all` needs no lease: a record below the high watermark is on every replica that the controller may elect, whatever
+it has decided meanwhile (`replica`). An unclean election loses such a record whenever it was acknowledged.
 
-A record on this node's disk alone is safe only while no other node leads. So `acks=1` waits for the lease. An error
-instead would make the producer send again what this leader keeps. A node that was fenced gets no lease before its
-partitions know of the fence, and that fails what waits in them.
+`acks=1` waits for the broker's lease, because a record on this disk alone is safe only while no other broker leads. An
+error instead would make the producer resend what this leader keeps. A fenced broker gets no lease before its partitions
+know of the fence, which fails their waiting writes.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _UNPAUSED_STEPS: Final = 24
 
 
 class Acknowledgements:
-    """Decides when a waiting write is answered. `updates`: changes of the image that some partitions still lack."""
+    """Completes waiting writes, or fails them if a metadata change in `updates` has ended the leadership."""
 
     def __init__(self, node_id: int, ports: ReplicationPorts, updates: SerialQueue) -> None:
         self._node_id = node_id
@@ -61,7 +61,7 @@ class Acknowledgements:
                 waiter.on_passed(partition)
 
     def _is_deposed(self, partition: LocalPartition) -> bool:
-        """Whether an image that has not reached the partition yet has ended its leadership."""
+        """Whether a metadata image that has not reached the partition yet has ended this broker's leadership."""
         topic = self._ports.image().topic(partition.topic)
         if topic is None or topic.topic_id != partition.topic_id:
             return True

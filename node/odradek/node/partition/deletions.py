@@ -1,8 +1,4 @@
-"""Deletes the partitions of deleted topics in slices.
-
-The work has a queue of its own, so that a change of leader does not wait for it. Work that pauses is noted on disk
-(`storage.deleted_topics`), so that the next start completes it after a stop or a kill.
-"""
+"""Removes the logs of deleted topics from this broker, in time slices so that requests are served meanwhile."""
 
 from __future__ import annotations
 
@@ -17,6 +13,11 @@ from odradek.storage.manager.deleted_topics import DeletedTopics
 
 
 class TopicDeletions:
+    """The queue of topics whose partitions still have to be deleted on this broker.
+
+    The queue is separate, so that a change of leader does not wait for it. A deletion that pauses is noted on disk
+    (`storage/manager/deleted_topics`), so that the next start completes it after a stop or a kill."""
+
     def __init__(
         self,
         notes: DeletedTopics,
@@ -34,7 +35,7 @@ class TopicDeletions:
         self._is_noted = True
 
     def resume(self) -> None:
-        """Complete the deletions of the last process."""
+        """Complete the deletions that the previous run of this node left unfinished."""
         self._queue.add(self._notes.discard_all())
 
     def add(self, topics: Sequence[TopicImage]) -> None:
@@ -48,7 +49,7 @@ class TopicDeletions:
             self._is_noted &= self._notes.note((topic.name, topic.topic_id) for topic in topics)
 
     def purge(self, topic: str, index: int) -> None:
-        """Delete the partition if it is left of a deleted topic. A new topic of that name must not find it."""
+        """Delete the partition now if it belongs to a deleted topic. A new topic of that name must not find it."""
         if (count := self.pending.get(topic)) is None:
             return
         if topic not in self._purged:

@@ -1,14 +1,11 @@
-"""Who is in sync: what a leader knows of each follower, and which in-sync set it wants the controller to record. Pure.
+"""The leader's view of each follower's progress, and the ISR changes that it proposes to the controller.
 
-A follower's log end offset is the offset it fetches from: it asks for the next record only when it has what lies
-before, on stable storage where the topic wants that. It is caught up while that offset is the leader's log end, or
-was so at some moment of the last `replica.lag.time.max.ms`; a follower that keeps fetching what was the end when it
-last asked counts as caught up at that time, however fast the end moves.
+A follower's log end offset is its fetch offset: it fetches on only when it has all earlier records, on disk if the
+topic requires that. It is caught up if that offset was the leader's log end at some time in the last
+`replica.lag.time.max.ms`. If it reaches what was the log end at its previous fetch, it was caught up at that time.
 
-Does not decide the high watermark (`replica`) nor when anything is sent (`isr_publisher`).
-
-Invariants: one proposal at a time; until its answer or a newer image is here, every replica of the old and of the
-proposed set counts as in sync (the maximal ISR), because the controller may have recorded either.
+Invariants: a partition has one proposal at a time. Until the response or a newer metadata image arrives, the members of
+both the old and the proposed ISR count as in sync (the maximal ISR), because the controller may have either.
 
 Source: KIP-497 (AlterPartition), KIP-903 (broker epochs), Kafka's Replica and Partition.
 """
@@ -28,7 +25,7 @@ _LONG_AGO_MS: Final = -(2**62)
 
 
 class FollowerProgress:
-    """What the leader knows of one follower. Offsets of records, monotonic ms, broker epochs; -1 is unknown."""
+    """The leader's record of how far one follower has replicated. Times are monotonic ms; -1 means unknown."""
 
     __slots__ = (
         "broker_epoch",
@@ -51,14 +48,14 @@ class FollowerProgress:
         self.fetched_ms = _LONG_AGO_MS
         self.leader_end_at_fetch = UNKNOWN_OFFSET
         self.keeps_up = False
-        """Its last round got all that the leader had. One that was caught up a moment ago may lack gigabytes."""
+        """Whether its last fetch got all that the leader had. A follower caught up a moment ago may lack gigabytes."""
         self.is_joining = False
-        """Out of the ISR, but so close that the high watermark waits for it: it would never get in otherwise."""
+        """Outside the ISR, but so close that the high watermark waits for it. Otherwise it could never join."""
 
     def on_fetch(
         self, fetch_offset: int, log_start_offset: int, leader_end: int, now_ms: int, broker_epoch: int
     ) -> None:
-        """It asks from `fetch_offset` on, while the leader's log ends at `leader_end`."""
+        """Record a fetch of the follower from `fetch_offset`, while the leader's log ends at `leader_end`."""
         is_next_round = broker_epoch == self.broker_epoch and fetch_offset > self.log_end_offset >= 0
         self.keeps_up = fetch_offset >= (self.leader_end_at_fetch if is_next_round else leader_end)
         if fetch_offset >= leader_end:
@@ -72,12 +69,12 @@ class FollowerProgress:
         self.broker_epoch = broker_epoch
 
     def is_caught_up(self, leader_end: int, now_ms: int, lag_ms_max: int) -> bool:
-        """The deadline itself is still in time."""
+        """Whether the follower had all of the leader's records at most `lag_ms_max` ago."""
         return self.log_end_offset == leader_end or now_ms - self.caught_up_ms <= lag_ms_max
 
 
 class IsrMember(NamedTuple):
-    """`broker_epoch` is the one its last fetch came with, -1 before its first."""
+    """A replica in a proposed ISR, with the broker epoch of its last fetch (-1 before its first)."""
 
     broker_id: int
     broker_epoch: int
@@ -85,7 +82,7 @@ class IsrMember(NamedTuple):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class IsrProposal:
-    """An in-sync set for the controller to record, and the state of the partition that it starts from."""
+    """An ISR that the leader asks the controller to record, with the epochs that the change is based on."""
 
     leader_epoch: int
     partition_epoch: int
@@ -97,7 +94,7 @@ class IsrProposal:
 
 
 class IsrAnswer(NamedTuple):
-    """What the controller says to a proposal; the rest is the partition as it recorded it, if `error` is NONE."""
+    """The controller's AlterPartition result for one partition: an error, or the ISR and epochs that it recorded."""
 
     error: ErrorCode
     isr: tuple[int, ...] = ()
@@ -106,16 +103,16 @@ class IsrAnswer(NamedTuple):
 
 
 class IsrOutcome(Enum):
-    """What an answer means for the proposal."""
+    """What the leader has to do with its ISR proposal after the AlterPartition response."""
 
     APPLIED = "applied"
     REFUSED = "refused"
-    """Nothing was recorded: the set in force is what it was."""
+    """The controller recorded nothing, so the committed ISR is unchanged."""
     WAIT_FOR_IMAGE = "wait for the image"
-    """The leader's view is old, or its request was carried out before: the next image tells."""
+    """The leader's metadata is stale, or the change was applied before. The next metadata image shows which."""
     RETRY = "retry"
     OUTDATED = "outdated"
-    """The proposal is no longer that of this replica."""
+    """The replica has dropped the proposal meanwhile."""
 
 
 _REFUSALS: Final = frozenset((ErrorCode.OPERATION_NOT_ATTEMPTED, ErrorCode.INELIGIBLE_REPLICA))
@@ -132,7 +129,7 @@ _VIEW_IS_OLD: Final = frozenset(
 
 
 def outcome_of(error: ErrorCode) -> IsrOutcome:
-    """Protocol facts alone; whether the proposal still stands is the replica's to know."""
+    """Classify an AlterPartition error code. The replica checks whether the proposal is still current."""
     if error is ErrorCode.NONE:
         return IsrOutcome.APPLIED
     if error in _REFUSALS:
@@ -141,6 +138,6 @@ def outcome_of(error: ErrorCode) -> IsrOutcome:
 
 
 def lag_deadline_ms(followers: Sequence[FollowerProgress], leader_end: int, lag_ms_max: int) -> int | None:
-    """When the first of them will have been behind for too long; None while all have everything."""
+    """When the first of the followers will have lagged for too long; None while all are at the log end."""
     behind = [follower.caught_up_ms for follower in followers if follower.log_end_offset != leader_end]
     return min(behind) + lag_ms_max + 1 if behind else None

@@ -1,7 +1,4 @@
-"""One opened partition: its pure replica, its log, and who waits for it. A value that shells share; it decides nothing.
-
-A partition that is closed (deleted, moved away from this node) stays so: whoever held it looks its name up again.
-"""
+"""A partition that is open on this broker: its replica state, its log and the requests that wait for it."""
 
 from __future__ import annotations
 
@@ -20,12 +17,16 @@ from odradek.storage.log.purge_point import PurgePoint
 
 
 class OffsetWaiter(Protocol):
+    """A request that waits until a partition has passed an offset, such as a Produce with acks=all."""
+
     def on_passed(self, partition: LocalPartition) -> None: ...
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None: ...
 
 
 class LocalPartition:
-    """See the module. `appended_bytes` and `visible_bytes` only grow."""
+    """The state of one open partition, which Produce, Fetch and replication share.
+
+    A partition that was closed (deleted, or reassigned) stays closed: its holders must look it up again."""
 
     __slots__ = (
         "appended_bytes",
@@ -67,25 +68,24 @@ class LocalPartition:
         """The counters of its topic."""
         self.is_closed = False
         self.image: PartitionImage | None = None
-        """What the replica was last told of the metadata."""
+        """The partition's metadata that was last applied to the replica."""
         self.long_append: Steps[None] | None = None
         """An append that has paused. Other batches for this partition follow it."""
         self.appended_bytes = 0
         self.visible_bytes = 0
-        """Of what was appended since it was opened, at least what the high watermark has passed. What a fetch that
-        waits for many bytes counts by."""
+        """An upper bound of how many of `appended_bytes` are committed. Both only grow; `min_bytes` counts by them."""
         self.produce_waiters: OffsetWaiters[OffsetWaiter] = OffsetWaiters()
-        """Wait for the high watermark (acks=all)."""
+        """The writes that wait for the high watermark (acks=all)."""
         self.durable_waiters: OffsetWaiters[OffsetWaiter] = OffsetWaiters()
-        """Wait for this node's disk (acks=0 and 1)."""
+        """The writes that wait for this broker's disk (acks=0 and 1)."""
         self.start_waiters: OffsetWaiters[OffsetWaiter] = OffsetWaiters()
-        """Wait until no live replica has anything below an offset."""
+        """The DeleteRecords requests that wait until no live replica has records below an offset."""
         self.sent: dict[int, tuple[int, int]] = {}
         """For each follower: from which offset it was last sent records, and how often in a row."""
         self.is_lag_watched = False
-        """Whether somebody looks after followers that fall behind."""
+        """Whether `IsrManager` has scheduled a check for lagging followers."""
         self.on_durable: Callable[[LocalPartition], None] | None = None
-        """Hears when more of the log is durable, while it follows another replica."""
+        """On a follower: called when more of the log is on disk."""
 
     def __repr__(self) -> str:
         return f"{self.topic}-{self.index}"
@@ -97,10 +97,9 @@ class LocalPartition:
     def purge_point_for(self, follower_id: int, fetch_offset: int) -> PurgePoint | None:
         """The leader's purge point, if tombstones or markers may be missing from a follower's fetch offset on.
 
-        It may have the follower start over, so one that can be elected or join the ISR gets none: only committed
-        records are purged, and it has those. A new leader's high watermark may still be too low to tell. Nor does
-        one that has records which this log has lost.
-        """
+        A purge point can make the follower copy the whole log again. A follower that can be elected or join the ISR
+        gets none: only committed records are purged, and it has those. A new leader's high watermark may still be too
+        low to show that. A follower with records that this log has lost gets none either."""
         point, replica, partition_image = self.log.purge_point, self.replica, self.image
         if fetch_offset >= point.offset or 0 <= self.log.damaged_offset < fetch_offset:
             return None
@@ -116,8 +115,7 @@ class LocalPartition:
     def end_of_epoch(self, epoch: int) -> tuple[int, int]:
         """(epoch, end offset) of the largest leader epoch that is not above `epoch`; (-1, -1) when unknown.
 
-        A leader's epoch has begun, even if nothing was appended in it yet: what is in between ends where it began.
-        """
+        The leader's current epoch counts even if it has no records yet: earlier epochs end where it began."""
         replica = self.replica
         if replica.is_leader and epoch <= replica.leader_epoch:
             if epoch == replica.leader_epoch:

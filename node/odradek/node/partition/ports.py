@@ -1,4 +1,4 @@
-"""What the partitions of a node take from the layers above them."""
+"""The callbacks and shared objects that partitions and replication get from the rest of the node."""
 
 from __future__ import annotations
 
@@ -13,33 +13,34 @@ from odradek.proto.kafka.messages.controller import AlterPartitionRequest, Alter
 from odradek.storage.log_config import LogConfig
 
 AlterPartition = Callable[[AlterPartitionRequest], Awaitable[AlterPartitionResponse]]
-"""Asks the active controller. Raises ConnectionError, TimeoutError."""
+"""Sends AlterPartition to the active controller. Raises ConnectionError, TimeoutError."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicationPorts:
+    """What replication needs from the node: metadata, settings, clocks, and connections to other nodes."""
+
     image: Callable[[], MetadataImage]
     log_config: Callable[[str], LogConfig]
-    """The current settings of a topic."""
     throttle_rates: Callable[[], tuple[int, int]]
-    """Of replication, in bytes a second, as leader and as follower."""
+    """The replication throttles in bytes a second, as leader and as follower."""
     clock: Callable[[], int]
     """Wall-clock ms."""
     monotonic: Callable[[], int]
-    """The ms of the event loop."""
+    """The event loop's time in ms."""
     call_soon: Callable[[Callable[[], None]], object]
     new_timer: NewTimer
     is_lease_held: Callable[[], bool]
-    """Whether this node can be sure that the cluster still takes it for alive."""
+    """Whether this broker can be sure that the controller has not fenced it."""
     broker_epoch: Callable[[], int]
     peers: Peers
     memory: MemoryLimit
     alter_partition: AlterPartition
     on_leader_unreachable: Callable[[int], None]
-    """Hears of a leader that could not be reached, each time it was tried."""
+    """Called with a leader's id after each fetch that could not reach it."""
     directory_ids: Callable[[], Mapping[str, bytes]]
-    """Of the log directories that can be used, by path."""
+    """The ids of the online log directories, by path."""
     report_directory: Callable[..., None]
-    """`(topic id, partition, directory id, is_damaged=False)`: tells the controller where a replica is.
+    """Tells the controller where a replica is: `(topic id, partition, directory id, is_damaged=False)`.
 
-    A damaged replica counts as lost if there is another one to count on."""
+    A damaged replica counts as lost if another replica is electable."""

@@ -1,26 +1,22 @@
-"""The state of one replica of a partition: leader or follower, ISR, durable offsets, high watermark. Pure.
+"""The state machine of one replica of a partition: leader or follower, ISR and high watermark.
 
-The replica never touches the log: `replicas.py` and `follower.py` append, truncate and sync, and report it here. It
-reads the log's offsets from the `PartitionOffsets` that both share, and alone writes the high watermark there. The
-*image* is the metadata of the cluster as this node has applied it. It names the leader, the ISR and their epochs.
+The replica does no I/O: `Replicas` and `CatchUp` append, truncate and sync, and report it here. It reads the log's
+offsets from the `PartitionOffsets` that both share, and is the only writer of the high watermark there.
 
-Records below the *high watermark* are committed, and consumers may read them. It is the smallest durable end offset
-of
+Records below the high watermark are committed, and consumers may read them. It is the smallest durable end offset of
 
 * the leader itself. Only fsynced records count, so that a consumer never reads what a power cut can take back. In
   topics with `flush.messages` above 1 a record counts when it is appended, as in Kafka.
-* the followers in the ISR, in an ISR that is proposed, and those about to join. A follower fetches from an offset
-  only when it has everything before it on disk.
+* the followers in the ISR, in an ISR that is proposed, and those about to join. A follower fetches from an offset only
+  when it has everything before it on disk.
 
-The high watermark stands still while the controller could elect a replica that lacks the newest records: while the
-ISR is smaller than `min.insync.replicas`, while there are eligible leader replicas (KIP-966), and after a replica
-left the ISR until the metadata shows whether it became eligible. The controller may know another minimum than this
-node, because settings differ between nodes and metadata arrives late.
+The high watermark stands still while the controller could elect a replica that lacks the newest records: while the ISR
+is smaller than `min.insync.replicas`, while there are eligible leader replicas (KIP-966), and after a replica left the
+ISR until the metadata shows whether it became eligible. The controller may know another minimum than this node, because
+settings differ between nodes and metadata arrives late.
 
-Invariants: the high watermark is not above the log end, and goes back only with a truncation;
-leader epoch and partition epoch never go back.
-
-Source: Kafka's Partition; KIP-101, KIP-497, KIP-903, KIP-966.
+Invariants: the high watermark is not above the log end, and goes back only with a truncation. Leader epoch and
+partition epoch never go back. Source: Kafka's Partition; KIP-101, KIP-497, KIP-903, KIP-966.
 """
 
 from __future__ import annotations
@@ -43,7 +39,7 @@ from odradek.storage.log.partition_offsets import PartitionOffsets
 
 
 class Replica:
-    """State of one partition on this node. Offsets are record offsets; times are monotonic ms."""
+    """The role, ISR and high watermark of this broker's replica of one partition. Times are monotonic ms."""
 
     __slots__ = (
         "_awaits_image",
@@ -68,7 +64,7 @@ class Replica:
     def __init__(
         self, node_id: int, offsets: PartitionOffsets, high_watermark: int = 0, min_insync_replicas: int = 1
     ) -> None:
-        """`high_watermark`: that of the last checkpoint."""
+        """Start without a role, at the checkpointed `high_watermark`."""
         self.node_id = node_id
         self.min_insync_replicas = min_insync_replicas
         self.is_leader = False
@@ -77,9 +73,9 @@ class Replica:
         self.partition_epoch = -1
         self.isr: tuple[int, ...] = ()
         self.is_electable = True
-        """Whether this replica, as a follower, may be elected for what it holds."""
+        """On a follower: whether the replica is in the ISR or among the eligible leader replicas."""
         self.use_offsets(offsets, high_watermark)
-        # Of a leader:
+        # The state of a leader:
         self.epoch_start_offset = 0
         """Where the log ended when this replica became leader. A follower with less cannot be in sync."""
         self.followers: dict[int, FollowerProgress] = {}
@@ -87,14 +83,13 @@ class Replica:
         """The ids of the log directories that the replicas are in, by node, as far as the metadata has them."""
         self.proposal: IsrProposal | None = None
         self.has_enough_replicas = True
-        """Whether the ISR in force is as large as `min.insync.replicas` asks, of the replicas there are, here and for
-        the controller."""
+        """Whether the ISR meets `min.insync.replicas` (at most all replicas), here and at the controller."""
         self._counted: list[FollowerProgress] = []  # those the high watermark waits for
         self._has_eligible_others = False  # the controller may elect replicas that are not in sync
         self._awaits_image = False  # the ISR shrank: the next image says which replicas became eligible
 
     def use_offsets(self, offsets: PartitionOffsets, high_watermark: int) -> None:
-        """Go on with the offsets of a log that was loaded, or moved to another directory."""
+        """Switch to the offsets of a log that was loaded, or moved to another directory."""
         self.offsets = offsets
         offsets.high_watermark = min(max(high_watermark, offsets.log_start), offsets.log_end)
 
@@ -116,7 +111,7 @@ class Replica:
         )
 
     def become_leader(self, partition_image: PartitionImage, now_ms: int) -> bool:
-        """The image names this node leader. True when that is a new leadership, with an epoch of its own."""
+        """Apply metadata that names this broker the leader. True if the leadership or its epoch is new."""
         assert partition_image.leader == self.node_id, (
             f"{partition_image} does not name {self.node_id} leader"
         )
@@ -151,9 +146,9 @@ class Replica:
         return is_new
 
     def become_follower(self, partition_image: PartitionImage) -> bool:
-        """The image names another leader, none (-1), or this node although its log is damaged: then it follows none.
+        """Apply metadata under which this broker does not lead. True if the leader or its epoch has changed.
 
-        True when the leader or its epoch has changed."""
+        If the metadata names no leader, or this broker although its log is damaged, the replica follows nobody."""
         assert not self.is_outdated(partition_image), (
             f"epochs {self.leader_epoch}, {self.partition_epoch} back to {partition_image}"
         )
@@ -173,7 +168,7 @@ class Replica:
         return is_new
 
     def check_epoch(self, current_leader_epoch: int) -> ErrorCode:
-        """Fencing of a request by the leader epoch its sender knows (KIP-320); -1 does not ask."""
+        """Fence a request by the leader epoch that its sender knows (KIP-320). -1 skips the check."""
         if current_leader_epoch == -1 or current_leader_epoch == self.leader_epoch:
             return ErrorCode.NONE
         if current_leader_epoch < self.leader_epoch:
@@ -181,7 +176,7 @@ class Replica:
         return ErrorCode.UNKNOWN_LEADER_EPOCH
 
     def check_leader_epoch(self, current_leader_epoch: int) -> ErrorCode:
-        """The same of a request that only the leader may answer."""
+        """Check the leader epoch of a request that only the leader may answer, and that this replica leads."""
         if self.is_leader or (current_leader_epoch != -1 and current_leader_epoch != self.leader_epoch):
             return self.check_epoch(current_leader_epoch)
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -189,13 +184,13 @@ class Replica:
     # -- the log of this node
 
     def on_local_append(self, base_offset: int, now_ms: int) -> None:
-        """As a leader: the log, which ended at `base_offset`, has grown."""
+        """Record an append of the leader at `base_offset`."""
         for follower in self.followers.values():
             if follower.log_end_offset == base_offset:
                 follower.caught_up_ms = now_ms  # until now it had everything
 
     def on_replicated(self, leader_high_watermark: int) -> bool:
-        """As a follower: what the leader answered is in the log. True: HW advanced."""
+        """Take over the leader's high watermark after a follower's append. True if the high watermark advanced."""
         assert not self.is_leader, f"a leader of epoch {self.leader_epoch} replicates"
         known = min(leader_high_watermark, self.offsets.log_end)
         if known <= self.offsets.high_watermark:
@@ -204,20 +199,20 @@ class Replica:
         return True
 
     def on_truncated(self, log_end_offset: int) -> bool:
-        """The log was truncated or emptied, and ends here. True when records below the high watermark are gone."""
+        """Record that the log was truncated or emptied. True if records below the high watermark are gone."""
         assert not self.is_leader, f"a leader of epoch {self.leader_epoch} truncates"
         is_loss = log_end_offset < self.offsets.high_watermark
         self.offsets.high_watermark = min(self.offsets.high_watermark, log_end_offset)
         return is_loss
 
     def on_log_start_moved(self) -> None:
-        """Records are gone, which happens only to what was below the high watermark somewhere."""
+        """Raise the high watermark to the log start offset: only committed records are ever deleted."""
         self.offsets.high_watermark = max(self.offsets.high_watermark, self.offsets.log_start)
 
     # -- followers
 
     def check_follower(self, broker_id: int, broker_epoch: int, current_leader_epoch: int) -> ErrorCode:
-        """Whether a fetch of a replica is one this leader knows; the leader epoch has been checked."""
+        """Check that a Fetch comes from a current follower of this leader. Call it after the leader epoch's check."""
         follower = self.followers.get(broker_id)
         if follower is None:
             # A follower that knows the leader epoch has a newer image than this node, and should retry.
@@ -230,13 +225,13 @@ class Replica:
     def on_follower_fetch(
         self, broker_id: int, fetch_offset: int, log_start_offset: int, now_ms: int, broker_epoch: int
     ) -> bool:
-        """A follower has everything below `fetch_offset`, durably. True: HW advanced."""
+        """Record that a follower has all below `fetch_offset` on disk. True if the high watermark advanced."""
         follower = self.followers[broker_id]
         follower.on_fetch(fetch_offset, log_start_offset, self.offsets.log_end, now_ms, broker_epoch)
         return self.advance()
 
     def is_maximal_member(self, broker_id: int) -> bool:
-        """Whether a replica is in the ISR in force or in the proposed one."""
+        """Whether a replica is in the committed ISR or in the proposed one."""
         return broker_id in self.isr or (self.proposal is not None and broker_id in self.proposal.isr)
 
     def propose_join(
@@ -249,11 +244,10 @@ class Replica:
         eligible: bool,
         is_asking: bool = True,
     ) -> IsrProposal | None:
-        """Whether a follower that is not in sync may be from now on.
+        """Propose an ISR that includes this follower, if it has caught up.
 
-        `eligible`: the image has it alive, unfenced and with the broker epoch that it fetched with (KIP-841, KIP-903).
-        `is_asking`: it fetches at this moment. Otherwise it must have caught up recently.
-        """
+        `eligible`: the metadata has it unfenced and with the broker epoch that it fetched with (KIP-841, KIP-903).
+        `is_asking`: it fetches at this moment. Otherwise it must have caught up recently."""
         follower = self.followers.get(broker_id)
         if follower is None or not self.is_leader or self.is_maximal_member(broker_id):
             return None
@@ -270,11 +264,11 @@ class Replica:
         return self._propose((*self.isr, broker_id), own_broker_epoch)
 
     def lag_deadline_ms(self, lag_ms_max: int) -> int | None:
-        """When to call `propose_shrink`; None while every follower that counts has everything."""
+        """When to call `propose_shrink`; None while all followers that the high watermark waits for are at the end."""
         return lag_deadline_ms(self._counted, self.offsets.log_end, lag_ms_max)
 
     def propose_shrink(self, own_broker_epoch: int, now_ms: int, lag_ms_max: int) -> IsrProposal | None:
-        """The ISR without followers that have been behind for too long. They no longer count as joining."""
+        """Propose the ISR without the followers that have lagged for too long. These no longer count as joining."""
         late = {
             follower.broker_id
             for follower in self._counted
@@ -289,7 +283,7 @@ class Replica:
         return self._propose(kept, own_broker_epoch)
 
     def on_proposal_answered(self, proposal: IsrProposal, answer: IsrAnswer) -> IsrOutcome:
-        """What the controller said; `advance` afterwards where it was applied or refused."""
+        """Apply the controller's response to an ISR proposal. Call `advance` if it was applied or refused."""
         if self.proposal is not proposal:
             return IsrOutcome.OUTDATED
         outcome = outcome_of(answer.error)
@@ -312,7 +306,7 @@ class Replica:
     # -- settings
 
     def set_min_insync_replicas(self, number: int) -> bool:
-        """`min.insync.replicas` of the topic changed. True: HW advanced."""
+        """Apply a new `min.insync.replicas` of the topic. True if the high watermark advanced."""
         self.min_insync_replicas = number
         if not self.is_leader:
             return False

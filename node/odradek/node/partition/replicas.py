@@ -1,12 +1,9 @@
-"""The partitions that this node serves: image in, appends and reads through, wake-ups out. A thin shell.
+"""Holds the partitions that are open on this broker, appends to them, and wakes the requests that wait for them.
 
-It opens a partition at its first use, hands records to the log, tells the pure replica what happened, and passes on
-what follows from it: produces whose offset is safe, and fetches that may now have bytes. Fetches are woken once per
-turn of the loop, however many of their partitions changed in it.
+Fetch requests are woken once per turn of the event loop, however many of their partitions changed in it. A new metadata
+image reaches the partitions in time slices; meanwhile `find` updates a partition before a request uses it.
 
-A new image reaches the partitions in slices. Meanwhile `find` brings a partition up to date before a request uses it.
-
-A node appends only while it holds its lease: one that was paused may have been replaced meanwhile.
+A broker appends only while it holds its lease, because a broker that was paused may have been replaced as leader.
 """
 
 from __future__ import annotations
@@ -42,16 +39,19 @@ _NOT_LEADER: Final = AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
 
 class FetchWaiter(Protocol):
+    """A parked Fetch request or a fetch session that is notified when its partitions change."""
+
     def on_change(self, partition: LocalPartition, change: int) -> bool:
-        """What happened to a watched partition (bits of `waiters`). True: call `wake` in the end."""
+        """Note a change of a watched partition (the flags in `waiters`). True asks for a call of `wake`."""
 
     def wake(self) -> None:
-        """There may be an answer."""
+        """Read again, because there may be a response now."""
 
 
 class Replicas:
-    """`on_opened` hears of each partition that was opened. `on_behind` hears of one whose followers are behind,
-    unless its lag is watched already."""
+    """The open partitions of this broker, each opened at its first use. It resembles Kafka's ReplicaManager.
+
+    `on_behind` is called for a partition whose followers are behind, unless its lag is watched already."""
 
     def __init__(
         self,
@@ -71,10 +71,10 @@ class Replicas:
         self._changed: dict[LocalPartition, int] = {}  # -> what happened to it in this turn
         self.watchers: PartitionWatchers[LocalPartition, FetchWaiter] = PartitionWatchers()
         self.updates = SerialQueue(_UNPAUSED_STEPS)
-        """Changes of the image that have not reached all partitions yet."""
+        """The metadata changes that have not reached all partitions yet."""
         self.acknowledgements = Acknowledgements(node_id, ports, self.updates)
         self.on_outdated: Callable[[LocalPartition], None] = lambda partition: None
-        """Hears of a partition that a request needs before `updates` has reached it."""
+        """Called for a partition that a request needs before `updates` has reached it."""
         self.on_closed: Callable[[LocalPartition], None] = lambda partition: None
         self.traffic = Traffic()
         self.deletions = TopicDeletions(logs.deleted_topics, self.traffic, self.remove, _UNPAUSED_STEPS)
@@ -85,7 +85,7 @@ class Replicas:
     # -- look-up
 
     def find(self, topic: str, index: int) -> LocalPartition | ErrorCode:
-        """The partition this node leads, opened at its first use; or why there is none."""
+        """Return the partition if this broker leads it, and open it if necessary. Otherwise return the error."""
         partition = (
             self._updated(topic, index)
             if self.updates or self._deleted
@@ -99,14 +99,14 @@ class Replicas:
         return found
 
     def get_leader(self, topic: str, index: int) -> LocalPartition | None:
-        """What `find` would return, if it has nothing to open or update."""
+        """Return the partition if this broker leads it and it needs no opening or update. For the fast path."""
         partition = self._partitions.get((topic, index))
         if partition is None or self.updates or self._deleted or not partition.replica.is_leader:
             return None
         return partition
 
     def find_readable(self, topic: str, index: int) -> LocalPartition | ErrorCode:
-        """The same, or a partition that this node follows."""
+        """Return a partition that this broker leads, or one that it follows and has open."""
         partition = (
             self._updated(topic, index)
             if self.updates or self._deleted
@@ -115,7 +115,7 @@ class Replicas:
         return partition if partition is not None else self.find(topic, index)
 
     def find_local(self, topic: str, index: int) -> LocalPartition | ErrorCode:
-        """The same, or a partition that has a replica here, opened now if need be."""
+        """Return the local replica, leader or follower, and open it if necessary."""
         return self._updated(topic, index) or self.open(topic, index, as_follower=True)
 
     def _updated(self, topic: str, index: int) -> LocalPartition | None:
@@ -134,11 +134,10 @@ class Replicas:
                 yield from log.load_steps(self._ports.clock())
 
     def get(self, topic: str, index: int) -> LocalPartition | None:
-        """The partition, if it was opened."""
         return self._partitions.get((topic, index))
 
     def find_log(self, topic: str, index: int) -> PartitionLog | None:
-        """The log of a partition that exists, not loaded by this: what upkeep looks at without serving it."""
+        """Return the log of an existing partition without loading it, for callers that do not serve it."""
         topic_image = self._ports.image().topic(topic)
         if topic_image is None or not 0 <= index < len(topic_image.partitions):
             return None
@@ -156,18 +155,17 @@ class Replicas:
         )
 
     def wanted_path(self, partition_image: PartitionImage) -> str | None:
-        """The log directory in which the metadata has the replica of this node, for a log that is not there yet."""
+        """The log directory that the metadata assigns to this broker's replica. A new log is created there."""
         if self.node_id not in partition_image.replicas:
             return None
         assigned = assigned_directory(partition_image, self.node_id)
         return next((path for path, known in self._ports.directory_ids().items() if known == assigned), None)
 
     def opened(self) -> Mapping[tuple[str, int], LocalPartition]:
-        """The partitions that were used since the node started."""
         return self._partitions
 
     def open(self, topic: str, index: int, *, as_follower: bool) -> LocalPartition | ErrorCode:
-        """Open a partition as the image places it; one led elsewhere only with `as_follower`."""
+        """Open a partition in the role that the metadata gives it. A follower is opened only with `as_follower`."""
         topic_image = self._ports.image().topic(topic)
         if topic_image is None or not 0 <= index < len(topic_image.partitions):
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -198,7 +196,7 @@ class Replicas:
     # -- leadership
 
     def apply(self, partition: LocalPartition, partition_image: PartitionImage) -> bool:
-        """The image places it so. True when it has another role, leader or leader epoch than before."""
+        """Apply a partition's metadata to its replica. True if its role, leader or leader epoch has changed."""
         replica = partition.replica
         partition.image = partition_image
         if replica.is_outdated(partition_image):
@@ -235,7 +233,7 @@ class Replicas:
             self._on_behind(partition)
 
     def after_isr_change(self, partition: LocalPartition, *, advanced: bool) -> None:
-        """The ISR in force may be another: what waits is safe, or will not be for now."""
+        """Complete the waiting writes that are committed now, and fail the others if the ISR is too small."""
         if advanced:
             self.advance(partition)
         if not partition.replica.has_enough_replicas and len(partition.produce_waiters):
@@ -244,7 +242,7 @@ class Replicas:
 
     @property
     def is_lease_held(self) -> bool:
-        """Whether nobody can have taken the place of this node."""
+        """Whether this broker can be sure that no other has replaced it as a leader."""
         return self._ports.is_lease_held()
 
     # -- what happens to a partition
@@ -307,7 +305,7 @@ class Replicas:
         return result.error
 
     def _announce(self, partition: LocalPartition, base_offset: int) -> None:
-        """Tell those of an append that do not wait for its sync."""
+        """Notify followers of an append, and advance the high watermark if the topic does not wait for fsync."""
         replica = partition.replica
         if not replica.offsets.waits_for_sync and replica.advance():
             self.advance(partition)
@@ -328,7 +326,7 @@ class Replicas:
             self.acknowledgements.on_durable(partition)
 
     def advance(self, partition: LocalPartition) -> None:
-        """The high watermark of the replica has moved."""
+        """Complete the writes and wake the fetches that waited for the high watermark, which has moved."""
         if partition.replica.offsets.first_unstable is not None:
             partition.log.update_first_unstable()
         partition.visible_bytes = partition.appended_bytes
@@ -337,7 +335,7 @@ class Replicas:
         self._wake_soon(partition, HW_ADVANCED)
 
     def delete_before(self, partition: LocalPartition, offset: int) -> ErrorCode:
-        """Move the log start of a partition that is led here; its followers hear of it at once."""
+        """Advance the log start offset of a partition that this broker leads, and tell its followers at once."""
         error = partition.log.advance_log_start_offset(offset)
         if error is ErrorCode.NONE:
             self._wake_soon(partition, START_MOVED)
@@ -349,17 +347,17 @@ class Replicas:
         return partition.replica.low_watermark(live, partition.log.log_start_offset)
 
     def check_starts(self, partition: LocalPartition) -> None:
-        """The log of some replica starts later than before, or a replica is no longer waited for."""
+        """Complete the DeleteRecords requests whose offset the low watermark has reached."""
         for waiter in partition.start_waiters.advance(self.low_watermark(partition)):
             waiter.on_passed(partition)
 
     def note_change(self, partition: LocalPartition, change: int) -> None:
-        """Something that others did to the log; see `waiters` for the bits."""
+        """Wake the fetches of a partition whose log the caller has changed. `change` has the flags in `waiters`."""
         self._wake_soon(partition, change)
 
     def _wake_soon(self, partition: LocalPartition, change: int) -> None:
         if not self.watchers.has(partition):
-            return  # whoever comes to watch it looks first
+            return  # a Fetch that arrives later reads before it waits
         if not self._changed:
             self._ports.call_soon(self._wake_fetches)
         self._changed[partition] = self._changed.get(partition, 0) | change
@@ -382,11 +380,11 @@ class Replicas:
     # -- image and failures
 
     def on_topics_created(self, topic_ids: Iterable[bytes]) -> None:
-        """Topics that did not exist before, in no life of this node."""
+        """Note topics that were created while this broker runs, so that they have no records on its disks."""
         self._created.update(topic_ids)
 
     def close(self, partition: LocalPartition, error: ErrorCode) -> None:
-        """The partition is no longer here; whoever waits for it gets `error`. Its log is the caller's."""
+        """Close a partition that has left this broker, and fail its waiters with `error`. The log is not touched."""
         self.on_closed(partition)
         partition.is_closed = True
         partition.on_durable = None
@@ -394,7 +392,7 @@ class Replicas:
         self._fail_soon(partition, error)
 
     def on_topics_changed(self, deleted: Sequence[TopicImage], reconfigured: Sequence[str]) -> None:
-        """The image has changed: topics are gone, or the settings of some are different."""
+        """Delete the logs of deleted topics, and apply the new configs of reconfigured topics."""
         if deleted:
             self._created.difference_update([topic.topic_id for topic in deleted])
             self.deletions.add(deleted)
@@ -409,7 +407,7 @@ class Replicas:
             yield
 
     def stop(self) -> None:
-        """Drop the work that has paused."""
+        """Cancel the metadata updates and deletions that are under way."""
         self.updates.stop()
         self.deletions.stop()
 
@@ -425,14 +423,14 @@ class Replicas:
             self.after_isr_change(partition, advanced=advanced)
 
     def remove(self, topic: str, index: int, error: ErrorCode = ErrorCode.NOT_LEADER_OR_FOLLOWER) -> None:
-        """This node is no replica of the partition any more: its log goes."""
+        """Delete the log of a partition that has no replica on this broker any more, and close the partition."""
         partition = self._partitions.get((topic, index))
         self._logs.delete(topic, index, self._ports.clock())
         if partition is not None:
             self.close(partition, error)
 
     def replace_log(self, log: PartitionLog) -> None:
-        """The log of a partition was moved to another directory: this one goes on where the old one ended."""
+        """Switch a partition to the copy of its log in another directory, at the end of a move."""
         partition = self._partitions.get((log.topic, log.partition))
         if partition is not None:
             partition.log = log
@@ -445,7 +443,7 @@ class Replicas:
             self._on_flushed(partition)  # all of it is durable
 
     def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> list[LocalPartition]:
-        """A log directory went offline: nothing that waits for its partitions can be acknowledged. Which they are."""
+        """Fail the requests that wait for these logs, whose directory went offline. Return their partitions."""
         failed = []
         for log in logs:
             partition = self._partitions.get((log.topic, log.partition))
@@ -463,7 +461,7 @@ class Replicas:
     def _fail_waiters_soon(
         self, partition: LocalPartition, waiters: Sequence[OffsetWaiter], error: ErrorCode
     ) -> None:
-        """Why soon: an answer lets its connection send the next request, which must find everything in order."""
+        """Fail the waiters in the next turn: a response admits the next request, which needs a consistent state."""
 
         def fail() -> None:
             for waiter in waiters:

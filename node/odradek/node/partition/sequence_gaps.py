@@ -1,16 +1,15 @@
-"""How long a producer is asked to send again what leaves out the batches before it.
+"""Decides when a batch with a gap in its sequence numbers gets a retriable error, not OUT_OF_ORDER_SEQUENCE_NUMBER.
 
-A client has several batches under way. When the first of them is refused, or stays behind on the way from the old
-leader to this one, those after it must neither be taken (a client reads the success of a later one as that of both) nor
-called out of order: for librdkafka that is a reason to begin a new epoch, under which it writes once more whatever it
-is not sure of, in any partition. So they are asked for again, and come in order.
+A producer has several batches in flight. If the first is refused, or lost in a change of leader, the later ones must
+not be appended: a client takes their success for that of the first too. Nor may they be called out of order: librdkafka
+then bumps its epoch and rewrites all unconfirmed batches, in every partition. So they are asked for again.
 
-Decides: which producers are asked, and for how long: REPEATED_WITHIN_MS from the first time for the same gap, and from
-the last refusal of this very producer. One that is not known here is taken then, beginning with the earliest batch that
-it was asked for. Does not decide: whether a batch leaves something out (`storage.producer_state`).
-Invariants: where this node has always led, without followers, only those are asked whom it refused. Nobody is asked for
-ever: what is lost stays lost, and its producer has to hear so. What holds the time of a producer is dropped only when
-that is over; when there are too many of them, the next ones are treated as Kafka treats all.
+A producer is asked for REPEATED_WITHIN_MS after the gap was first seen, and after its last refused batch. An unknown
+producer is then accepted, beginning with the earliest batch that it was asked for.
+
+Invariants: a broker that has always led, without followers, asks only producers that it refused. Nobody is asked for
+ever, because a producer must learn of a real loss. An entry is dropped only after its time; while the table is full,
+further producers are treated as in Kafka.
 """
 
 from __future__ import annotations
@@ -22,18 +21,18 @@ from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, par
 from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 REPEATED_WITHIN_MS: Final = 2_000
-"""A batch that was refused comes again within this time, after those that were under way behind it."""
+"""A producer resends a refused batch within this time, after the batches that were in flight behind it."""
 
 _FORGOTTEN_AFTER_MS: Final = 60_000
 _MOST: Final = 4_096
 _SWEEP_MS: Final = 100
-"""A full table is searched for entries that are over at most once in this time."""
+"""A full table is searched for expired entries at most once in this time."""
 _NOBODY: Final = -1
 _NEVER: Final = -(1 << 62)
 
 
 class _ProducerGap:
-    """One producer: what was asked of it since when, and when it was refused."""
+    """One producer's sequence gap, with the times when it was first seen and when a batch was last refused."""
 
     __slots__ = ("asked_ms", "gap", "refused_ms", "sequence", "since_ms")
 
@@ -48,7 +47,7 @@ class _ProducerGap:
 
 
 class SequenceGaps:
-    """Of one partition. Implements `storage.producer_state.SequenceGapPolicy`; `clock` gives monotonic ms."""
+    """Tracks the producers of one partition that are asked to resend. Implements storage's `SequenceGapPolicy`."""
 
     __slots__ = ("_asked", "_clock", "_new_below", "_swept_ms", "_was_led_elsewhere")
 
@@ -60,18 +59,16 @@ class SequenceGaps:
         self._asked: dict[int, _ProducerGap] = {}  # by producer id
 
     def become_follower(self) -> None:
-        """Another node leads, or none."""
         self._was_led_elsewhere = True
 
     def become_leader(self, epoch_start_offset: int, *, is_new: bool, is_followed: bool) -> None:
-        """This node leads: producers that have written nothing from there on may have left something behind at another
-        leader, or at this one under an older epoch."""
+        """Note that producers without a batch from `epoch_start_offset` on may have lost one at an earlier leader."""
         if is_new:
             self._asked.clear()
         self._new_below = epoch_start_offset if is_followed or self._was_led_elsewhere else _NOBODY
 
     def on_refused(self, records: bytearray | memoryview | None) -> None:
-        """A batch was sent away that may come again."""
+        """Note the producer of a batch that got a retriable error."""
         try:
             producer_id = parse_header(records or b"").producer_id
         except InvalidBatchError:
@@ -82,8 +79,7 @@ class SequenceGaps:
             asked.refused_ms = now
 
     def ask_again(self, header: BatchHeader, last_offset: int) -> bool:
-        """`header` leaves something out; `last_offset` is that of its producer's last batch in the log, -1 if there is
-        none. True: it is asked for again."""
+        """Whether to ask for a batch with a gap again. `last_offset` ends its producer's last batch, or is -1."""
         now = self._clock()
         asked = self._asked.get(header.producer_id)
         is_refused = asked is not None and now - asked.refused_ms < REPEATED_WITHIN_MS
@@ -100,7 +96,7 @@ class SequenceGaps:
         waited_ms = now - asked.since_ms
         if is_refused or waited_ms < REPEATED_WITHIN_MS:
             return True
-        # Nothing of it is known here, so whatever is taken first decides what is next.
+        # For an unknown producer, the first batch that is accepted sets the next sequence number.
         is_later = last_offset < 0 and header.base_sequence > asked.sequence
         return is_later and waited_ms < 2 * REPEATED_WITHIN_MS
 

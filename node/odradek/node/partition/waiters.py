@@ -1,8 +1,7 @@
-"""Bookkeeping of parked requests: produces until their offset is safe, fetches until there is something to read.
-Pure: time is an argument, whoever parks gets told by the returned values, never called back from here.
+"""The lists of parked requests, as in Kafka's purgatory: writes wait for an offset, and fetches for new records.
 
-One wake-up answers: an advance completes every produce whose offset it passes, and names each watcher of the
-partition once. Adding and removing cost a few dictionary operations; a partition that nobody waits for holds nothing.
+The lists return the waiters that are due and never call them. Adding and removing cost a few dictionary operations, and
+a partition that nobody waits for holds nothing.
 """
 
 from __future__ import annotations
@@ -16,34 +15,31 @@ from odradek.common.slices import Steps
 W = TypeVar("W")
 P = TypeVar("P")
 
-# What may have happened to a watched partition; bits, because several things may in one turn of the loop.
+# The changes of a watched partition. They are flags, because several may happen in one turn of the event loop.
 APPENDED: Final = 1
-"""There are new records, not yet below the high watermark: what followers wait for."""
+"""Records were appended above the high watermark. Followers wait for this."""
 HW_ADVANCED: Final = 2
-"""The high watermark moved: what consumers wait for."""
+"""The high watermark advanced. Consumers wait for this."""
 START_MOVED: Final = 4
-"""The log starts later than before."""
+"""The log start offset advanced."""
 INVALIDATED: Final = 8
-"""It is not what it was: deleted, offline, led by another, or with another leader epoch."""
+"""The partition was deleted, went offline, or has another leader or leader epoch."""
 
 
 class OffsetWaiters(Generic[W]):
-    """Those of one partition that wait for an offset to be passed, in the order of their appends."""
+    """The queue of requests that wait until one partition has passed an offset, in the order of their appends."""
 
     __slots__ = ("_queue",)
 
     def __init__(self) -> None:
-        # Why lazy: a deque takes 600 bytes, and there are two for each of thousands of partitions.
+        # Created on demand: a deque takes 600 bytes, and there are two for each of thousands of partitions.
         self._queue: deque[tuple[int, W]] | None = None
 
     def __len__(self) -> int:
         return len(self._queue) if self._queue else 0
 
     def add(self, end_offset: int, waiter: W) -> None:
-        """`waiter` is done when the high watermark reaches `end_offset`.
-
-        A duplicate of an earlier batch waits with the newest: the order of the queue is what makes it cheap.
-        """
+        """Queue `waiter` until `end_offset`. A duplicate batch waits with the newest, so the queue stays sorted."""
         queue = self._queue
         if queue is None:
             queue = self._queue = deque()
@@ -52,7 +48,7 @@ class OffsetWaiters(Generic[W]):
         queue.append((end_offset, waiter))
 
     def advance(self, high_watermark: int) -> list[W]:
-        """Take out whoever waited for no more than `high_watermark`."""
+        """Remove and return the waiters whose offset is not above `high_watermark`."""
         queue = self._queue
         passed: list[W] = []
         while queue and queue[0][0] <= high_watermark:
@@ -60,14 +56,14 @@ class OffsetWaiters(Generic[W]):
         return passed
 
     def clear(self) -> list[W]:
-        """Take out everyone: the replica cannot serve them any more."""
+        """Remove and return all waiters."""
         everyone = [waiter for _, waiter in self._queue or ()]
         self._queue = None
         return everyone
 
 
 class PartitionWatchers(Generic[P, W]):
-    """Who wants to hear of changes of which partitions; each watcher watches many, each partition has many."""
+    """A two-way index of which Fetch requests and fetch sessions watch which partitions."""
 
     __slots__ = ("_by_partition", "_partitions_of")
 
@@ -85,7 +81,6 @@ class PartitionWatchers(Generic[P, W]):
             self._by_partition.setdefault(partition, {})[watcher] = None
 
     def remove(self, watcher: W, partition: P) -> None:
-        """It watches this one no longer."""
         watched = self._partitions_of.get(watcher)
         if watched is not None and partition in watched:
             del watched[partition]
@@ -94,7 +89,7 @@ class PartitionWatchers(Generic[P, W]):
                 del self._partitions_of[watcher]
 
     def discard(self, watcher: W) -> Steps[None]:
-        """Until the last step, `of` may still name the watcher."""
+        """Remove the watcher from all its partitions, in steps. Until the last step, `of` may still return it."""
         for partition in self._partitions_of.pop(watcher, ()):
             self._forget(partition, watcher)
             yield
@@ -106,7 +101,6 @@ class PartitionWatchers(Generic[P, W]):
             del self._by_partition[partition]
 
     def has(self, partition: P) -> bool:
-        """Whether anybody watches it."""
         return partition in self._by_partition
 
     def of(self, partition: P) -> list[W]:

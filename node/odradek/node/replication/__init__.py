@@ -1,5 +1,4 @@
-"""Replicates partitions by Kafka's rules.
+"""Replicates partitions by Kafka's rules: this folder has the leader's side (ISR, throttles), `follower` the other.
 
-This folder has the leader's side (ISR, throttles), and `follower` the other. Start with `replication`, then
-`assignments`.
+Start with `replication`, which constructs the parts, and `assignments`, which applies the metadata to them.
 """

@@ -1,15 +1,11 @@
-"""Where the metadata places partitions, and what this node does about it: lead, follow, or let go. A thin shell.
+"""Applies metadata changes to this broker's replicas: it starts to lead, follow or delete partitions.
 
-A delta costs what changed in it: a partition that stayed the same object is passed over. Deltas are worked through in
-order and in slices, and each step places its partition as the newest image does. Partitions that this node comes to
-follow are opened in slices too; those it leads are opened at their first use.
+Only the partitions that changed are visited. Deltas are applied in order and in time slices, and each step uses the
+newest image. New followers are opened in slices too; leaders are opened at their first use. A replica that is not in
+the log directory that the metadata names does not fetch until that is corrected (`log_dirs/directories`).
 
-A partition that the metadata has in another log directory than it is in is not followed before that is put right
-(`directories`).
-
-A log of a partition that is placed elsewhere is deleted: after the last image that names this node a replica, and for
-what happened while the node was away, at its first image. What is on disk of a topic that the metadata does not know
-stays, and a log line names it: the next topic of its name moves it aside.
+The log of a reassigned replica is deleted, also at the first image after a start. The log of a topic that the metadata
+does not know stays on disk and is logged; the next topic of that name moves it aside.
 """
 
 from __future__ import annotations
@@ -40,15 +36,17 @@ log = logging.getLogger(__name__)
 
 TOPIC: Final = 2
 BROKER: Final = 4
-"""Kinds of resources that configs belong to, with the numbers of the wire."""
+"""The resource types of configs, with the numbers of Kafka's protocol."""
 
 _WAIT_WHILE_OPENING_MS: Final = 5
 _RETRY_MS: Final = 1_000
 _NAMED_MAX: Final = 20
-"""Logs that one line names."""
+"""The warning about unknown logs names at most this many."""
 
 
 class ReplicaAssignments:
+    """Makes each local replica a leader or a follower, or removes it, as the metadata says."""
+
     def __init__(
         self,
         replicas: Replicas,
@@ -71,7 +69,7 @@ class ReplicaAssignments:
         self._to_open: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._failed_to_open: dict[tuple[str, int], None] = {}
         self._misplaced: set[LocalPartition] = set()
-        """To be followed once the metadata has it where it is."""
+        """The followers that do not fetch until the metadata has their actual log directory."""
         self._opening: asyncio.Future[None] | None = None
         self._is_first = True
         self._is_stopped = False
@@ -80,7 +78,7 @@ class ReplicaAssignments:
         replicas.on_outdated, replicas.on_closed = self._on_outdated, self._forget
 
     def applied_index(self) -> int:
-        """For heartbeats. The controller must not unfence this node before the fence has reached every partition."""
+        """The metadata index for heartbeats. It lags until a fence has reached all partitions, to delay unfencing."""
         return (self._deltas[0].before if self._is_rejoining() else self._image()).applied_index
 
     def _is_rejoining(self) -> bool:
@@ -88,7 +86,6 @@ class ReplicaAssignments:
         return bool(self._deltas) and (broker is None or broker.fenced)
 
     def stop(self) -> None:
-        """Place and open nothing more."""
         self._is_stopped = True
         self._timer.cancel()
         self._replicas.stop()
@@ -96,7 +93,7 @@ class ReplicaAssignments:
             self._opening.cancel()
 
     def on_image(self, delta: MetadataDelta, image: object) -> None:
-        """Every image, in order; the first is what was there before this life of the node."""
+        """Apply a metadata change. Called for every image in order; the first has the state from before the start."""
         is_first, self._is_first = self._is_first, False
         deleted = list(delta.deleted_topics.values())
         if is_first:
@@ -128,7 +125,7 @@ class ReplicaAssignments:
         self._begin_opening()
 
     def on_damaged(self, topic: TopicImage, index: int) -> None:
-        """The log of a replica of this node lost a part, and a read has found it."""
+        """Apply the metadata again to a replica in whose log a read has found a loss."""
         self._apply_partition(topic.topic_id, index)
 
     def _on_outdated(self, partition: LocalPartition) -> None:
@@ -138,13 +135,13 @@ class ReplicaAssignments:
 
     def _reconfigured(self, delta: MetadataDelta) -> list[str]:
         kinds = {kind for kind, _ in delta.changed_configs}
-        if BROKER in kinds:  # every default may be another
+        if BROKER in kinds:  # the default of any topic config may have changed
             return [topic.name for topic in delta.before.topics_by_id.values()]
         return [name for kind, name in delta.changed_configs if kind == TOPIC]
 
     def _apply_topic(self, topic: TopicImage, before: Sequence[PartitionImage]) -> Steps[None]:
         partition_images = topic.partitions
-        # Why so: a topic may have thousands of partitions of which one has changed.
+        # Compares identities without a Python loop: one of thousands of partitions may have changed.
         for index in compress(count(), map(is_not, before, partition_images)):
             if before[index] != partition_images[index]:
                 self._apply_partition(topic.topic_id, index, was_here=self._node_id in before[index].replicas)
@@ -184,7 +181,7 @@ class ReplicaAssignments:
             self._directories.may_be_followed(topic, index, partition_image)
 
     def _follow(self, partition: LocalPartition, *, is_new: bool, may_be_followed: bool) -> None:
-        """`is_new`: its leader, or the leader's epoch."""
+        """Start or stop fetching for a follower. `is_new`: its leader or leader epoch has changed."""
         if may_be_followed:
             if is_new or partition in self._misplaced:
                 self._fetchers.follow(partition)
@@ -198,7 +195,7 @@ class ReplicaAssignments:
         if not self._directories.may_be_followed(topic, partition.index, partition_image):
             self._misplaced.add(partition)
         if self._deltas:
-            # It is opened as the newest image places it, so its step of a delta will find nothing new.
+            # The partition was opened with the newest image, so the pending deltas will see no change in it.
             if partition_image.leader == self._node_id:
                 self._expected.update(partition_image.replicas)
             else:
@@ -209,7 +206,7 @@ class ReplicaAssignments:
         self._misplaced.discard(partition)
 
     def _sweep(self, delta: MetadataDelta) -> Steps[None]:
-        """Let go of logs that were placed elsewhere while this node was away."""
+        """Delete the logs of replicas that were reassigned while this broker was down."""
         topics = {topic.name: topic for topic in delta.changed_topics.values()}
         unknown = []
         for name, index in self._logs.on_disk():
@@ -235,7 +232,7 @@ class ReplicaAssignments:
         self._begin_opening()
 
     def _begin_opening(self) -> None:
-        """A fenced node gives all its slices to the deltas, because it serves nothing before they are done."""
+        """Start to open new followers. A fenced broker applies its deltas first, as it serves nothing before."""
         is_idle = self._opening is None or self._opening.done()
         if self._to_open and is_idle and not self._is_rejoining():
             self._fetchers.limit_max_wait(_WAIT_WHILE_OPENING_MS)
@@ -259,7 +256,7 @@ class ReplicaAssignments:
         self._fetchers.limit_max_wait(None)
 
     def _on_retry(self, now_ms: int) -> int | None:
-        """A log that could not be loaded may be, by now (a full disk)."""
+        """Try again to open the logs that could not be loaded, for example on a full disk."""
         failed, self._failed_to_open = self._failed_to_open, {}
         for key in failed:
             self._open_soon(key)

@@ -1,4 +1,4 @@
-"""The settings of replication, read once from the node's configuration. Times in ms, sizes in bytes."""
+"""The settings of replication, read once from the node's configuration."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ RACK_AWARE_SELECTOR: Final = "org.apache.kafka.common.replica.RackAwareReplicaSe
 
 @dataclass(frozen=True, slots=True)
 class ReplicationConfig:
-    """Defaults are Kafka's."""
+    """The broker's `replica.*` settings. Their defaults are in `config/tables`."""
 
     lag_ms_max: int
     fetch_wait_ms_max: int
     fetch_bytes_min: int
     fetch_bytes_max: int
-    """Of one partition in one answer."""
+    """The limit for one partition in one Fetch response."""
     response_bytes_max: int
     backoff_ms_max: int
     request_timeout_ms: int

@@ -1,9 +1,4 @@
-"""The in-sync sets of the partitions that this node leads: what followers' fetches and silence lead to. A thin shell.
-
-The pure replica says who may join and who has been behind for too long; this hands its proposals to the publisher and
-the controller's answers back. One deadline for all partitions: one is looked at when a follower may have been behind
-for `replica.lag.time.max.ms`, and while all have everything, never.
-"""
+"""Expands and shrinks the ISR of the partitions that this broker leads, as followers catch up or lag."""
 
 from __future__ import annotations
 
@@ -23,11 +18,14 @@ from odradek.node.runtime.deadlines import Deadlines
 log = logging.getLogger(__name__)
 
 _REFUSED_AGAIN_MS: Final = 500
-"""After a refusal, when to see whether it would be accepted now."""
+"""How long to wait before an ISR change that the controller refused is considered again."""
 
 
 class IsrManager:
-    """Times are monotonic ms."""
+    """Passes the ISR proposals of leader replicas to the `IsrPublisher`, and the controller's responses back.
+
+    All partitions share one timer, in monotonic ms. A partition is checked only when a follower may have lagged for
+    `replica.lag.time.max.ms`, so never while all followers are at the log end."""
 
     def __init__(self, replicas: Replicas, lag_ms_max: int, ports: ReplicationPorts) -> None:
         self._replicas = replicas
@@ -53,7 +51,7 @@ class IsrManager:
         fetch_offset: int,
         log_start_offset: int,
     ) -> None:
-        """A follower known to the replica has everything below `fetch_offset`."""
+        """Record a valid follower's fetch offset, which may advance the high watermark or expand the ISR."""
         replica = partition.replica
         now_ms = self._timer.monotonic_ms()
         if replica.on_follower_fetch(broker_id, fetch_offset, log_start_offset, now_ms, broker_epoch):
@@ -64,7 +62,7 @@ class IsrManager:
             self._replicas.check_starts(partition)
 
     def maybe_expand_isr(self, partition: LocalPartition) -> None:
-        """Something that decides who may join has changed."""
+        """Check whether a follower may join the ISR, after a change of the metadata or of the ISR."""
         replica = partition.replica
         if replica.is_leader and len(replica.isr) <= len(replica.followers):
             now_ms = self._timer.monotonic_ms()
@@ -73,7 +71,7 @@ class IsrManager:
                     self._maybe_add(partition, broker_id, now_ms, is_asking=False)
 
     def on_brokers_changed(self, broker_ids: Collection[int]) -> None:
-        """Brokers came, went, or were fenced or unfenced."""
+        """Check the followers of all partitions after brokers were added, removed, fenced or unfenced."""
         if any(broker_id != self._replicas.node_id for broker_id in broker_ids):
             self._visit(list(self._replicas.opened().values()), self._check_followers)
 
@@ -83,7 +81,7 @@ class IsrManager:
             self._replicas.check_starts(partition)
 
     def _visit(self, partitions: list[LocalPartition], check: Callable[[LocalPartition], None]) -> None:
-        """Check in slices those that this node still leads."""
+        """Call `check`, in time slices, for the partitions that this broker still leads."""
 
         def steps() -> Steps[None]:
             for partition in partitions:
@@ -96,7 +94,7 @@ class IsrManager:
         begin(steps(), unpaused=4)
 
     def on_answer(self, partition: LocalPartition, proposal: IsrProposal, answer: IsrAnswer) -> bool:
-        """The controller's word on a proposal. True when it is to be asked again."""
+        """Apply the controller's response to an ISR proposal. True if the proposal has to be sent again."""
         replica = partition.replica
         before = len(replica.isr)
         outcome = replica.on_proposal_answered(proposal, answer)
@@ -121,7 +119,7 @@ class IsrManager:
         return outcome is IsrOutcome.RETRY
 
     def watch(self, partition: LocalPartition) -> None:
-        """Followers have something to fetch: look whether they did when the time is up."""
+        """Schedule a check for lagging followers, because they have records to fetch."""
         if not partition.is_lag_watched:
             now_ms = self._timer.monotonic_ms()
             due_ms = partition.replica.lag_deadline_ms(self._lag_ms_max)
@@ -159,7 +157,7 @@ class IsrManager:
             self._replicas.advance(partition)
 
     def _is_eligible(self, replica: Replica, follower: FollowerProgress) -> bool:
-        """As the controller judges it; what it refuses holds up the high watermark meanwhile."""
+        """Whether the controller would admit the follower to the ISR. A refused proposal delays the high watermark."""
         broker = self._image().brokers.get(follower.broker_id)
         if broker is None or broker.fenced or broker.in_controlled_shutdown:
             return False

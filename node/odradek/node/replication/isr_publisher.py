@@ -1,13 +1,8 @@
-"""Proposed in-sync sets on their way to the active controller, and the answers back. A thin shell.
+"""Sends the leader's ISR changes to the active controller in AlterPartition requests (KIP-497, KIP-903).
 
-One AlterPartition request is under way at a time, with the oldest PROPOSALS_MAX proposals.
-A request that could not be delivered, or that a controller would not take, is sent again after a
-growing pause, with what was added meanwhile. That is harmless: a controller that has carried it out before answers
-that the partition epoch is old, and the image tells the rest.
-
-Does not decide what an answer means for a partition (`isr_manager`).
-
-Source: KIP-497; protocol of AlterPartition 3 (KIP-903).
+One request is in flight at a time, with the oldest PROPOSALS_MAX proposals. After a failure they are sent again with
+exponential backoff, together with newer ones. That is harmless: a controller that has applied a change before answers
+that the partition epoch is stale, and the next metadata image has the result.
 """
 
 from __future__ import annotations
@@ -63,7 +58,7 @@ def build_request(
 
 
 class IsrPublisher:
-    """`broker_epoch` is this node's own. `on_answer` returns True if the proposal is to be sent again."""
+    """Batches and retries AlterPartition, like Kafka's AlterPartitionManager. `on_answer` returns True to retry."""
 
     def __init__(
         self,
@@ -81,7 +76,7 @@ class IsrPublisher:
         self._on_answer = on_answer
 
     def propose(self, partition: LocalPartition, proposal: IsrProposal) -> None:
-        """Replaces an earlier proposal of the partition that was not sent yet."""
+        """Queue a proposal. It replaces an earlier one of the partition that was not sent yet."""
         self._waiting[partition.topic_id, partition.index] = (partition, proposal)
         if self._task is None and not self._is_stopped:
             self._task = asyncio.get_running_loop().create_task(self._run())
@@ -94,7 +89,6 @@ class IsrPublisher:
             self._task = None
 
     async def _run(self) -> None:
-        """Until nothing is left to be said."""
         try:
             await attempt_until_done(
                 lambda: self._waiting, self._send, "a change of the ISR", RETRY_MS_MIN, RETRY_MS_MAX
@@ -103,7 +97,7 @@ class IsrPublisher:
             self._task = None
 
     async def _send(self) -> bool:
-        """One request. False when something of it has to be sent again."""
+        """Send one request. False if some of its proposals have to be sent again."""
         waiting = {key: self._waiting.pop(key) for key in list(islice(self._waiting, PROPOSALS_MAX))}
         sent = {key: one for key, one in waiting.items() if one[0].replica.proposal is one[1]}
         try:
@@ -114,7 +108,7 @@ class IsrPublisher:
         return not is_kept
 
     async def _ask(self, sent: dict[Key, tuple[LocalPartition, IsrProposal]]) -> None:
-        """Leaves in `sent` what has to be sent again."""
+        """Send the proposals, and leave in `sent` those that have to be sent again."""
         request = await slices.run(build_request(self._node_id, self._broker_epoch(), sent))
         try:
             response = await self._alter_partition(request)
@@ -140,7 +134,7 @@ class IsrPublisher:
     def _answer(
         self, partition: LocalPartition, proposal: IsrProposal, answered: AlterPartitionResponse.PartitionData
     ) -> bool:
-        """True when the proposal has to be sent again."""
+        """Pass one partition's result to `on_answer`. True if the proposal has to be sent again."""
         try:
             answer = IsrAnswer(
                 ErrorCode(answered.error_code),
@@ -156,7 +150,7 @@ class IsrPublisher:
             return True
 
     def _keep(self, unanswered: dict[Key, tuple[LocalPartition, IsrProposal]]) -> bool:
-        """Send these again, but for those that a newer state has overtaken. True when there are any."""
+        """Queue the unanswered proposals again, unless they are outdated. True if any was queued."""
         kept = False
         for key, (partition, proposal) in unanswered.items():
             if key not in self._waiting and partition.replica.proposal is proposal and not self._is_stopped:

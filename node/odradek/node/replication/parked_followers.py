@@ -1,4 +1,4 @@
-"""The Fetch requests of followers that wait at this node, which must not wait long when it begins to lead more.
+"""Answers the parked Fetch requests of followers early when this broker becomes the leader of more partitions.
 
 A follower can add a partition to its request only after the request that is parked here has been answered.
 """
@@ -10,11 +10,11 @@ from typing import Final
 
 EXPECTED_FOR_MS: Final = 1_000
 EXPECTED_WAIT_MS: Final = 20
-"""How long a follower is kept waiting while it is expected to ask for partitions that it does not ask for yet."""
+"""The longest wait of a follower's Fetch while the follower is expected to add partitions to it."""
 
 
 class ParkedFollowers:
-    """Times are monotonic ms."""
+    """The Fetch requests of followers that wait at this broker, by follower. Times are monotonic ms."""
 
     def __init__(self) -> None:
         self._parked: dict[int, dict[Callable[[], None], None]] = {}
@@ -27,7 +27,7 @@ class ParkedFollowers:
         del self._parked[follower_id][answer]
 
     def expect(self, follower_ids: Collection[int], now_ms: int) -> None:
-        """Answer these followers. Their image may come later than this node's, so for a while they wait briefly."""
+        """Answer these followers now. Their metadata may lag, so their next requests wait only briefly too."""
         for follower_id in follower_ids:
             self._expected_until_ms[follower_id] = now_ms + EXPECTED_FOR_MS
             for answer in list(self._parked.get(follower_id, ())):

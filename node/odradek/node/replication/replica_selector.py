@@ -1,7 +1,7 @@
-"""Which replica a consumer had better read from: one in its own rack. Pure.
+"""Selects the replica that a consumer should read from, by its rack (KIP-392, Kafka's RackAwareReplicaSelector).
 
-Among the in-sync replicas in the client's rack that hold the offset, the leader comes first, then the one that has
-most; with none, the client stays with the leader. Source: KIP-392, Kafka's RackAwareReplicaSelector.
+Among the in-sync replicas in the client's rack that hold the offset, the leader comes first, then the one with the
+longest log. If there is none, the client stays with the leader.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 
 class ReplicaView(NamedTuple):
-    """A live replica in sync. Offsets of records; `caught_up_ms` is when it last had everything."""
+    """The rack and the offsets of a live in-sync replica. `caught_up_ms` is when it was last at the log end."""
 
     broker_id: int
     rack: str | None

@@ -1,7 +1,4 @@
-"""The partitions of a node, constructed and joined: replicas, in-sync sets, followers, and what the image does to them.
-
-What the composition is given, so that it need not know the parts. Decides nothing.
-"""
+"""Constructs and connects the parts of replication on a broker: replicas, ISR changes, fetchers and throttles."""
 
 from __future__ import annotations
 
@@ -27,7 +24,7 @@ from odradek.storage.manager.log_dirs import LogDirs
 
 
 class Replication:
-    """`replicas` and `isr_manager` serve requests; `on_image` is told of every image."""
+    """The entry point to a broker's replication, which passes metadata changes and disk failures to its parts."""
 
     def __init__(
         self, node_id: int, logs: LogDirs, config: ReplicationConfig, ports: ReplicationPorts
@@ -71,7 +68,7 @@ class Replication:
         self.isr_manager.watch(partition)
 
     def on_image(self, delta: MetadataDelta, image: object) -> None:
-        """See `ReplicaAssignments.on_image`."""
+        """Apply a metadata change to throttles and replicas. Called for every image, in order."""
         is_first, self._is_first = self._is_first, False
         is_news = is_first or any(kind == BROKER for kind, _ in delta.changed_configs)
         if is_news:
@@ -81,7 +78,7 @@ class Replication:
             self.fetchers.on_throttle_changed()
 
     def on_damage(self, name: str) -> None:
-        """A read has found that the log of that name lost a part."""
+        """Reconsider the role of the replica `topic-partition`, in whose log a read has found a loss."""
 
         def apply_again() -> None:
             topic_name, _, index = name.rpartition("-")
@@ -92,11 +89,11 @@ class Replication:
         self._ports.call_soon(apply_again)  # not in the middle of the read
 
     def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> None:
-        """A log directory went offline."""
+        """Stop serving and fetching these logs, whose directory went offline."""
         self.fetchers.on_log_dir_failure(self.replicas.on_log_dir_failure(logs))
 
     def preferred_replica(self, partition: LocalPartition, rack_id: str, offset: int) -> int:
-        """Where a consumer in a rack had better read a partition that is led here (KIP-392); -1 for here."""
+        """The broker from which a consumer in this rack should read (KIP-392); -1 for this one, the leader."""
         own = self._ports.image().brokers.get(self._node_id)
         replica = partition.replica
         start, end = partition.log.log_start_offset, replica.log_end_offset
@@ -120,6 +117,6 @@ class Replication:
         return -1 if chosen == self._node_id else chosen
 
     def stop(self) -> None:
-        """Ask for nothing and propose nothing any more."""
+        """Stop fetching from leaders and proposing ISR changes."""
         self.fetchers.stop()
         self.isr_manager.stop()

@@ -20,7 +20,7 @@ UNLIMITED: Final = 2**63 - 1
 
 
 class ReplicationThrottle:
-    """Both sides of one node."""
+    """The token buckets that limit a broker's throttled replication, one as leader and one as follower."""
 
     def __init__(self, node_id: int, monotonic: Callable[[], int]) -> None:
         self._node_id = node_id
@@ -29,7 +29,7 @@ class ReplicationThrottle:
         self._follower: TokenBucket | None = None
 
     def set_rates(self, leader_bytes_per_second: int, follower_bytes_per_second: int) -> None:
-        """The broker's settings, which may change while it runs."""
+        """Apply the broker's throttle rates, which are dynamic settings."""
         self._leader = self._bucket(self._leader, leader_bytes_per_second)
         self._follower = self._bucket(self._follower, follower_bytes_per_second)
 
@@ -57,7 +57,7 @@ class ReplicationThrottle:
             self._follower.take(size, self._monotonic())
 
     def ask_at_ms(self, partition: LocalPartition) -> int:
-        """When more of it may be asked for, in monotonic ms, as things stand; 0 for now."""
+        """When the follower throttle allows the next fetch of the partition, in monotonic ms; 0 if unthrottled."""
         if self._follower is None or not self._is_follower_throttled(partition):
             return 0
         return self._follower.free_at_ms(self._monotonic())

@@ -1,8 +1,6 @@
-"""Work that has to be done in the end: tried again, after a growing pause, until nothing of it is left.
+"""Retries background work with exponential backoff until all of it is done.
 
-Decides how long to wait between two attempts, and that a bug is an attempt that failed: a task that ended with it would
-leave its work undone for as long as the node runs, and what waits for that work would wait as long. What an attempt is,
-and what is left afterwards, is the caller's.
+An exception counts as a failed attempt. If it ended the task, the work would stay undone as long as the node runs.
 """
 
 from __future__ import annotations
@@ -21,7 +19,7 @@ async def attempt_until_done(
     pause_ms_min: int,
     pause_ms_max: int,
 ) -> None:
-    """Return when nothing `is_left`. An attempt returns False when the next one has to wait."""
+    """Call `attempt` as long as `is_left` is true. An attempt that returns False is followed by a pause."""
     pause_ms = pause_ms_min
     while is_left():
         try:

@@ -1,7 +1,7 @@
-"""The clocks of the machine: what time it is, and how much time has passed.
+"""The machine's wall clock, and a monotonic clock that also counts while the machine is suspended.
 
-Everything that decides by time takes `now_ms` as an argument; shells pass these functions on. Timers have the time of
-the event loop, which on Linux stands still while the machine is suspended.
+State machines take `now_ms` as an argument, and their callers read these clocks. Timers use the event loop's time,
+which on Linux stands still during a suspend.
 """
 
 from __future__ import annotations
@@ -10,8 +10,7 @@ import time
 from typing import Final
 
 ELAPSED: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-"""Linux stops CLOCK_MONOTONIC while the machine is suspended. macOS has no CLOCK_BOOTTIME, and its CLOCK_MONOTONIC goes
-on (clock_gettime(3)); `time.monotonic` does not."""
+"""The clock that counts a suspend, unlike `time.monotonic`: CLOCK_BOOTTIME, or on macOS CLOCK_MONOTONIC."""
 
 
 def wall_ms() -> int:

@@ -1,4 +1,4 @@
-"""One event-loop timer for any number of deadlines: the shell side of "the next deadline is a query"."""
+"""A single event-loop timer that serves any number of deadlines, by always waiting for the earliest."""
 
 from __future__ import annotations
 
@@ -9,17 +9,16 @@ from typing import Final
 LATE_MS: Final = 100
 LATE_GRACE_S: Final = 0.02
 FAILED_MS: Final = 1_000
-"""When an alarm rings again after an exception."""
+"""The timer fires again this long after `on_due` has raised an exception."""
 
 
 class DeadlineTimer:
-    """Calls `on_due(now_ms)` on the loop when the earliest announced deadline has come.
+    """Calls `on_due(now_ms)` on the event loop when the earliest scheduled deadline has come.
 
     `on_due` returns the next deadline in ms, or None for none. Times are those of `monotonic_ms`.
 
-    An alarm that is late by more than LATE_MS has slept through it: the process was stopped, or starved. So have those
-    who were to act before the deadline, or their messages wait to be read. They are heard first.
-    """
+    A timer that is late by more than LATE_MS means that the process was paused or starved. It then waits LATE_GRACE_S
+    more, so that messages which were due before the deadline, such as heartbeats, are read first."""
 
     __slots__ = ("_at_ms", "_handle", "_loop", "_on_due")
 
@@ -33,7 +32,7 @@ class DeadlineTimer:
         return int(self._loop.time() * 1000)
 
     def schedule(self, deadline_ms: int | None) -> None:
-        """There is a deadline; does nothing when an earlier one is set already."""
+        """Fire at `deadline_ms`, unless an earlier deadline is set already."""
         if deadline_ms is None or (self._handle is not None and self._at_ms <= deadline_ms):
             return
         if self._handle is not None:
@@ -54,7 +53,7 @@ class DeadlineTimer:
 
     def _run_due(self) -> None:
         self._handle = None
-        # Why max: loop timers may fire a fraction of a millisecond early, and would then find nothing due.
+        # Loop timers may fire a fraction of a millisecond early, and would then find nothing due.
         now_ms = max(self.monotonic_ms(), self._at_ms)
         next_ms: int | None = now_ms + FAILED_MS
         try:

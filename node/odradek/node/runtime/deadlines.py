@@ -1,7 +1,7 @@
-"""Many deadlines, one timer: what is due by when, in buckets of a few milliseconds.
+"""Keeps the deadlines of many parked requests in buckets of a few milliseconds, like a timing wheel.
 
-Pure (time is an argument). Parked requests nearly always end before their deadline, so adding and removing must be
-one dictionary operation each and leave nothing behind: a heap of 30 s produce deadlines would hold millions.
+Parked requests nearly always end before their deadline, so adding and removing must be one dictionary operation each
+and leave nothing behind: a heap of 30 s produce deadlines would hold millions.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ GRANULARITY_MS = 8
 
 
 class Deadlines(Generic[K]):
-    """Items with a deadline in ms; an item is due at the end of its bucket, at most GRANULARITY_MS late."""
+    """A set of items with a deadline in ms. An item is due at the end of its bucket, at most GRANULARITY_MS late."""
 
     __slots__ = ("_bucket_of", "_buckets", "_order")
 

@@ -1,7 +1,7 @@
-"""A result that arrives later, without a task: what the hot path returns instead of a coroutine.
+"""A lightweight future, which the hot path returns instead of a coroutine.
 
-A task costs 3 to 6 µs and a future about 2; a produce request waits for exactly one event (its group commit),
-so one slot for a value and one for a callback are enough. Cold paths use coroutines; `wait` bridges.
+A task costs 3 to 6 µs and an asyncio future about 2. A Produce request waits for exactly one event (its group commit),
+so one slot for a value and one for a callback are enough. Coroutines await it with `wait`.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _PENDING = object()
 
 
 class Deferred(Generic[T]):
-    """Resolved at most once; at most one callback, called on the loop, at once when already resolved."""
+    """A result that is set once, later. Its single callback runs then, or at once if the result is set already."""
 
     __slots__ = ("_callback", "_on_abandon", "_value")
 
@@ -42,7 +42,7 @@ class Deferred(Generic[T]):
         return cast(T, self._value)
 
     def abandon(self) -> None:
-        """The consumer is gone (its connection broke): whoever parked this may forget it."""
+        """Tell the producer of the result that nobody waits for it any more, as after a broken connection."""
         self._callback = None
         on_abandon, self._on_abandon = self._on_abandon, None
         if on_abandon is not None:
@@ -51,7 +51,7 @@ class Deferred(Generic[T]):
     def resolve(self, value: T) -> None:
         assert self._value is _PENDING, f"resolved twice: first {self._value!r}, then {value!r}"
         self._value = value
-        # Who parked this usually refers to it: the value, perhaps a megabyte, would wait for the garbage collector.
+        # Break the cycle with the producer, or the value, perhaps a megabyte, would wait for the garbage collector.
         self._on_abandon = None
         callback = self._callback
         if callback is not None:

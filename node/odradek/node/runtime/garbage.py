@@ -1,4 +1,4 @@
-"""When the process of a node looks for garbage cycles.
+"""Controls when Python's cyclic garbage collector runs, to keep its pauses short.
 
 A pass of Python's collector cannot pause, and takes about 0.1 s for each million objects that it visits. So the node
 runs the passes itself, and freezes the survivors as soon as there are many. Later passes skip frozen objects.
@@ -18,7 +18,7 @@ from odradek.common import slices
 
 INTERVAL_S: Final = 0.02
 BUSY_INTERVAL_S: Final = 0.003
-"""Beside long work, which makes a thousand objects in a millisecond."""
+"""The interval while long work runs, which creates a thousand objects in a millisecond."""
 UNFROZEN_MAX: Final = 5_000
 START_S: Final = 5.0
 """No pass runs for so long while the node starts, because nearly all objects of a start stay."""
@@ -30,7 +30,7 @@ _REUSED_BYTES: Final = 6 * 1024 * 1024
 
 
 class GarbageCollector:
-    """A context manager. It changes the whole process, so a broker inside a test does not use it."""
+    """Replaces automatic garbage collection while it is entered. It is process-wide, so test brokers omit it."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

@@ -1,8 +1,8 @@
-"""How the node writes its log: stdlib logging, one line for each event, on one stream.
+"""Configures the node's logging: one line for each event, on one stream.
 
-Decides: the form of a line, and which library may say how much. A line is time (UTC), level, the part of the
-node, and the text; line breaks inside a text are written as \\n, so that nobody can forge a line. A
-traceback follows its line, indented."""
+A line has the time (UTC), the level, the module and the text. Line breaks in a text are written as \\n, so that nobody
+can forge a line. A traceback follows its line, indented.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +17,9 @@ _PREFIX: Final = "odradek."
 
 
 class LineFormatter(logging.Formatter):
-    """One line for each record: `2026-01-31T12:00:00.123Z INFO    node.broker: text`."""
+    """Formats a log record as one line: `2026-01-31T12:00:00.123Z INFO    node.server.server: text`."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """The line, with a traceback behind it if there is one."""
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
         source = record.name.removeprefix(_PREFIX)
         text = record.getMessage().replace("\r", "\\r").replace("\n", "\\n")
@@ -31,8 +30,7 @@ class LineFormatter(logging.Formatter):
 
 
 def configure_logging(level: str, stream: TextIO | NonBlockingOutput) -> None:
-    """Send everything of `level` (one of LEVELS) and above to `stream`. Replaces what was configured"
-    " before."""
+    """Log everything of `level` (one of LEVELS) and above to `stream`, in place of the existing handlers."""
     handler = logging.StreamHandler(stream)
     handler.setFormatter(LineFormatter())
     root = logging.getLogger()

@@ -38,6 +38,8 @@ COUNTS: Final[Counter[str]] = Counter()
 
 
 class Cause(NamedTuple):
+    """What the event loop was running during a long turn: a name for the metric, and details for the log."""
+
     name: str
     """A Kafka API, a gRPC method, or the function that does the node's own work. Clients cannot choose it."""
     detail: str
@@ -47,7 +49,7 @@ _UNKNOWN: Final = Cause("unknown", " (a library ran, or the process was paused o
 
 
 class LongTurns:
-    """A context manager, entered on the loop's thread."""
+    """Watches the event loop for long turns while it is entered. Enter it on the loop's thread."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -85,7 +87,9 @@ class LongTurns:
 
 
 def cause_of(innermost: FrameType) -> Cause:
-    """Relies on the names `request`, `route`, `method` and `context`, as variables or as attributes of `self`."""
+    """Find the request that a stack works on, by its variables `request`, `route`, `method` and `context`.
+
+    They may also be attributes of `self`."""
     name = client = ""
     functions = []
     for frame, _ in walk_stack(innermost):

@@ -1,4 +1,4 @@
-"""How much memory this process may use: that of the machine, or the lowest limit of its cgroup and their ancestors.
+"""Finds how much memory this process may use: the machine's, or the lowest limit of its cgroup and their ancestors.
 
 Source: cgroups(7), proc_pid_mountinfo(5).
 """

@@ -1,13 +1,11 @@
-"""The one limit of a node for the memory of requests and responses on their way.
+"""Limits the memory of all requests and responses in flight on a node (`queued.max.request.bytes`).
 
-Each holder has a `MemoryClaim`. It *reserves* memory before it takes it, and may have to wait. It *holds* what it has
+Each holder has a `MemoryClaim`. It *reserves* memory before it allocates, and may have to wait. It *holds* what it has
 already, which never waits. Requests up to SMALL_BYTES need no claim, so they are served when the limit is reached.
 
 Reservations of one kind and of similar size wait in one queue. Each queue may have one reservation even above the
 limit. So a request that is larger than the limit is served, and large requests do not block smaller ones. A Produce
 that waits for followers does not block their Fetch either.
-
-While memory is short, holders whose peers have stalled are closed.
 """
 
 from __future__ import annotations
@@ -21,13 +19,15 @@ SMALL_BYTES: Final = 32 * 1024
 STALL_S: Final = 2
 """The default of `odradek.connections.max.stall.ms`."""
 PROGRESS_BYTES_MIN: Final = 128 * 1024
-"""Less in `stall_s` is no progress."""
+"""A transfer that moves fewer bytes in `stall_s` has stalled."""
 
 _Queue = tuple[int, str]
 """Size as a power of four, and kind."""
 
 
 class MemoryLimit:
+    """Counts the memory in use and grants reservations. In a shortage it has stalled connections closed."""
+
     def __init__(self, limit_bytes: int, stall_s: float | None = None) -> None:
         self.limit_bytes = limit_bytes
         self.stall_s = STALL_S if stall_s is None else stall_s
@@ -35,7 +35,7 @@ class MemoryLimit:
         self.is_tight = False
         """More than half is used. A holder that grows bit by bit must then reserve all that it will need."""
         self.stalls = 0
-        """Since the start. A holder adds the peer that it closes."""
+        """The number of connections that were closed for a stall. The holders count them."""
         self._waiting: dict[_Queue, dict[MemoryClaim, tuple[int, Callable[[], object]]]] = {}
         self._granted: Counter[_Queue] = Counter()
         self._watched: dict[MemoryClaim, Callable[[], object]] = {}
@@ -58,7 +58,7 @@ class MemoryLimit:
             loop.call_later(self.stall_s, self._find_stalled, {one: one.moved_bytes for one in self._watched})
 
     def _grant_next(self) -> None:
-        """One in a turn, because its holder goes to work at once."""
+        """Grant one waiting reservation. Only one in a turn of the loop, because its holder goes to work at once."""
         self._is_granting = False
         for queue in sorted(self._waiting):
             claim, (size, on_room) = next(iter(self._waiting[queue].items()))
@@ -80,7 +80,7 @@ class MemoryLimit:
 
 
 class MemoryClaim:
-    """The memory of one holder, which must call `release` in the end. It may be used again afterwards."""
+    """One holder's share of the `MemoryLimit`. The holder must call `release`, and may use the claim again."""
 
     __slots__ = ("_memory", "_queue", "is_reserved", "moved_bytes", "size")
 
@@ -90,7 +90,7 @@ class MemoryClaim:
         self.is_reserved = False
         self.size = 0
         self.moved_bytes = 0
-        """A holder that is watched adds what its peer has sent or read."""
+        """The bytes that the peer has sent or read, which the holder counts for the detection of stalls."""
 
     @property
     def is_waiting(self) -> bool:
@@ -121,13 +121,13 @@ class MemoryClaim:
         return False
 
     async def reserved(self, size: int, kind: str) -> None:
-        """`reserve` for a coroutine."""
+        """Wait until `size` bytes are reserved."""
         has_room = asyncio.Event()
         if not self.reserve(size, kind, has_room.set):
             await has_room.wait()
 
     def watch(self, on_stall: Callable[[], object]) -> None:
-        """Only the peer can free this memory. In a shortage, `on_stall` follows each `stall_s` without progress."""
+        """Call `on_stall` after each `stall_s` in which memory is short and the peer makes no progress."""
         self._memory._watched[self] = on_stall
 
     def unwatch(self) -> None:
@@ -135,7 +135,7 @@ class MemoryClaim:
             self.moved_bytes += PROGRESS_BYTES_MIN  # a later wait is not the same stall
 
     def release(self) -> None:
-        """Hold nothing, and wait no longer."""
+        """Free the claim's memory, and cancel a reservation that waits."""
         self._leave_queue()
         self.unwatch()
         self.hold(0)

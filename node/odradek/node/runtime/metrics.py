@@ -1,8 +1,6 @@
-"""What a node counts about itself that no other part counts: traffic by topic, lateness of the event loop, pauses of
-the garbage collector.
+"""Counters for the node's metrics: traffic by topic, lag of the event loop, and pauses of the garbage collector.
 
-Plain integers, added where the work is done and read when somebody asks; nothing here knows how they are shown.
-`LoopLag` and `GcPauses` run only while somebody may ask: `start`, `stop`.
+They are plain integers, which `api/http` formats. `LoopLag` and `GcPauses` measure only between `start` and `stop`.
 """
 
 from __future__ import annotations
@@ -15,11 +13,11 @@ from typing import Final
 from odradek.common.durations import SUM, Durations, new_durations
 
 LAG_PROBE_INTERVAL_S: Final = 0.25
-"""Stalls much shorter than this are met by chance only, so what the histogram shows is their share of the time."""
+"""The probe meets much shorter stalls only by chance, so the histogram shows their share of the time."""
 
 
 class TopicTraffic:
-    """Records of one topic through this node. Bytes are those of record batches, as they travel."""
+    """The bytes and messages of one topic through this broker. Bytes are those of record batches on the wire."""
 
     __slots__ = ("bytes_in", "bytes_out", "messages_in", "replication_bytes_in", "replication_bytes_out")
 
@@ -39,21 +37,21 @@ class TopicTraffic:
 
 
 class Traffic:
-    """The counters of every topic. Those of a deleted topic go on in the total, which never goes back."""
+    """The traffic counters of all topics. A deleted topic stays in the total, so that the total never decreases."""
 
     def __init__(self) -> None:
         self.topics: dict[str, TopicTraffic] = {}
         self._deleted = TopicTraffic()
 
     def of(self, topic: str) -> TopicTraffic:
-        """The counters to keep and add to."""
+        """Return the topic's counters, which the caller may keep and increment."""
         counters = self.topics.get(topic)
         if counters is None:
             counters = self.topics[topic] = TopicTraffic()
         return counters
 
     def forget(self, topic: str) -> None:
-        """The topic is gone. Whoever still adds to its counters adds to nothing."""
+        """Move the counters of a deleted topic into the total. Later increments of them are lost."""
         counters = self.topics.pop(topic, None)
         if counters is not None:
             self._deleted.add(counters)
@@ -67,7 +65,7 @@ class Traffic:
 
 
 class LoopLag:
-    """How late the event loop runs what is due: a timer that measures by how much it is late."""
+    """Measures the lag of the event loop with a periodic timer that records how late it fires."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.durations: Durations = new_durations()
@@ -93,7 +91,7 @@ class LoopLag:
 
 
 class GcPauses:
-    """How long the garbage collector stopped everything, by generation."""
+    """Measures the pauses of Python's garbage collector, by generation."""
 
     def __init__(self) -> None:
         self.durations: tuple[Durations, ...] = tuple(new_durations() for _ in gc.get_threshold())

@@ -1,8 +1,7 @@
-"""Standard output and error of a node, which outlives whatever reads them.
+"""Writes a node's standard output and error without ever blocking or failing.
 
-Decides: what becomes of text that cannot be written. A pipe whose reader stopped would block the event loop, a full
-disk or a terminal that is gone would raise: such text is dropped, and the number of lost lines follows when there is
-room again.
+A pipe whose reader stopped would block the event loop, and a full disk or a closed terminal would raise. Such text is
+dropped, and the number of lost lines is written when there is room again.
 """
 
 from __future__ import annotations
@@ -41,11 +40,11 @@ class NonBlockingOutput:
             self._lost += text.count("\n")
 
     def flush(self) -> None:
-        """Nothing is kept back."""
+        """Do nothing, because `write` does not buffer."""
 
 
 def open_missing_streams() -> None:
-    """Open what is closed of the descriptors 0 to 2 on /dev/null: the node's first files would be its output else."""
+    """Open /dev/null on each closed descriptor from 0 to 2. Otherwise output would go into the node's first files."""
     for number, name in enumerate(("stdin", "stdout", "stderr")):
         try:
             os.fstat(number)

@@ -1,4 +1,4 @@
-"""Regular expressions from clients. RE2 has Kafka's syntax, and matches in linear time with any pattern."""
+"""Compiles regular expressions from clients with RE2, which has Kafka's syntax and always matches in linear time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Long work whose order matters, and which is usually short. See `odradek.common.slices`."""
+"""Runs long jobs one after the other, in the time slices of `common/slices`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from odradek.common.slices import Steps, begin
 
 
 class SerialQueue(deque[Steps[None]]):
-    """Does one work after the other. The first item is the work that is under way."""
+    """A queue of jobs (generators) that must run in order. The first item is the one that is running."""
 
     def __init__(self, unpaused: int, on_empty: Callable[[], None] | None = None) -> None:
         self._unpaused = unpaused
@@ -19,7 +19,7 @@ class SerialQueue(deque[Steps[None]]):
         self._gates: dict[Steps[None], asyncio.Future[None]] = {}
 
     def add(self, steps: Steps[None], gate: asyncio.Future[None] | None = None) -> None:
-        """Begin the work at once if no other is under way. With a `gate`, it and all later work wait for that."""
+        """Queue a job, and start it at once if the queue was empty. With a `gate`, it and later jobs wait for that."""
         self.append(steps)
         if gate is not None:
             self._gates[steps] = gate
@@ -31,7 +31,7 @@ class SerialQueue(deque[Steps[None]]):
             self._future = begin(self._work(), self._unpaused)
 
     def stop(self) -> None:
-        """End all work at its pause."""
+        """Cancel the running job at its pause, and all queued ones."""
         if self._future is not None:
             self._future.cancel()
         while self._gates:
@@ -49,7 +49,7 @@ class SerialQueue(deque[Steps[None]]):
                 del self._gates[self[0]]
             try:
                 yield from self[0]
-            except Exception as error:  # a bug in one work must not keep the others waiting
+            except Exception as error:  # a bug in one job must not keep the others waiting
                 failure = failure or error
             self.popleft()
             if self:

@@ -1,8 +1,8 @@
-"""Signals that end a node: the first one asks, the second one does not.
+"""Handles the signals that stop a node: the first starts a clean shutdown, and the second kills the process.
 
-Decides: which signals, and what the second one does. The default action of the system comes back with the
-first signal, so a second one ends the process even if its event loop hangs. A terminal that closes may send SIGHUP
-several times and wants a clean end all the same; `nohup` has SIGHUP ignored, and that stays so."""
+The first signal restores the default action, so the second works even if the event loop hangs. SIGHUP never kills,
+because a closing terminal may send it several times. If `nohup` has SIGHUP ignored, it stays ignored.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 
 
 class StopSignals:
-    """Waits for the first stop signal; a context, so that the process gets its old handlers back."""
+    """Catches SIGTERM, SIGINT and SIGHUP while it is entered, and restores the old handlers afterwards."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -37,7 +37,7 @@ class StopSignals:
         signal.signal(signal.SIGHUP, self._hangup)
 
     async def wait(self) -> signal.Signals:
-        """The first signal. May be awaited more than once."""
+        """Wait for the first signal and return it. May be awaited more than once."""
         return await asyncio.shield(self._received)
 
     def _on_signal(self, number: signal.Signals) -> None:

@@ -1,4 +1,4 @@
-"""A rate limit that saves up what is not used, and that may be overdrawn. Pure; monotonic ms."""
+"""A token bucket for rate limits, which may be overdrawn. Times are monotonic ms."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ NEVER_MS: Final = 2**63 - 1
 
 
 class TokenBucket:
-    """Gains `rate` a second, and saves the gain of `saved_s` at most. It begins with that of `first_s`."""
+    """A bucket that gains `rate` tokens a second, holds `saved_s` seconds' worth, and starts with `first_s`."""
 
     __slots__ = ("_at_ms", "_available", "_saved_s", "rate")
 
@@ -20,7 +20,7 @@ class TokenBucket:
         self._at_ms = now_ms
 
     def available(self, now_ms: int) -> float:
-        """Negative for a debt."""
+        """Return the tokens in the bucket, which are negative if it is overdrawn."""
         added = self.rate * (now_ms - self._at_ms) / 1000
         self._available = min(self._available + added, self.rate * self._saved_s)
         self._at_ms = now_ms
@@ -30,14 +30,14 @@ class TokenBucket:
         self._available = self.available(now_ms) - amount
 
     def wait_ms(self, now_ms: int, amount: float = 0) -> int:
-        """Until `amount` is available. With 0, until the debt is paid."""
+        """Return the ms until `amount` tokens are available. With 0, until the bucket is no longer overdrawn."""
         missing = amount - self.available(now_ms)
         if missing <= 0:
             return 0
         return ceil(min(missing * 1000 / self.rate, NEVER_MS)) if self.rate else NEVER_MS
 
     def free_at_ms(self, now_ms: int) -> int:
-        """When there is something again: `now_ms` if there is; a rate of 0 never gives anything."""
+        """Return when the bucket has tokens again: `now_ms` if it has some, and NEVER_MS with a rate of 0."""
         if self.available(now_ms) > 0:
             return now_ms
         return now_ms + self.wait_ms(now_ms) + 1 if self.rate else NEVER_MS

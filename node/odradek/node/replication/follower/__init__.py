@@ -1,1 +1,1 @@
-"""The follower's side of replication: fetching from leaders, truncating and catching up. Start with `follower`."""
+"""The follower's side of replication: fetching from leaders, appending and truncating. Start with `follower`."""

@@ -1,11 +1,9 @@
-"""What a leader's answer does to the log of a follower: append, truncate, start over. A shell around log and replica.
+"""Changes a follower's log as the leader's Fetch responses require: appends, truncates or starts over.
 
-Records come with the leader's offsets and are appended as they are. Where the histories part, the log is cut back
-(`truncation`). It starts over where the leader's log begins after this one ends, and where the leader has purged
-tombstones or markers that it may need (`storage/log/purge_point`). A cut below the high watermark loses what was
-acknowledged: that happens only after an unclean election, and is said loudly.
-
-The caller (`follower`) decides when to ask again. It ends the work at a pause if the partition has another leader.
+Records are appended unchanged, with the leader's offsets. Where the logs diverge, the follower truncates
+(`truncation`). It starts over if the leader's log begins after its own ends, or if the leader has purged tombstones or
+markers that it may need (`storage/log/purge_point`). A truncation below the high watermark loses acknowledged records.
+That happens only after an unclean election, and is logged as an error.
 """
 
 from __future__ import annotations
@@ -37,18 +35,20 @@ PIECE_BYTES_MAX: Final = EXAMINED_BYTES_MAX
 
 
 class ApplyResult(Enum):
-    """What became of an answer."""
+    """What a Fetch response did to a follower's log, which decides when the partition is fetched again."""
 
     MOVED = "moved"
-    """The position is another: tell it as soon as the log is durable up to it."""
+    """The fetch position has changed. It is sent as soon as the log is on disk up to there."""
     STAYED = "stayed"
     RETRY = "retry"
     FAILED = "failed"
-    """The log is offline: nothing of it can be followed any more."""
+    """The log is offline, so the partition is no longer fetched."""
 
 
 class CatchUp:
-    """`clock` gives wall-clock ms."""
+    """Applies a leader's Fetch response to the follower's log. `clock` gives wall-clock ms.
+
+    The caller abandons the work at a pause if the partition has another leader."""
 
     def __init__(self, replicas: Replicas, clock: Callable[[], int]) -> None:
         self._replicas = replicas
@@ -64,10 +64,9 @@ class CatchUp:
         bulk: Hashable = None,
         purge_point: PurgePoint | None = None,
     ) -> Steps[ApplyResult]:
-        """An answer without error, from the leader whose epoch the replica knows. `bulk`: see `Backlog.add`.
+        """Append the records of a successful response, and take over its log start offset and high watermark.
 
-        `purge_point`: the leader's, if the records begin below it.
-        """
+        `bulk`: see `Backlog.add`. `purge_point`: the leader's, if the records begin below it."""
         if records and (step := self._follow_purges(partition, purge_point, log_start_offset)):
             return step
         moved = False
@@ -126,7 +125,7 @@ class CatchUp:
         return step
 
     def repair(self, partition: LocalPartition) -> None:
-        """Cut the log at its first loss; the leader has what follows. See `damaged`."""
+        """Truncate a damaged log at its first loss, to fetch the rest again. See `partition/damaged_replica`."""
         store, replica = partition.log, partition.replica
         if replica.is_electable:
             return
@@ -135,11 +134,9 @@ class CatchUp:
             self._log_repair(partition, before)
 
     def repair_epochs(self, partition: LocalPartition) -> ApplyResult:
-        """The leader does not know the last epoch of this log.
+        """Truncate the batches from the first one whose leader epoch is above the leader's own.
 
-        An epoch above the leader's own comes from damage, for the checksum of a batch does not cover it: that batch
-        goes, and all that follows.
-        """
+        Such an epoch comes from damage on disk, because the checksum of a batch does not cover it."""
         store, leader_epoch = partition.log, partition.replica.leader_epoch
         if store.latest_epoch <= leader_epoch:
             return ApplyResult.RETRY
@@ -158,7 +155,7 @@ class CatchUp:
         partition.replica.on_truncated(end)
 
     def truncate(self, partition: LocalPartition, diverging: EpochEndOffset) -> Steps[ApplyResult]:
-        """The leader's last epoch that both may share ends so."""
+        """Truncate the log to where it diverges from the leader's, given the response's diverging epoch."""
         own = partition.log.end_offset_for_epoch(diverging.epoch)
         end = partition.log.log_end_offset
         return self.truncate_to(partition, truncation_offset(diverging, own, end))
@@ -173,7 +170,7 @@ class CatchUp:
         return ApplyResult.MOVED
 
     def start_at(self, partition: LocalPartition, offset: int) -> Steps[ApplyResult]:
-        """The leader has nothing before `offset`, and this log ends before it."""
+        """Empty the log and restart it at `offset`, the leader's log start offset, which is beyond its end."""
         yield from _truncate(partition, offset, fully=True)
         store = partition.log
         before = store.log_end_offset
@@ -202,7 +199,7 @@ class CatchUp:
 
     @staticmethod
     def _failure(partition: LocalPartition, *, has_moved: bool = False) -> ApplyResult:
-        """A full disk and a bad batch are tried again; a log that is offline stays so."""
+        """The result after a storage error: a full disk and a bad batch are retried, an offline log is not."""
         if partition.log.is_offline:
             return ApplyResult.FAILED
         partition.replica.on_truncated(partition.log.log_end_offset)  # what failed may have shortened the log
@@ -217,7 +214,7 @@ def _truncate(partition: LocalPartition, offset: int, *, fully: bool) -> Steps[N
 
 
 def _pieces(records: Buffer) -> Iterator[Buffer]:
-    """Fetched records, cut between batches into what one append takes. The log validates them."""
+    """Split fetched records, between batches, into pieces for one append each. The log validates them."""
     view = memoryview(records)
     start = end = batches = 0
     while end < len(view):

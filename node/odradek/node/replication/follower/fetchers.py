@@ -1,4 +1,4 @@
-"""Gives each partition that this node follows to the loops of its leader and its log directory (`follower`)."""
+"""Assigns each partition that this broker follows to the fetchers for its leader and its log directory."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from odradek.node.replication.follower.session_handler import FetchState
 
 
 class FetcherManager:
-    """The loops of all sources. Those of a source start with its first partition, and end with its last."""
+    """Starts a leader's fetchers with its first partition and stops them with its last, as in Kafka."""
 
     def __init__(self, ports: FollowerPorts) -> None:
         self._ports = ports
         self._sources: dict[tuple[int, str], LeaderFetchers] = {}
-        """By the node that leads and the path of the log directory here."""
+        """The fetchers by the leader's id and the path of the local log directory."""
         self._source_of: dict[LocalPartition, LeaderFetchers] = {}
         self._wait_ms_max: int | None = None
         self._is_stopped = False
@@ -27,7 +27,7 @@ class FetcherManager:
         return len(self._sources)
 
     def follow(self, partition: LocalPartition) -> None:
-        """Follow the leader that the partition has now, if it has one."""
+        """Start to fetch the partition from its current leader, if it has one."""
         leader = partition.replica.leader
         key = (leader, partition.log.log_dir.path)
         if self._source_of.get(partition) is not self._sources.get(key):
@@ -57,13 +57,13 @@ class FetcherManager:
             self._sources = {key: one for key, one in self._sources.items() if one is not source}
 
     def limit_max_wait(self, wait_ms_max: int | None) -> None:
-        """Bound how long sources may wait, while many partitions are about to follow; None for no bound."""
+        """Limit `max_wait_ms` of all fetchers while many partitions are about to be added. None lifts the limit."""
         self._wait_ms_max = wait_ms_max
         for source in self._sources.values():
             source.wait_ms_max = wait_ms_max
 
     def on_throttle_changed(self) -> None:
-        """The rate or the throttled replicas may have changed."""
+        """End the delays of all partitions, because the rate or the throttled replicas may have changed."""
         if self._source_of:
             slices.spawn(self._end_delays())
 

@@ -1,14 +1,13 @@
-"""The follower's side of replication: long-polling Fetch requests to each leader, for the partitions copied from it.
+"""The replica fetchers, which send long-polling Fetch requests to each leader and append what it returns.
 
-A loop sends a Fetch, passes the records to the logs (`catch_up`), waits until they are on disk, and sends the next
-Fetch. So the offset that it asks for tells the leader what this node has on disk.
+A fetcher sends a Fetch, passes the records to the logs (`catch_up`), waits until they are on disk, and sends the next
+Fetch. So its fetch offset tells the leader what this broker has on disk.
 
-* Each log directory has loops of its own, so a slow disk delays only the partitions on it.
-* Each track (`fetch_tracks`) has a loop of its own. A partition leaves its track only between a response and the next
-  request. Otherwise its positions could reach the leader out of order, and the high watermark would stand still.
-* When the metadata names another leader, the partition moves to the loop of that leader at once. Late answers of the
-  old leader are ignored.
-* A leader that cannot be reached is retried as long as it leads anything, and `on_leader_unreachable` is called.
+* Each log directory has fetchers of its own, so a slow disk delays only the partitions on it.
+* A partition changes its fetcher (`fetcher_kinds`) only between a response and the next request. Otherwise its
+  positions could reach the leader out of order, and the high watermark would stand still.
+* When the metadata names another leader, the partition moves at once. Late responses of the old leader are ignored.
+* An unreachable leader is retried as long as it leads anything, and `on_leader_unreachable` is called.
 
 Source: Kafka's ReplicaFetcherThread and AbstractFetcherThread, for the rules.
 """
@@ -79,12 +78,12 @@ _STALE_METADATA_ERRORS: Final = frozenset(
         ErrorCode.UNKNOWN_TOPIC_ID,
     )
 )
-"""Expected while the two nodes have different metadata."""
+"""These errors are expected while leader and follower have different metadata."""
 
 
 @dataclass(frozen=True, slots=True)
 class FollowerPorts:
-    """What all fetchers share. `on_leader_unreachable` is called with a source that could not be reached."""
+    """The settings, connections and callbacks that all replica fetchers of a broker share."""
 
     node_id: int
     broker_epoch: Callable[[], int]
@@ -98,12 +97,12 @@ class FollowerPorts:
 
 
 class LeaderFetchers:
-    """The loops for one node that leads and one log directory here."""
+    """The three fetchers, one of each `FetcherKind`, for one leader and one local log directory."""
 
     def __init__(self, node_id: int, ports: FollowerPorts, wait_ms_max: int | None) -> None:
         self.node_id = node_id
         self.wait_ms_max = wait_ms_max
-        """A smaller bound on how long the source may wait, while more partitions are about to follow it."""
+        """A lower limit of `max_wait_ms`, while more partitions are about to be added."""
         self.refusals = RateLimitedLog(log)
         self.main_returns_soon = asyncio.Event()
         self.main_returns_soon.set()
@@ -118,7 +117,7 @@ class LeaderFetchers:
 
 
 class ReplicaFetcher:
-    """The loop of one track of a source."""
+    """A task that fetches a set of partitions from one leader in one fetch session."""
 
     def __init__(self, source: LeaderFetchers, kind: FetcherKind, ports: FollowerPorts) -> None:
         self.source_id = source.node_id
@@ -132,7 +131,7 @@ class ReplicaFetcher:
         self._of: dict[LocalPartition, FetchState] = {}
         self._unsynced: dict[LocalPartition, None] = {}
         self._claim = MemoryClaim(ports.memory)
-        """It never waits for room: the Produce requests that hold the memory may wait for replication."""
+        """The memory of responses. It never waits: Produce requests that hold memory may wait for replication."""
         self._news = asyncio.Event()
         self._synced = asyncio.Event()
         self._sent_broker_epoch = -1
@@ -142,7 +141,7 @@ class ReplicaFetcher:
         return len(self._of)
 
     def follow(self, partition: LocalPartition, followed: FetchState) -> None:
-        """From the end of its log on, once that is durable."""
+        """Fetch the partition from its log end offset on, as soon as the log is on disk up to there."""
         self._of[partition] = followed
         self._partitions[followed] = partition
         self.session.add(followed)
@@ -170,7 +169,7 @@ class ReplicaFetcher:
     # -- durability
 
     def _on_durable(self, partition: LocalPartition) -> None:
-        """More of a log is durable. Once all of it is, the next Fetch may ask for what follows."""
+        """Let the next Fetch ask for more of the partition, if all of its log is on disk now."""
         if (
             partition in self._unsynced
             and partition.log.log_end_offset <= partition.log.offsets.acknowledgeable_end
@@ -215,7 +214,7 @@ class ReplicaFetcher:
         while True:
             try:
                 if self._kind is not FetcherKind.MAIN:
-                    # This request may bring a partition into the ISR, and writes then wait for the main track.
+                    # This request may bring a partition into the ISR, and writes then wait for the main fetcher.
                     await self._source.main_returns_soon.wait()
                 await self._wait_for_syncs()
                 wait_ms_max = self._source.wait_ms_max
@@ -284,7 +283,7 @@ class ReplicaFetcher:
         return response
 
     async def _ask(self, ask: FetchRequestData, broker_epoch: int) -> bool:
-        """Send a request and handle its response. False if the source rejected the request."""
+        """Send a request and handle its response. False if the leader rejected the request."""
         response = await self._fetch(ask, broker_epoch)
         error = ErrorCode(response.error_code)
         self.session.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
@@ -296,7 +295,7 @@ class ReplicaFetcher:
         return True
 
     def _take_all(self, response: FetchResponse) -> Steps[list[FetchState]]:
-        """Returns the partitions that are out of range."""
+        """Apply a response to all its partitions. Return those whose fetch offset is out of range."""
         out_of_range = []
         written = new_logs = 0
         for topic in response.responses:
@@ -304,7 +303,7 @@ class ReplicaFetcher:
                 yield
                 followed = self.session.get((topic.topic_id, answer.partition_index))
                 if followed is None or not self.session.is_sent(followed):
-                    continue  # asked for when it followed otherwise
+                    continue  # the response is for an earlier position or leader epoch
                 partition = self._partitions[followed]
                 is_new_log = bool(answer.records) and partition.log.is_blank
                 new_logs += is_new_log
@@ -355,7 +354,7 @@ class ReplicaFetcher:
         self._settle(partition, followed, step)
 
     def _while_current(self, followed: FetchState, work: Steps[ApplyResult]) -> Steps[ApplyResult | None]:
-        """Change the log as long as the leader's answer counts. None if the partition left during a pause."""
+        """Run `work` while the response is valid for the partition. None if the partition left during a pause."""
         with closing(work):
             while self.session.is_sent(followed):
                 try:
@@ -400,7 +399,7 @@ class ReplicaFetcher:
         self._settle(partition, followed, step)
 
     async def _find_range(self, followed: FetchState) -> None:
-        """This log ends after the leader's, or before that begins. Ask for both ends to find where to go on."""
+        """Handle OFFSET_OUT_OF_RANGE: ask the leader for both ends of its log, then truncate or start over."""
         partition = self._partitions.get(followed)
         if partition is None:
             return

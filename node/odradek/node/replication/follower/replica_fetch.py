@@ -1,7 +1,4 @@
-"""A follower's requests in Kafka's protocol: Fetch with a session, ListOffsets for what is out of range. Pure.
-
-Translates only. Source: KIP-227, KIP-903 (the replica's broker epoch), KIP-595.
-"""
+"""Builds a follower's Fetch and ListOffsets requests. Source: KIP-227, KIP-903 (the broker epoch), KIP-595."""
 
 from __future__ import annotations
 
@@ -62,7 +59,7 @@ def fetch_request(
 
 
 def list_offsets_request(partition: LocalPartition, node_id: int, position: int) -> ListOffsetsRequest:
-    """For the leader's log end (LATEST) or log start (EARLIEST)."""
+    """Build a request for the leader's log end offset (LATEST) or log start offset (EARLIEST)."""
     asked = ListOffsetsRequest.ListOffsetsPartition(
         partition_index=partition.index,
         current_leader_epoch=partition.replica.leader_epoch,
@@ -73,7 +70,7 @@ def list_offsets_request(partition: LocalPartition, node_id: int, position: int)
 
 
 def listed_offset(response: ListOffsetsResponse) -> int | ErrorCode:
-    """The one offset that was asked for."""
+    """Return the offset, or the error, of the only partition in the response."""
     for topic in response.topics:
         for answered in topic.partitions:
             error = ErrorCode(answered.error_code)

@@ -1,15 +1,11 @@
-"""What to ask one source broker for: the follower's side of a fetch session (KIP-227). Pure.
+"""The follower's side of an incremental fetch session (KIP-227): which partitions the next Fetch request names.
 
-The partitions of one track share one session. A request mentions those whose position is new to the source
-and forgets those that must not be answered now: moved to another source, put off after an error, or throttled.
-Everything else costs nothing. A session grows by ADDED_MAX partitions a request, also after it was lost, so that the
-rounds stay short for the partitions that are in it.
+A request lists the partitions whose position has changed, and forgets those that have another leader, back off or are
+throttled. The others cost nothing. A session grows by ADDED_MAX partitions a request, also after it was lost, so that
+the round trips stay short for the partitions that are in it.
 
-Does not decide what an answer means for a log (`catch_up`). The caller keeps one request under way at a time, and
-hands in a position only when all before it is durable.
-
-Invariant: an answer counts only for a partition whose position was told as it is now (`is_told`): one that came back
-from another source, or has another leader epoch, hears nothing that was asked for before.
+Invariant: a response counts only for a partition whose current position was sent (`is_sent`). So a partition that
+returns from another leader, or has a new leader epoch, ignores the responses to earlier requests.
 """
 
 from __future__ import annotations
@@ -29,7 +25,7 @@ ADDED_MAX: Final = 200
 
 
 class FetchState:
-    """One partition that follows a source: from where on, as its log says. Offsets of records, leader epochs."""
+    """A follower's fetch position and backoff for one partition, like Kafka's PartitionFetchState."""
 
     __slots__ = (
         "backoff_ms",
@@ -52,22 +48,22 @@ class FetchState:
         self.index = index
         self.key: Key = (topic_id, index)
         self.kind = kind
-        """Where its next position is told."""
+        """The fetcher that sends its next position."""
         self.leader_epoch = -1
         self.fetch_offset = 0
         self.last_epoch = -1
         self.log_start_offset = 0
         self.high_watermark = -1
-        """Of the source's last answer."""
+        """The high watermark in the leader's last response."""
         self.is_delayed = False
         self.backoff_ms = BACKOFF_MS_MIN
         self.truncations: TruncationBackoff | None = None
-        """Of a log that had to be cut."""
+        """Set from the first truncation of the log on."""
         self.held_until_ms = 0
 
 
 class FetchRequestData(NamedTuple):
-    """One request: its session, the partitions whose positions it mentions, and those that it forgets."""
+    """The content of one Fetch request: its session, the partitions that it lists, and those that it forgets."""
 
     session_id: int
     session_epoch: int
@@ -77,16 +73,18 @@ class FetchRequestData(NamedTuple):
 
 
 class FetchSessionHandler:
-    """The partitions that follow one source. Times are monotonic ms."""
+    """Tracks one fetch session with a leader, and builds its next request. Times are monotonic ms.
+
+    The caller keeps one request in flight at a time, and sets a position only when all before it is on disk."""
 
     def __init__(self, wait_ms_max: int, backoff_ms_max: int) -> None:
         self._wait_ms_max = wait_ms_max
         self._backoff_ms_max = backoff_ms_max
         self._followed: dict[Key, FetchState] = {}
-        # A partition that may be asked for is in one of these three.
+        # A partition that may be fetched is in one of these three.
         self._told: dict[FetchState, None] = {}
         self._untold: dict[FetchState, None] = {}
-        """In the session with another position."""
+        """In the session, but with a position that the leader does not know yet."""
         self._to_add: dict[FetchState, None] = {}
         self._forgotten: dict[Key, None] = {}
         self._delayed: Deadlines[FetchState] = Deadlines()
@@ -101,18 +99,17 @@ class FetchSessionHandler:
         return self._followed.get(key)
 
     def is_sent(self, followed: FetchState) -> bool:
-        """Whether the source knows this very position."""
+        """Whether the leader was sent the partition's current position."""
         return followed in self._told
 
     def add(self, followed: FetchState) -> None:
-        """It follows this source from now on; asked for once it is `moved` to a position."""
+        """Add a partition. It is fetched after its first `set_position`."""
         earlier = self._followed.get(followed.key)
         if earlier is not None:
             self.remove(earlier)
         self._followed[followed.key] = followed
 
     def remove(self, followed: FetchState) -> None:
-        """It follows another source, or nobody."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
             del self._followed[followed.key]
@@ -125,7 +122,7 @@ class FetchSessionHandler:
         last_epoch: int,
         log_start_offset: int,
     ) -> None:
-        """Everything before `fetch_offset` is here and durable."""
+        """Fetch the partition from `fetch_offset` on. All records before it must be on disk."""
         if self._followed.get(followed.key) is not followed:
             return
         followed.leader_epoch = leader_epoch
@@ -136,34 +133,34 @@ class FetchSessionHandler:
         self._make_ready(followed)
 
     def back_off(self, followed: FetchState, now_ms: int) -> None:
-        """It could not be answered: ask again after a while, which grows."""
+        """Delay the partition after an error, for longer each time."""
         if self._followed.get(followed.key) is followed:
             self.delay(followed, now_ms + followed.backoff_ms)
             followed.backoff_ms = min(2 * followed.backoff_ms, max(self._backoff_ms_max, BACKOFF_MS_MIN))
 
     def delay(self, followed: FetchState, until_ms: int) -> None:
-        """Do not ask for it before `until_ms`."""
+        """Do not fetch the partition before `until_ms`."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
             followed.is_delayed = True
             self._delayed.add(followed, until_ms)
 
     def hold(self, followed: FetchState) -> None:
-        """Do not ask for it before it `moved`."""
+        """Do not fetch the partition before its next `set_position`."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
 
     def next_request(self, now_ms: int, wait_ms_max: int | None = None) -> FetchRequestData | None:
-        """The next request; None while there is nothing to ask for. Taken as sent."""
+        """Build the next request and count it as sent. None while there is nothing to fetch."""
         for one in self._delayed.pop_due(now_ms):
             self._make_ready(one)
-        # The source watches the partitions of a session until the last of them is forgotten.
+        # The leader watches the partitions of a session until the last of them is forgotten.
         ends_session = not self._followed and self._forgotten and self._session_epoch
         if not (self._told or self._untold or self._to_add or ends_session):
             return None
         if self._session_epoch == 0:
             self._forgotten.clear()
-            # The largest is kept, because this repeats for as long as the source is down.
+            # The largest is kept, because this repeats for as long as the leader is down.
             *smaller, self._to_add = sorted((self._told, self._untold, self._to_add), key=len)
             for some in smaller:
                 self._to_add.update(some)
@@ -187,11 +184,11 @@ class FetchSessionHandler:
         return FetchRequestData(self._session_id, self._session_epoch, mentioned, forgotten, wait_ms)
 
     def next_deadline_ms(self) -> int | None:
-        """When a partition that was put off may be asked for again."""
+        """When the first delayed partition may be fetched again."""
         return self._delayed.next_deadline_ms()
 
     def on_answer(self, session_id: int, *, is_session_lost: bool) -> None:
-        """The request was answered; `is_session_lost`: the source does not know the session (any more)."""
+        """Advance the session epoch after a response, or start over if the leader does not know the session."""
         self._is_session_refused = session_id == self._session_epoch == 0
         if is_session_lost or session_id == 0:
             self.start_over(keep_id=False)
@@ -200,7 +197,7 @@ class FetchSessionHandler:
             self._session_epoch = self._session_epoch + 1 if self._session_epoch < 2**31 - 1 else 1
 
     def start_over(self, *, keep_id: bool = True) -> None:
-        """Nobody knows what the source took note of: mention everything, in a session of its own."""
+        """Make the next request a full one in a new session, because the leader's state of the session is unknown."""
         if not keep_id:
             self._session_id = 0  # otherwise the next request ends the old one
         self._session_epoch = 0

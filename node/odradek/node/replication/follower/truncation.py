@@ -1,16 +1,10 @@
-"""Where a follower cuts its log when its history and the leader's part. Pure.
+"""Computes the offset to which a follower truncates its log when it has diverged from the leader's.
 
-The leader answers a fetch whose last epoch ends earlier with it than with the follower by the largest epoch of its
-own that is not above the asked one, and where that epoch ends. The follower keeps what both have: up to where the
-epoch ends with either. Where the follower does not know that epoch, it goes back to the end of its own epoch below
-and asks again, with that epoch; each round drops at least one epoch, so this ends.
+The leader's response has its largest epoch that is not above the follower's last one, and that epoch's end offset. The
+follower keeps what both have of the epoch. If it does not know the epoch, it truncates to the end of its own next lower
+epoch and fetches again. Each round drops at least one epoch, so this ends.
 
-A leader that contradicts itself (its file of epochs is damaged) would have it cut what it sends, for ever: a round that
-does not go below all before it is followed by a pause, which grows (`TruncationBackoff`).
-
-Does not decide whether records below the high watermark are lost by it: the shell says so loudly, and goes on.
-
-Source: KIP-101, KIP-279 (the rounds), KIP-595 (in the Fetch answer); Kafka's AbstractFetcherThread.
+Source: KIP-101, KIP-279 (the rounds), KIP-595 (in the Fetch response); Kafka's AbstractFetcherThread.
 """
 
 from __future__ import annotations
@@ -23,10 +17,9 @@ PAUSE_MS_MIN: Final = 10
 
 
 def truncation_offset(diverging: EpochEndOffset, own: EpochEndOffset, log_end_offset: int) -> int:
-    """The log end offset to truncate to.
+    """Return the log end offset to truncate to.
 
-    `diverging` is the leader's answer, `own` what the follower's log says of `diverging.epoch`: its largest epoch
-    that is not above it, and its end.
+    `diverging` is from the leader's response. `own` is the follower's largest epoch that is not above it, with its end.
     """
     assert diverging.end_offset >= 0, f"a leader without an end offset: {diverging}"
     if own.epoch == UNDEFINED_EPOCH:
@@ -37,7 +30,10 @@ def truncation_offset(diverging: EpochEndOffset, own: EpochEndOffset, log_end_of
 
 
 class TruncationBackoff:
-    """The cuts that one leader, in one leader epoch, has a replica make."""
+    """Slows a follower down that truncates again and again, without progress, in one leader epoch.
+
+    A leader with a damaged epoch checkpoint could have the follower truncate what it sends, for ever. So a growing
+    pause follows each truncation that does not go below all earlier ones."""
 
     def __init__(self, pause_ms_max: int) -> None:
         self._pause_ms_max = pause_ms_max
@@ -45,7 +41,7 @@ class TruncationBackoff:
         self._lowest: int | None = None
 
     def on_truncated(self, before: int, end: int) -> int:
-        """The log end offsets before and after a cut; how many ms to wait before the next question."""
+        """Return the ms to wait before the next Fetch, given the log end offsets before and after a truncation."""
         if end < before and (self._lowest is None or end < self._lowest):
             self._lowest = end
             self._pause_ms = 0
