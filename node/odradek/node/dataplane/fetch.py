@@ -98,7 +98,7 @@ class FetchService:
         watch = self._watches.pop(session, None)
         if watch is not None:
             watch.is_ended = True
-            begin(watch.take_apart(), STEPS_AT_ONCE)
+            begin(watch.dispose(), STEPS_AT_ONCE)
 
     def _on_due(self, now_ms: int) -> int | None:
         begin(_expire(self.deadlines.pop_due(now_ms), now_ms), STEPS_AT_ONCE)
@@ -164,10 +164,10 @@ class FetchOperation(FetchParams):
                 self.plan = FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
                 return True
             watch.fetch = self
-        self._asked: list[FetchPartition] = []  # of a request that is not incremental
+        self._asked: list[FetchPartition] = []  # the partitions of a full request
         self._is_due = request.max_wait_ms <= 0
         self._is_open = self._is_working = True
-        self.run(self._serve(self._take_in()))
+        self.run(self._serve(self._update_session()))
         self._is_late = self._is_open
         return not self._is_open
 
@@ -205,7 +205,7 @@ class FetchOperation(FetchParams):
             self._is_working = False
             self._finish()
 
-    def _take_in(self) -> Steps[bool]:
+    def _update_session(self) -> Steps[bool]:
         """Bring the session up to date with the request."""
         request, watch, by_id = self.request, self._watch, self.version >= FIRST_WITH_TOPIC_IDS
         for topic in request.topics:
@@ -257,7 +257,7 @@ class FetchOperation(FetchParams):
             if room <= 0 and (is_cold or (size and is_incremental)):
                 break  # the rest stays dirty, and comes first in the next answer
             if is_full and asked.is_reported:
-                continue  # likewise, but a follower's new positions may move the high watermark
+                continue  # stays dirty; a follower's new position is read, as it may move the high watermark
             if asked.partition is None and (loading := reader.look_up(self, asked)):
                 yield from loading
             asked.has_changed = False
@@ -269,7 +269,7 @@ class FetchOperation(FetchParams):
                 is_cold = True
                 self._pending_reads += 1
                 room -= asked.max_bytes
-            elif watch and is_incremental and read.is_at_end and _is_told(read):
+            elif watch and is_incremental and read.is_at_end and _was_sent(read):
                 watch.session.dirty.pop(asked, None)
             else:
                 reads.append(read)
@@ -466,7 +466,7 @@ class _SessionWatch:
         if self.fetch is not None:
             self.fetch.wake()
 
-    def take_apart(self) -> Steps[None]:
+    def dispose(self) -> Steps[None]:
         yield from self._watchers.discard(self)
         for entries in self._asked, self.session.dirty, self.session.partitions:
             while entries:
@@ -485,8 +485,8 @@ def _expire(due: list[FetchOperation], now_ms: int) -> Steps[None]:
         yield
 
 
-def _is_told(read: PartitionRead) -> bool:
-    return read.asked.is_told(read.high_watermark, read.last_stable_offset, read.log_start_offset)
+def _was_sent(read: PartitionRead) -> bool:
+    return read.asked.was_sent(read.high_watermark, read.last_stable_offset, read.log_start_offset)
 
 
 def _is_cut_short(read: PartitionRead) -> bool:

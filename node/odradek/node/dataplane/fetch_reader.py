@@ -156,7 +156,7 @@ class FetchReader:
             return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=log.log_start_offset)
         if is_follower and not asked.is_reported:
             asked.is_reported = True
-            self._replication.isr_manager.on_follower_fetch(
+            self._replication.isr_tracker.on_follower_fetch(
                 partition,
                 fetch.replica_id,
                 request.replica_state.replica_epoch,

@@ -61,7 +61,7 @@ class FetchPartition:
         self.log_start_offset = asked.log_start_offset
         self.is_reported = False
 
-    def is_told(self, high_watermark: int, last_stable_offset: int, log_start_offset: int) -> bool:
+    def was_sent(self, high_watermark: int, last_stable_offset: int, log_start_offset: int) -> bool:
         """Whether the last response had the same offsets."""
         return (
             high_watermark == self.sent_high_watermark
@@ -79,9 +79,9 @@ class FetchPartition:
     ) -> bool:
         """Remember what is being answered; True when an incremental answer must mention this partition."""
         if error:
-            self.sent_high_watermark = -1  # so that recovery from the error is told, too
+            self.sent_high_watermark = -1  # so that the first response without the error lists it too
             return True
-        changed = has_records or not self.is_told(high_watermark, last_stable_offset, log_start_offset)
+        changed = has_records or not self.was_sent(high_watermark, last_stable_offset, log_start_offset)
         self.sent_high_watermark = high_watermark
         self.sent_last_stable_offset = last_stable_offset
         self.sent_log_start_offset = log_start_offset
@@ -102,7 +102,7 @@ class FetchSession:
     """The principal and listener that created the session. Nobody else can use or close it."""
     checked_with: object = None
     """The ACLs with which its partitions were last read."""
-    epoch: int = 1  # of the next request
+    epoch: int = 1  # the epoch that the next request must have
     partitions: dict[Key, FetchPartition] = field(default_factory=dict)
     dirty: dict[FetchPartition, None] = field(default_factory=dict)
     """The partitions that the next response must read, oldest first, so that those just served come last."""
@@ -145,7 +145,7 @@ class FetchSessions:
         on_end: Callable[[FetchSession], None],
     ) -> None:
         self._slots_max = slots_max
-        self._free_partitions = bytes_max // PARTITION_BYTES  # for consumers
+        self._free_partitions = bytes_max // PARTITION_BYTES  # only consumers' sessions count
         self._eviction_ms_min = eviction_ms_min
         self._new_id = new_id
         self._sessions: dict[int, FetchSession] = {}  # least recently used first

@@ -95,7 +95,7 @@ class ProduceService:
         """Look up the leader partition like `Replicas.find`, and first finish any long append that it has."""
         yield from self._replicas.prepare(topic, index)
         while isinstance(found := self._replicas.find(topic, index), LocalPartition) and found.long_append:
-            next(found.long_append, None)  # to wait would only take slices from it
+            next(found.long_append, None)  # drive that append, as waiting would only compete for time slices
             yield
         return found
 

@@ -111,7 +111,7 @@ class LogCleaner:
     def _plan(self, log: PartitionLog) -> Steps[CompactionPlan]:
         if not self._is_wanted(log) or not log.log_dir.responds:
             return CompactionPlan()
-        partition = self._replicas.find_local(log.topic, log.partition)  # it knows the high watermark
+        partition = self._replicas.find_local(log.topic, log.partition)  # for the high watermark
         if not isinstance(partition, LocalPartition) or partition.log is not log or partition.image is None:
             return CompactionPlan()
         # Without a lease, the ISR that this node knows may be old.

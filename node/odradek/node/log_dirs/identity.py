@@ -222,7 +222,7 @@ def identify(
     planned = metadata_dir or directories[0]
     for directory in dict.fromkeys([*directories, planned]):
         try:
-            make_directory(disk, directory)  # one that could not be made says why
+            make_directory(disk, directory)  # raises the reason why it could not be created
             found[directory] = _look_at(disk, directory, is_log_dir=directory in directories)
         except DiskError as error:
             failed[directory] = error.reason
@@ -299,7 +299,7 @@ def _trace_of_cluster(found: Mapping[str, _Content], failed: Mapping[str, str]) 
         assert content.meta is not None
         trace = f"{directory} belongs to cluster {content.meta.cluster_id}"
         if all(one.is_bare for one in named.values()):
-            # A first start that failed may have left no more, and nor does a node whose data is all elsewhere.
+            # A failed first start looks like this, but so does a node whose data is all on a missing disk.
             files = " and ".join(f"{name}/{META_PROPERTIES}" for name in named)
             trace += f" (if this node never served, remove {files} and start again)"
         return trace

@@ -85,7 +85,7 @@ async def run_in_worker(log_dir: LogDirectory, blocking: BlockingJob) -> None:
     def on_done(error: Exception | None) -> None:
         blocking.error = error
         ended.set_result(None)
-        if isinstance(error, DiskSyncError):  # also if the caller has gone on
+        if isinstance(error, DiskSyncError):  # even if the caller has stopped waiting
             log_dir.fail(error)
 
     log_dir.worker.run(blocking.job, on_done)

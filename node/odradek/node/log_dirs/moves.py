@@ -130,7 +130,7 @@ class LogDirsService:
         if source.log_dir is target:
             return ErrorCode.NONE
         if source.is_offline or any(log_dir.error is not None for log_dir in self._log_dirs.dirs):
-            return ErrorCode.KAFKA_STORAGE_ERROR  # the replica might be in the directory that is away
+            return ErrorCode.KAFKA_STORAGE_ERROR  # the replica might be in the offline directory
         if source.is_blank:
             self._replace(self._log_dirs.relocate_blank(source, target))
             return ErrorCode.NONE

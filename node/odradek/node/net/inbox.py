@@ -24,7 +24,7 @@ class Inbox:
         self._memory = memory
         self._cost = cost
         self._on_room = on_room
-        self._next = MemoryClaim(memory)  # of what is received and not handled
+        self._next = MemoryClaim(memory)  # for the bytes that are received and not handled yet
         self._in_work: deque[tuple[int, MemoryClaim]] = deque()  # with the number of the request
         self.frame: memoryview | None = None
         """A whole frame that had to wait for memory."""

@@ -85,7 +85,7 @@ class NodeConnections:
     """The connections of all listeners of a node, for the limits that apply to the whole node."""
 
     def __init__(self) -> None:
-        self.of_clients: dict[KafkaConnection, None] = {}  # in the order of their coming
+        self.of_clients: dict[KafkaConnection, None] = {}  # oldest first
         self.protected: dict[KafkaConnection, None] = {}
         self.rate = _Rate()
 
@@ -147,7 +147,7 @@ class SocketListener:
         self.refusals = RateLimitedLog(log)
         self.bytes_in = 0
         self.bytes_out = 0
-        self._connections: dict[KafkaConnection, None] = {}  # in the order of their coming
+        self._connections: dict[KafkaConnection, None] = {}  # oldest first
         self.unchecked_reads = _READS_PER_CHECK
         """Connections count it down, and ask `is_crowded` at zero."""
         self._turn_reads = 0
@@ -345,12 +345,12 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._corked: list[Part] | None = None
         self._corked_bytes = 0
         self._has_leftover = False  # the reader keeps a part of the stream
-        self._taken = 0  # frames
+        self._taken = 0  # frames passed to the session
         self._draining = False  # long work takes the frames that have arrived
         self._sending = False  # long work empties the outbox, or waits for the disk
-        self._resting = False  # it has read its share of a turn
+        self._resting = False  # it has read much, and pauses until a later turn of the loop
         self._busy = False  # the session wants no more frames now
-        self._muted = False  # it is throttled
+        self._muted = False  # a quota throttles the client
         self._choked = False  # the peer does not read what we wrote
         self._reading = True
         self._active = True
@@ -395,7 +395,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         self._drop_outbox()
-        if exc is None or not self._draining:  # else frames have arrived, perhaps Produce with acks=0
+        if exc is None or not self._draining:  # else handle the received frames first (acks=0)
             self._end_session()
 
     def get_buffer(self, sizehint: int) -> memoryview:
@@ -638,7 +638,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
     def _transmit(self, buffers: Sequence[Any], size: int) -> None:
         transport = self.transport
         if transport is None or transport.is_closing():
-            self._choked = True  # for good, so that no more records are read for it
+            self._choked = True  # permanently, so that no more records are read for it
             return
         self._active = True
         self._listener.bytes_out += size

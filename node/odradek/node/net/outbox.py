@@ -56,7 +56,7 @@ class Outbox:
         piece: list[Buffer] = []
         while parts and room and len(piece) < _PIECE_PARTS_MAX:
             if 2 * room < self._piece_bytes and len(parts[0]) > room:
-                break  # it would need one more read
+                break  # splitting the part here would cost one more read
             part = parts.popleft()
             rest: Part = b""
             if isinstance(part, Region):

@@ -40,7 +40,7 @@ class TopicDeletions:
 
     def add(self, topics: Sequence[TopicImage]) -> None:
         counts = {topic.name: len(topic.partitions) for topic in topics}
-        for name in counts.keys() & self.pending.keys():  # created and deleted again meanwhile
+        for name in counts.keys() & self.pending.keys():  # the topic was recreated and deleted again
             counts[name] = max(counts[name], self.pending[name])
             self._purged.pop(name, None)
         self.pending.update(counts)

@@ -83,7 +83,7 @@ class LocalPartition:
         self.sent: dict[int, tuple[int, int]] = {}
         """For each follower: from which offset it was last sent records, and how often in a row."""
         self.is_lag_watched = False
-        """Whether `IsrManager` has scheduled a check for lagging followers."""
+        """Whether `IsrTracker` has scheduled a check for lagging followers."""
         self.on_durable: Callable[[LocalPartition], None] | None = None
         """On a follower: called when more of the log is on disk."""
 

@@ -84,7 +84,7 @@ class Replica:
         self.proposal: IsrProposal | None = None
         self.has_enough_replicas = True
         """Whether the ISR meets `min.insync.replicas` (at most all replicas), here and at the controller."""
-        self._counted: list[FollowerProgress] = []  # those the high watermark waits for
+        self._counted: list[FollowerProgress] = []  # the followers that the high watermark waits for
         self._has_eligible_others = False  # the controller may elect replicas that are not in sync
         self._awaits_image = False  # the ISR shrank: the next image says which replicas became eligible
 
@@ -187,7 +187,7 @@ class Replica:
         """Record an append of the leader at `base_offset`."""
         for follower in self.followers.values():
             if follower.log_end_offset == base_offset:
-                follower.caught_up_ms = now_ms  # until now it had everything
+                follower.caught_up_ms = now_ms  # it was at the log end until this append
 
     def on_replicated(self, leader_high_watermark: int) -> bool:
         """Take over the leader's high watermark after a follower's append. True if the high watermark advanced."""
@@ -219,7 +219,7 @@ class Replica:
             known = current_leader_epoch != -1
             return ErrorCode.UNKNOWN_LEADER_EPOCH if known else ErrorCode.NOT_LEADER_OR_FOLLOWER
         if ANY_BROKER_EPOCH < broker_epoch < follower.broker_epoch:
-            return ErrorCode.NOT_LEADER_OR_FOLLOWER  # a fetch from before its restart, on its way until now
+            return ErrorCode.NOT_LEADER_OR_FOLLOWER  # a delayed fetch from before the follower's restart
         return ErrorCode.NONE
 
     def on_follower_fetch(

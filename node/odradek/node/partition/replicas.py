@@ -68,7 +68,7 @@ class Replicas:
         self._on_behind = on_behind
         self._partitions: dict[tuple[str, int], LocalPartition] = {}
         self._created: set[bytes] = set()  # topics made since the node started: they have no records anywhere
-        self._changed: dict[LocalPartition, int] = {}  # -> what happened to it in this turn
+        self._changed: dict[LocalPartition, int] = {}  # the change flags of this turn of the loop
         self.watchers: PartitionWatchers[LocalPartition, FetchWaiter] = PartitionWatchers()
         self.updates = SerialQueue(_UNPAUSED_STEPS)
         """The metadata changes that have not reached all partitions yet."""
@@ -215,7 +215,7 @@ class Replicas:
         partition.on_durable = None
         before = replica.high_watermark
         if not partition.log.is_blank:
-            partition.log.load(self._ports.clock())  # a truncation that failed has unloaded it
+            partition.log.load(self._ports.clock())  # a failed truncation may have unloaded the log
         is_new = replica.become_leader(partition_image, self._ports.monotonic())
         is_followed = bool(replica.followers)
         partition.sequence_gaps.become_leader(
@@ -225,7 +225,7 @@ class Replicas:
             self._wake_soon(partition, INVALIDATED)
         self.after_isr_change(partition, advanced=replica.high_watermark > before)
         if replica.followers and replica.high_watermark < replica.log_end_offset:
-            self._watch_lag(partition)  # perhaps nothing is appended until what is there is committed
+            self._watch_lag(partition)  # there may be no further append to start the lag check
         return is_new
 
     def _watch_lag(self, partition: LocalPartition) -> None:
@@ -274,7 +274,7 @@ class Replicas:
             partition.traffic.bytes_in += size
             partition.traffic.messages_in += result.last_offset - result.base_offset + 1
             if replica.followers or not log.offsets.waits_for_sync:
-                self._announce(partition, result.base_offset)
+                self._after_append(partition, result.base_offset)
         elif result.error.retriable and result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
             gaps.on_refused(records)  # a full disk, say, on which the next, smaller batch may find room
         if result.log_start_offset < 0 and not log.is_offline:
@@ -301,10 +301,10 @@ class Replicas:
         )
         if result.error is _NONE:
             partition.appended_bytes += _MARKER_BYTES
-            self._announce(partition, result.base_offset)
+            self._after_append(partition, result.base_offset)
         return result.error
 
-    def _announce(self, partition: LocalPartition, base_offset: int) -> None:
+    def _after_append(self, partition: LocalPartition, base_offset: int) -> None:
         """Notify followers of an append, and advance the high watermark if the topic does not wait for fsync."""
         replica = partition.replica
         if not replica.offsets.waits_for_sync and replica.advance():
@@ -440,7 +440,7 @@ class Replicas:
             if is_loaded:
                 log.update_first_unstable()
             log.flush_listener = lambda _: self._on_flushed(partition)
-            self._on_flushed(partition)  # all of it is durable
+            self._on_flushed(partition)  # the moved log is completely on disk
 
     def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> list[LocalPartition]:
         """Fail the requests that wait for these logs, whose directory went offline. Return their partitions."""

@@ -38,8 +38,8 @@ class _ProducerGap:
 
     def __init__(self) -> None:
         self.refused_ms = _NEVER
-        self.gap: tuple[int, int] | None = None  # its epoch, and the last offset it has here
-        self.sequence = 0  # the lowest that was asked for
+        self.gap: tuple[int, int] | None = None  # the producer's epoch and last offset in this log
+        self.sequence = 0  # the lowest sequence number that was asked for again
         self.since_ms = self.asked_ms = _NEVER
 
     def is_over(self, now: int) -> bool:

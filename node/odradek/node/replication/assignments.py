@@ -26,8 +26,8 @@ from odradek.node.metadata.image import PartitionImage, TopicImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replicas import Replicas
-from odradek.node.replication.follower.fetchers import FetcherManager
-from odradek.node.replication.isr_manager import IsrManager
+from odradek.node.replication.follower.fetchers import ReplicaFetchers
+from odradek.node.replication.isr_tracker import IsrTracker
 from odradek.node.replication.parked_followers import ParkedFollowers
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.manager.log_dirs import LogDirs
@@ -50,8 +50,8 @@ class ReplicaAssignments:
     def __init__(
         self,
         replicas: Replicas,
-        isr_manager: IsrManager,
-        fetchers: FetcherManager,
+        isr_tracker: IsrTracker,
+        fetchers: ReplicaFetchers,
         logs: LogDirs,
         directories: DirectoryAssignments,
         parked_followers: ParkedFollowers,
@@ -59,7 +59,7 @@ class ReplicaAssignments:
     ) -> None:
         self._replicas = replicas
         self._node_id = replicas.node_id
-        self._isr_manager = isr_manager
+        self._isr_tracker = isr_tracker
         self._fetchers = fetchers
         self._logs = logs
         self._parked_followers = parked_followers
@@ -73,7 +73,7 @@ class ReplicaAssignments:
         self._opening: asyncio.Future[None] | None = None
         self._is_first = True
         self._is_stopped = False
-        self._deltas: deque[MetadataDelta] = deque()  # not worked through yet
+        self._deltas: deque[MetadataDelta] = deque()  # not applied yet
         self._expected: set[int] = set()  # nodes that are about to follow more partitions of this one
         replicas.on_outdated, replicas.on_closed = self._on_outdated, self._forget
 
@@ -117,7 +117,7 @@ class ReplicaAssignments:
             if is_first:
                 yield from self._sweep(delta)
             if delta.changed_brokers:
-                self._isr_manager.on_brokers_changed(delta.changed_brokers.keys())
+                self._isr_tracker.on_brokers_changed(delta.changed_brokers.keys())
             expected, self._expected = self._expected - {self._node_id}, set()
             self._parked_followers.expect(expected, self._timer.monotonic_ms())
         finally:
@@ -170,14 +170,14 @@ class ReplicaAssignments:
                 self._fetchers.unfollow(partition)
                 self._expected.update(partition_image.replicas)
             else:
-                self._isr_manager.maybe_expand_isr(partition)
+                self._isr_tracker.maybe_expand_isr(partition)
         elif partition_image.leader == self._node_id:
             self._to_open.pop((topic.name, index), None)
             self._expected.update(partition_image.replicas)
             self._directories.may_be_followed(topic, index, partition_image)
         elif partition_image.leader >= 0:
             self._open_soon((topic.name, index))
-        else:  # perhaps it could lead, if only its directory were known
+        else:  # no leader: this replica may be electable once the controller knows its directory
             self._directories.may_be_followed(topic, index, partition_image)
 
     def _follow(self, partition: LocalPartition, *, is_new: bool, may_be_followed: bool) -> None:
@@ -249,7 +249,7 @@ class ReplicaAssignments:
                     self._fetchers.follow(partition)
             elif partition is ErrorCode.KAFKA_STORAGE_ERROR:
                 found = self._replicas.find_log(*key)
-                if found is not None and not found.is_offline:  # what is in a failed directory stays closed
+                if found is not None and not found.is_offline:  # logs in a failed directory stay closed
                     self._failed_to_open[key] = None
                     self._timer.schedule(self._timer.monotonic_ms() + _RETRY_MS)
             yield

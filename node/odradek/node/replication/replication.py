@@ -13,9 +13,9 @@ from odradek.node.partition.replicas import Replicas
 from odradek.node.replication.assignments import BROKER, ReplicaAssignments
 from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.catch_up import CatchUp
-from odradek.node.replication.follower.fetchers import FetcherManager
+from odradek.node.replication.follower.fetchers import ReplicaFetchers
 from odradek.node.replication.follower.follower import FollowerPorts
-from odradek.node.replication.isr_manager import IsrManager
+from odradek.node.replication.isr_tracker import IsrTracker
 from odradek.node.replication.parked_followers import ParkedFollowers
 from odradek.node.replication.replica_selector import ReplicaView, select
 from odradek.node.replication.throttle import ReplicationThrottle
@@ -34,10 +34,10 @@ class Replication:
         self._is_first = True
         self.is_rack_aware = config.is_rack_aware
         self.replicas = Replicas(node_id, logs, ports, self._on_opened, self._on_behind)
-        self.isr_manager = IsrManager(self.replicas, config.lag_ms_max, ports)
+        self.isr_tracker = IsrTracker(self.replicas, config.lag_ms_max, ports)
         self.throttle = ReplicationThrottle(node_id, ports.monotonic)
         self.parked_followers = ParkedFollowers()
-        self.fetchers = FetcherManager(
+        self.fetchers = ReplicaFetchers(
             FollowerPorts(
                 node_id,
                 ports.broker_epoch,
@@ -53,7 +53,7 @@ class Replication:
         self.directories = DirectoryAssignments(self.replicas, logs, ports)
         self.assignments = ReplicaAssignments(
             self.replicas,
-            self.isr_manager,
+            self.isr_tracker,
             self.fetchers,
             logs,
             self.directories,
@@ -65,7 +65,7 @@ class Replication:
         self.assignments.on_opened(partition, topic)
 
     def _on_behind(self, partition: LocalPartition) -> None:
-        self.isr_manager.watch(partition)
+        self.isr_tracker.watch(partition)
 
     def on_image(self, delta: MetadataDelta, image: object) -> None:
         """Apply a metadata change to throttles and replicas. Called for every image, in order."""
@@ -119,4 +119,4 @@ class Replication:
     def stop(self) -> None:
         """Stop fetching from leaders and proposing ISR changes."""
         self.fetchers.stop()
-        self.isr_manager.stop()
+        self.isr_tracker.stop()

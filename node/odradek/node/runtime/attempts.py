@@ -26,7 +26,7 @@ async def attempt_until_done(
             if await attempt():
                 pause_ms = pause_ms_min
                 continue
-        except Exception:  # the boundary of this task
+        except Exception:  # a bug must not end the task
             log.exception("%s failed and will be retried", what)
         await asyncio.sleep(pause_ms / 1000)
         pause_ms = min(2 * pause_ms, pause_ms_max)

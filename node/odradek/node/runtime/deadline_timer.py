@@ -58,7 +58,7 @@ class DeadlineTimer:
         next_ms: int | None = now_ms + FAILED_MS
         try:
             next_ms = self._on_due(now_ms)
-        finally:  # after a bug, too, which the loop logs: the other deadlines still count
+        finally:  # even after an exception, which the loop logs, the other deadlines must fire
             self.schedule(next_ms)
 
 

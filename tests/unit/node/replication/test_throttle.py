@@ -57,8 +57,8 @@ def test_a_follower_out_of_sync_asks_later():
     throttle.on_received(partition, 3_000)
     assert throttle.ask_at_ms(partition) == 2_001
     assert throttle.ask_at_ms(throttled()) == 0, "it is not named"
-    isr_manager = throttled(follower=("*",))
-    isr_manager.replica.isr = (1, 9)
-    assert throttle.ask_at_ms(isr_manager) == 0
+    isr_tracker = throttled(follower=("*",))
+    isr_tracker.replica.isr = (1, 9)
+    assert throttle.ask_at_ms(isr_tracker) == 0
     throttle.set_rates(UNLIMITED, UNLIMITED)
     assert throttle.ask_at_ms(partition) == 0

@@ -25,7 +25,7 @@ async def test_the_earliest_announced_deadline_rings_and_the_next_one_follows():
     assert start + 5 <= rung[0] <= rung[1]
 
 
-async def test_an_alarm_whose_hearer_fails_rings_again(monkeypatch):
+async def test_a_timer_whose_callback_fails_fires_again(monkeypatch):
     monkeypatch.setattr(timer_module, "FAILED_MS", 1)
     loop = asyncio.get_running_loop()
     reported = []
@@ -44,7 +44,7 @@ async def test_an_alarm_whose_hearer_fails_rings_again(monkeypatch):
     assert len(reported) == 1
 
 
-async def test_a_cancelled_alarm_is_silent():
+async def test_a_cancelled_timer_does_not_fire():
     rung = []
 
     def on_due(now_ms):
@@ -63,7 +63,7 @@ def oversleep():
     time.sleep(0.01 + (LATE_MS + 50) / 1000)
 
 
-async def test_who_was_asleep_as_well_is_heard_before_an_alarm_that_overslept():
+async def test_waiting_messages_are_read_before_a_late_timer_fires():
     """What waits in a socket takes a few turns of the loop from there to whom it concerns."""
     loop = asyncio.get_running_loop()
     told = []
@@ -88,7 +88,7 @@ async def test_who_was_asleep_as_well_is_heard_before_an_alarm_that_overslept():
     assert told == ["heard", "due"]
 
 
-async def test_an_alarm_that_overslept_can_be_cancelled_and_set_again(monkeypatch):
+async def test_a_late_timer_can_be_cancelled_and_set_again(monkeypatch):
     monkeypatch.setattr(timer_module, "LATE_GRACE_S", 0.3)
     rung = []
     timer = DeadlineTimer(asyncio.get_running_loop(), rung.append)

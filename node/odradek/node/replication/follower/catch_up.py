@@ -202,7 +202,7 @@ class CatchUp:
         """The result after a storage error: a full disk and a bad batch are retried, an offline log is not."""
         if partition.log.is_offline:
             return ApplyResult.FAILED
-        partition.replica.on_truncated(partition.log.log_end_offset)  # what failed may have shortened the log
+        partition.replica.on_truncated(partition.log.log_end_offset)  # the failure may have shortened the log
         return ApplyResult.MOVED if has_moved else ApplyResult.RETRY
 
 

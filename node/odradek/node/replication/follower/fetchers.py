@@ -12,7 +12,7 @@ from odradek.node.replication.follower.follower import FollowerPorts, LeaderFetc
 from odradek.node.replication.follower.session_handler import FetchState
 
 
-class FetcherManager:
+class ReplicaFetchers:
     """Starts a leader's fetchers with its first partition and stops them with its last, as in Kafka."""
 
     def __init__(self, ports: FollowerPorts) -> None:

@@ -120,7 +120,7 @@ class ReplicaFetcher:
     """A task that fetches a set of partitions from one leader in one fetch session."""
 
     def __init__(self, source: LeaderFetchers, kind: FetcherKind, ports: FollowerPorts) -> None:
-        self.source_id = source.node_id
+        self.leader_id = source.node_id
         self._source = source
         self._kind = kind
         self._ports = ports
@@ -158,7 +158,7 @@ class ReplicaFetcher:
 
     def stop(self) -> None:
         self._task.cancel()
-        del self._task  # its exception refers to this object
+        del self._task  # breaks a cycle: the task's exception refers to this object
         self._unsynced.clear()
 
     def end_delay(self, partition: LocalPartition) -> None:
@@ -235,13 +235,13 @@ class ReplicaFetcher:
                 self._source.refusals.warn(
                     "",
                     "replication from node %d is interrupted: %s",
-                    self.source_id,
+                    self.leader_id,
                     str(error) or "no answer in time",
                 )
                 self.session.start_over()
-                self._ports.on_leader_unreachable(self.source_id)
-            except Exception:  # the boundary of this task: a bug must not end replication for good
-                log.exception("replication from node %d failed", self.source_id)
+                self._ports.on_leader_unreachable(self.leader_id)
+            except Exception:  # a bug must not end replication for good
+                log.exception("replication from node %d failed", self.leader_id)
                 self.session.start_over()
             finally:
                 self._claim.release()
@@ -274,7 +274,7 @@ class ReplicaFetcher:
         try:
             request = await slices.run(fetch_request(ask, ports.node_id, broker_epoch, config, max_bytes))
             response = await ports.peers.request(
-                self.source_id, request, FETCH_VERSION, config.request_timeout_ms, claim=self._claim
+                self.leader_id, request, FETCH_VERSION, config.request_timeout_ms, claim=self._claim
             )
         finally:
             if is_long:
@@ -288,7 +288,7 @@ class ReplicaFetcher:
         error = ErrorCode(response.error_code)
         self.session.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
         if error is not ErrorCode.NONE and error not in _SESSION_ERRORS:
-            log.warning("node %d rejected a replica fetch: %s", self.source_id, error.name)
+            log.warning("node %d rejected a replica fetch: %s", self.leader_id, error.name)
             return False
         for followed in await slices.run(self._take_all(response)):
             await self._find_range(followed)
@@ -367,10 +367,10 @@ class ReplicaFetcher:
 
     def _on_error(self, partition: LocalPartition, followed: FetchState, error: ErrorCode) -> None:
         if error in _STALE_METADATA_ERRORS:
-            log.debug("%s: node %d: %s", partition, self.source_id, error.name)
+            log.debug("%s: node %d: %s", partition, self.leader_id, error.name)
         else:
             text = "%s is not replicated from node %d: %s"
-            self._source.refusals.warn(error.name, text, partition, self.source_id, error.name)
+            self._source.refusals.warn(error.name, text, partition, self.leader_id, error.name)
         self._settle(partition, followed, ApplyResult.RETRY)
 
     def _settle(self, partition: LocalPartition, followed: FetchState, step: ApplyResult | None) -> None:
@@ -406,7 +406,7 @@ class ReplicaFetcher:
         end = await self._listed(partition, LATEST)
         start = await self._listed(partition, EARLIEST)
         if self._of.get(partition) is not followed:
-            return  # it has another leader by now
+            return  # the partition has another leader by now
         own_end = partition.log.log_end_offset
         if isinstance(end, ErrorCode) or isinstance(start, ErrorCode):
             step = ApplyResult.RETRY
@@ -432,6 +432,6 @@ class ReplicaFetcher:
         ports = self._ports
         request = list_offsets_request(partition, ports.node_id, position)
         timeout_ms = ports.config.request_timeout_ms
-        response = await ports.peers.request(self.source_id, request, LIST_OFFSETS_VERSION, timeout_ms)
+        response = await ports.peers.request(self.leader_id, request, LIST_OFFSETS_VERSION, timeout_ms)
         assert isinstance(response, ListOffsetsResponse), f"{response!r} to a ListOffsets"
         return listed_offset(response)

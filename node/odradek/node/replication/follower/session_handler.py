@@ -82,8 +82,8 @@ class FetchSessionHandler:
         self._backoff_ms_max = backoff_ms_max
         self._followed: dict[Key, FetchState] = {}
         # A partition that may be fetched is in one of these three.
-        self._told: dict[FetchState, None] = {}
-        self._untold: dict[FetchState, None] = {}
+        self._sent: dict[FetchState, None] = {}
+        self._changed: dict[FetchState, None] = {}
         """In the session, but with a position that the leader does not know yet."""
         self._to_add: dict[FetchState, None] = {}
         self._forgotten: dict[Key, None] = {}
@@ -100,7 +100,7 @@ class FetchSessionHandler:
 
     def is_sent(self, followed: FetchState) -> bool:
         """Whether the leader was sent the partition's current position."""
-        return followed in self._told
+        return followed in self._sent
 
     def add(self, followed: FetchState) -> None:
         """Add a partition. It is fetched after its first `set_position`."""
@@ -156,25 +156,25 @@ class FetchSessionHandler:
             self._make_ready(one)
         # The leader watches the partitions of a session until the last of them is forgotten.
         ends_session = not self._followed and self._forgotten and self._session_epoch
-        if not (self._told or self._untold or self._to_add or ends_session):
+        if not (self._sent or self._changed or self._to_add or ends_session):
             return None
         if self._session_epoch == 0:
             self._forgotten.clear()
-            # The largest is kept, because this repeats for as long as the leader is down.
-            *smaller, self._to_add = sorted((self._told, self._untold, self._to_add), key=len)
+            # Merge into the largest set, because this repeats for as long as the leader is down.
+            *smaller, self._to_add = sorted((self._sent, self._changed, self._to_add), key=len)
             for some in smaller:
                 self._to_add.update(some)
-            self._told, self._untold = {}, {}
+            self._sent, self._changed = {}, {}
         added = list(islice(self._to_add, None if self._is_session_refused else ADDED_MAX))
         for one in added:
             del self._to_add[one]
         if not self._to_add:
             self._to_add.clear()  # an iterator would walk over the deleted entries for each request
-        mentioned = [*self._untold, *added]
+        mentioned = [*self._changed, *added]
         for one in mentioned:
-            self._told[one] = None
+            self._sent[one] = None
             self._forgotten.pop(one.key, None)
-        self._untold.clear()
+        self._changed.clear()
         forgotten = list(self._forgotten)
         self._forgotten.clear()
         wait_ms = self._wait_ms_max if wait_ms_max is None else min(self._wait_ms_max, wait_ms_max)
@@ -199,21 +199,21 @@ class FetchSessionHandler:
     def start_over(self, *, keep_id: bool = True) -> None:
         """Make the next request a full one in a new session, because the leader's state of the session is unknown."""
         if not keep_id:
-            self._session_id = 0  # otherwise the next request ends the old one
+            self._session_id = 0  # with the old id, the next request would close that session
         self._session_epoch = 0
 
     # -- inside
 
     def _make_ready(self, followed: FetchState) -> None:
         self._withdraw(followed)
-        (self._untold if followed.key in self._forgotten else self._to_add)[followed] = None
+        (self._changed if followed.key in self._forgotten else self._to_add)[followed] = None
 
     def _withdraw(self, followed: FetchState) -> None:
-        self._untold.pop(followed, None)
+        self._changed.pop(followed, None)
         self._to_add.pop(followed, None)
         if followed.is_delayed:
             followed.is_delayed = False
             self._delayed.discard(followed)
-        if followed in self._told:
-            del self._told[followed]
+        if followed in self._sent:
+            del self._sent[followed]
             self._forgotten[followed.key] = None

@@ -37,7 +37,7 @@ def hold_syncs(log):
 
 def by_kind(cluster):
     (source,) = cluster.nodes[3].replication.fetchers._sources.values()
-    return [len(kind) for kind in source.by_kind]
+    return [len(fetcher) for fetcher in source.by_kind]
 
 
 @pytest.mark.parametrize("is_restarted", [True, False])
@@ -57,7 +57,7 @@ async def test_a_lagging_partition_is_fetched_apart_until_it_has_caught_up(clust
     cluster.fence(3, fenced=False)
     cluster.heal()
     log = cluster.nodes[3].partition("lags").log
-    if not is_restarted:  # the main track finds out that it lags
+    if not is_restarted:  # the main fetcher finds out that it lags
         await cluster.until(lambda: log.log_end_offset == 2, ms_per_turn=1)
     release = hold_syncs(log)
     await cluster.until(lambda: log.log_end_offset, ms_per_turn=1)
@@ -89,7 +89,7 @@ async def test_many_new_logs_are_made_apart(cluster):
     assert by_kind(cluster) == [len(names) + 1, 0, 0]
 
 
-def test_the_lagging_track_asks_for_more_only_while_it_gains_too_little():
+def test_the_lagging_fetcher_asks_for_more_only_while_it_gains_too_little():
     pace, sizes = LaggingPace(4 * LAGGING_BYTES_MIN), []
     for produced in (0, 50, 51, 51, 51, 0):
         pace.note(100, produced)

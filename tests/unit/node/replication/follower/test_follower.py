@@ -38,7 +38,7 @@ async def test_an_offset_is_asked_for_only_when_everything_before_it_is_on_disk(
     assert offsets == [2]
 
 
-async def test_a_source_that_breaks_is_reported_and_asked_again(cluster, caplog):
+async def test_a_leader_that_breaks_is_reported_and_asked_again(cluster, caplog):
     cluster.create()
     await following(cluster)
     cluster.part(1, 2)

@@ -95,7 +95,7 @@ def test_a_lost_session_begins_anew():
     assert ask(plan)[:2] == (0, 0)
 
 
-def test_a_source_without_a_session_to_spare_is_asked_for_everything_each_time():
+def test_a_leader_without_a_session_to_spare_is_asked_for_everything_each_time():
     plan = schedule()
     every = [followed(plan, index) for index in range(ADDED_MAX + 1)]
     ask(plan)

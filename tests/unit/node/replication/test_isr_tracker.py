@@ -21,7 +21,7 @@ async def cluster():
 
 
 async def test_an_idle_partition_is_not_looked_at(cluster):
-    deadlines = cluster.nodes[1].replication.isr_manager._deadlines
+    deadlines = cluster.nodes[1].replication.isr_tracker._deadlines
     assert len(deadlines) == 0
     await cluster.result(cluster.nodes[1].produce(batch()))
     await cluster.settle()
@@ -80,7 +80,7 @@ async def test_a_refused_proposal_is_made_again_when_it_may_be_taken(cluster):
     leader = cluster.nodes[1].partition()
     cluster.now_ms += 1
     leader.replica.become_leader(cluster.partition_image(), cluster.now_ms)
-    cluster.nodes[1].replication.isr_manager.maybe_expand_isr(leader)
+    cluster.nodes[1].replication.isr_tracker.maybe_expand_isr(leader)
     await cluster.until(lambda: leader.replica.proposal is None)
     assert cluster.partition_image().isr == (1, 2)
     cluster.fence(3, fenced=False)

@@ -21,7 +21,7 @@ _REFUSED_AGAIN_MS: Final = 500
 """How long to wait before an ISR change that the controller refused is considered again."""
 
 
-class IsrManager:
+class IsrTracker:
     """Passes the ISR proposals of leader replicas to the `IsrPublisher`, and the controller's responses back.
 
     All partitions share one timer, in monotonic ms. A partition is checked only when a follower may have lagged for
