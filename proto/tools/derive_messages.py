@@ -6,7 +6,7 @@ Takes over facts only: names, types, version ranges, nullability, defaults, tags
 are dropped unread. The output depends on nothing but the jar and `OWN_FIELDS`, so that running it again changes
 nothing.
 
-Decides: which API lives in which family module (`FAMILIES`), how names look in Python (`snake`).
+`FAMILIES` says which API lives in which module, and `snake` how names look in Python.
 """
 
 from __future__ import annotations

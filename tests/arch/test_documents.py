@@ -38,3 +38,19 @@ def test_the_messages_that_recovery_explains_exist() -> None:
     ]
     assert messages
     assert [message for message in messages if not any(message in text for text in texts)] == []
+
+
+def test_the_modules_that_pages_and_comments_name_exist() -> None:
+    """A path in backticks names a module or a folder if it begins like one. It may leave out its first parts."""
+    sources = [path for path in ROOT.glob("*/odradek/**/*.py") if "jepsen" not in path.parts]
+    modules = {path.as_posix().rpartition("/odradek/")[2].removesuffix(".py") for path in sources}
+    modules |= {module.rpartition("/")[0] for module in modules}
+    known = {module.split("/", cut)[-1] for module in modules for cut in range(4)}
+    folders = {name.partition("/")[0] for name in known if "/" in name}
+    missing = [
+        f"{path.relative_to(ROOT)}: {name}"
+        for path in [*sources, *ROOT.glob("*.md"), *ROOT.glob("*/README.md"), *ROOT.glob("docs/*/*.md")]
+        for name in re.findall(r"`([a-z_]+(?:/[a-z_0-9]+)+)(?:\.\w+)?`", path.read_text(encoding="utf-8"))
+        if name.partition("/")[0] in folders and name not in known and not any(ROOT.glob(f"{name}*"))
+    ]
+    assert not missing, "\n".join(missing)

@@ -8,9 +8,10 @@ from __future__ import annotations
 import ast
 import gc
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import cache
-from importlib.util import resolve_name
+from graphlib import TopologicalSorter
 from typing import Any, NamedTuple
 
 import pytest
@@ -130,10 +131,41 @@ def test_functions_are_short() -> None:
 
 
 def test_every_module_says_what_it_is() -> None:
-    silent = [
-        name for name in _source_modules() if not name.endswith("__init__.py") and not _module(name).docstring
-    ]
+    silent = [name for name in _source_modules() if not _module(name).docstring]
     assert not silent, _listed(silent)
+
+
+def _classes() -> list[tuple[str, ast.ClassDef]]:
+    """The top-level classes of the product, without those of jepsen-lite."""
+    names = [name for name in _source_modules() if not name.startswith("jepsen-lite/")]
+    return [(name, one) for name in names for one in _all(name, ast.ClassDef) if one.col_offset == 0]
+
+
+def test_every_class_says_what_it_is() -> None:
+    silent = [f"{name}: {one.name}" for name, one in _classes() if not ast.get_docstring(one)]
+    assert not silent, _listed(silent)
+
+
+def test_no_two_classes_share_a_name() -> None:
+    counts = Counter(one.name for name, one in _classes() if "/client/sync/" not in name)
+    assert {name for name, count in counts.items() if count > 1} == {"Cluster"}  # both are public
+
+
+def _dotted(name: str) -> str:
+    return name.partition("/")[2].removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+
+
+def test_no_files_import_each_other() -> None:
+    """Also not inside a function, or for types only."""
+    files = {_dotted(name): name for name in _source_modules()}
+    imported: dict[str, set[str]] = {module: set() for module in files}
+    for module, name in files.items():
+        for node in _all(name, ast.Import, ast.ImportFrom):
+            for alias in node.names:
+                assert not getattr(node, "level", 0), f"{name} has a relative import"
+                origin = getattr(node, "module", alias.name)
+                imported[module].add(inner if (inner := f"{origin}.{alias.name}") in files else origin)
+    TopologicalSorter(imported).prepare()  # its CycleError names the modules
 
 
 def _imports(module, name):
@@ -143,9 +175,8 @@ def _imports(module, name):
     for node in _all(name, ast.Import):
         yield from (alias.name for alias in node.names)
     for node in _all(name, ast.ImportFrom):
-        origin = resolve_name("." * node.level + (node.module or ""), package)
-        yield origin
-        yield from (f"{origin}.{alias.name}" for alias in node.names)
+        yield node.module
+        yield from (f"{node.module}.{alias.name}" for alias in node.names)
     # A child process is started by the full name of its module.
     yield from re.findall(r'"(odradek\.[\w.]+)"', _text(name))
     # A module that imports its neighbours on demand has their names as strings.
@@ -155,10 +186,7 @@ def _imports(module, name):
 
 
 def test_every_module_is_imported_by_the_source() -> None:
-    unreached = {
-        name.partition("/")[2].removesuffix(".py").removesuffix("/__init__").replace("/", "."): name
-        for name in _source_modules()
-    }
+    unreached = {_dotted(name): name for name in _source_modules()}
     assert unreached.keys() >= set(ENTRY_POINTS)
     reached = list(ENTRY_POINTS)
     while reached:

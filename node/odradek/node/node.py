@@ -154,7 +154,7 @@ class Node:
         self.controller = Controller(
             config.node_id, self._effective, ports.random, new_timer, settings, probe
         )
-        limits = self.group_config = CoordinatorConfig()
+        limits = self.coordinator_config = CoordinatorConfig()
         limits.follow(config, self.image)
         self.coordinators = CoordinatorRuntime(
             config.node_id,
@@ -352,7 +352,7 @@ class Node:
             topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
             self.consume.on_image({topic.name for topic in topics})
         if delta.changed_brokers:
-            self.group_config.follow(self.config, image)
+            self.coordinator_config.follow(self.config, image)
         self.coordinators.on_image(delta, image)
         if delta.deleted_topics:
             slices.spawn(self._forget_described(delta.deleted_topics))

@@ -13,10 +13,10 @@ from typing import Final, NamedTuple, cast
 from odradek.proto.kafka.messages.index import INDEX, ApiKey
 from odradek.proto.kafka.schema import Message
 
-__all__ = ["APIS", "Api", "ApiKey", "api", "is_flexible", "request_class", "response_class", "versions"]
+__all__ = ["APIS", "ApiInfo", "ApiKey", "api", "is_flexible", "request_class", "response_class", "versions"]
 
 
-class Api(NamedTuple):
+class ApiInfo(NamedTuple):
     """The key, name and version range (inclusive) of one Kafka API.
 
     `flexible_from` is `schema.NO_VERSION` if no version is flexible. `latest_unstable`: the last version may still
@@ -36,11 +36,11 @@ class Api(NamedTuple):
         return self.last - 1 if self.latest_unstable else self.last
 
 
-APIS: Final[dict[int, Api]] = {key: Api(ApiKey(key), *facts) for key, facts in INDEX.items()}
+APIS: Final[dict[int, ApiInfo]] = {key: ApiInfo(ApiKey(key), *facts) for key, facts in INDEX.items()}
 """All APIs by key, except for the keys 4 to 7, of which no version is valid any more."""
 
 
-def api(key: int) -> Api:
+def api(key: int) -> ApiInfo:
     """Look up an API. Like the functions below, it raises KeyError for an unknown key."""
     return APIS[key]
 

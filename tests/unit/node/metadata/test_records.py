@@ -7,11 +7,11 @@ from odradek.node.metadata.records import (
     ClusterRecord,
     ConfigRecord,
     FeatureLevelRecord,
-    FrameError,
     PartitionChangesRecord,
     PartitionRun,
     PartitionsRecord,
     ProducerIdsRecord,
+    RecordError,
     RegisterBrokerRecord,
     RemoveTopicRecord,
     SnapshotRecord,
@@ -89,7 +89,7 @@ def test_ten_thousand_small_topics_are_less_than_a_megabyte():
     ],
 )
 def test_a_damaged_frame_is_refused(frame):
-    with pytest.raises(FrameError):
+    with pytest.raises(RecordError):
         decode_records(frame)
 
 

@@ -178,8 +178,8 @@ def _log_dirs(page: Page, sources: Sources) -> None:
     for log_dir in log_dirs:
         series = labels(directory=log_dir.path)
         online.add(int(log_dir.error is None), series)
-        obstacle = log_dir.error or log_dir.unwritable_reason(sources.node.monotonic_ms())
-        writable.add(int(obstacle is None), series)
+        reason = log_dir.error or log_dir.unwritable_reason(sources.node.monotonic_ms())
+        writable.add(int(reason is None), series)
         files.add(log_dir.flusher.synced_targets, series)
         times.add_durations(log_dir.flusher.durations, series)
     failed = [log_dir for log_dir in log_dirs if log_dir.error is not None]

@@ -101,7 +101,7 @@ class Check(AuthorizedRequest):
 
 
 def _merged(errors: list[Any], answers: list[Any]) -> Steps[list[Any]]:
-    """In the order of the request: an answer takes each place that has no error."""
+    """Errors and answers in the order of the request: the next answer replaces each None in `errors`."""
     rest = iter(answers)
     merged = yield from collect(filter(None, (error or next(rest, None) for error in errors)))
     return merged + list(rest)

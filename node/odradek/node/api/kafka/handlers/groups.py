@@ -144,7 +144,10 @@ def join_group(
             JoinResult(answer, request.member_id) if isinstance(answer, ErrorCode) else answer, version
         )
 
-    least_ms, most_ms = node.group_config.min_session_timeout_ms, node.group_config.max_session_timeout_ms
+    least_ms, most_ms = (
+        node.coordinator_config.min_session_timeout_ms,
+        node.coordinator_config.max_session_timeout_ms,
+    )
     if request.group_id and not least_ms <= request.session_timeout_ms <= most_ms:
         return Deferred.resolved(respond(ErrorCode.INVALID_SESSION_TIMEOUT))
     command = commands.JoinGroup(

@@ -109,7 +109,7 @@ async def init_producer_id(
         if (producer_id := await node.producer_id_allocator.take()) is None:
             return error_response(request, _NOT_YET)
         return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
-    if not 0 < request.transaction_timeout_ms <= node.group_config.transaction_max_timeout_ms:
+    if not 0 < request.transaction_timeout_ms <= node.coordinator_config.transaction_max_timeout_ms:
         return error_response(request, ErrorCode.INVALID_TRANSACTION_TIMEOUT)
     if not node.data_format.require():
         return error_response(request, _NOT_YET)
