@@ -336,7 +336,7 @@ class ControllerResult(Generic[R]):
     response: R
 
 
-class RecordError(ValueError):
+class BadEntryError(ValueError):
     """An entry or snapshot of the metadata log is malformed."""
 
 
@@ -352,9 +352,9 @@ def append_records(frame: bytearray, records: Iterable[Record]) -> Steps[None]:
 
 
 def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[None]:
-    """Gives each record to `take`. Raises `LaterReleaseError`, `RecordError`, or `DecodeError` for a damaged body."""
+    """Gives each record to `take`. Raises `LaterReleaseError`, `BadEntryError`, or `DecodeError` for a damaged body."""
     if not frame:
-        raise RecordError("metadata frame without a byte")
+        raise BadEntryError("metadata frame without a byte")
     if frame[0] != FRAME_FORMAT:
         raise LaterReleaseError(f"format {frame[0]} of the metadata")
     position, end = 1, len(frame)
@@ -367,7 +367,7 @@ def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[N
         if cls is None or version != RECORD_VERSION:
             raise LaterReleaseError(f"metadata records of type {number}, version {version}")
         if length > end - position:
-            raise RecordError(f"metadata record of {length} bytes where {end - position} are left")
+            raise BadEntryError(f"metadata record of {length} bytes where {end - position} are left")
         body = frame[position : position + length]
         position += length
         record: Record
@@ -432,7 +432,7 @@ def _read_varint(data: bytes, position: int) -> tuple[int, int]:
     value = shift = 0
     while True:
         if position >= len(data) or shift > 63:
-            raise RecordError("metadata frame ends inside a number")
+            raise BadEntryError("metadata frame ends inside a number")
         byte = data[position]
         position += 1
         value |= (byte & 0x7F) << shift

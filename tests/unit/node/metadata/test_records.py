@@ -3,6 +3,7 @@ from tests.support.in_process.image_world import decode_records, encode_records
 
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.metadata.records import (
+    BadEntryError,
     BrokerChangeRecord,
     ClusterRecord,
     ConfigRecord,
@@ -11,7 +12,6 @@ from odradek.node.metadata.records import (
     PartitionRun,
     PartitionsRecord,
     ProducerIdsRecord,
-    RecordError,
     RegisterBrokerRecord,
     RemoveTopicRecord,
     SnapshotRecord,
@@ -89,7 +89,7 @@ def test_ten_thousand_small_topics_are_less_than_a_megabyte():
     ],
 )
 def test_a_damaged_frame_is_refused(frame):
-    with pytest.raises(RecordError):
+    with pytest.raises(BadEntryError):
         decode_records(frame)
 
 
