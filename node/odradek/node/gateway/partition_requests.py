@@ -1,4 +1,4 @@
-"""Sends ListOffsets and Fetch for gRPC clients, in bounded steps and memory however many partitions they name."""
+"""Sends ListOffsets and Fetch for gRPC clients, in bounded memory and without blocking the event loop, at any size."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ PARTITIONS_MAX: Final = 500
 """The most partitions in one ListOffsets or Produce, so that its latency does not grow with the client's request."""
 FEW: Final = 8
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
-"""The most bytes read from a log in one step. A response of the usual size needs one read, and no second copy."""
+"""The most bytes read from a log without yielding. A response of the usual size needs one read, and no second copy."""
 
 ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
 T = TypeVar("T")
 
 
 async def work_on(count: int, steps: Steps[T]) -> T:
-    """Run work on `count` partitions: in time slices, or at once for a few, where slices would cost more."""
+    """Run a generator over `count` partitions, yielding to the event loop unless they are too few to be worth it."""
     return finish(steps) if count <= FEW else await run(steps)
 
 
@@ -94,10 +94,10 @@ async def fetch_within_limit(
     claim: MemoryClaim,
     copies: int,
 ) -> FetchResponse:
-    """Send a Fetch, and make `claim` hold `copies` times the size of the records in its response.
+    """Send a Fetch, and reserve `copies` times the size of the fetched records in the node's memory limit.
 
-    A parked Fetch must not have a reservation, so the response comes first. If there is no room for its records, it is
-    dropped, and asked for again when there is. Large records of this node stay in their files until then.
+    A waiting Fetch must not tie up memory, so the reservation follows the response. If it does not fit, the response is
+    dropped and fetched again once memory is free. Large local records are read from disk only after the reservation.
     """
     held = claim.size
     claim.release()

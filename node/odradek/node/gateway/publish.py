@@ -53,9 +53,9 @@ BATCH_SLACK_BYTES: Final = 1024
 RECORD_OVERHEAD_BYTES: Final = 21
 HEADER_OVERHEAD_BYTES: Final = 10
 RECORDS_PER_STEP: Final = 64
-"""Records between two pauses of the work. A pause after each small record would cost throughput."""
+"""Records handled before yielding to the event loop. Yielding after each small record would cost throughput."""
 SHORT_BYTES: Final = 4096
-"""A single record up to this size is handled at once, without the overhead of time slices."""
+"""A single record up to this size is handled in one go, without the overhead of yielding to the event loop."""
 RETRY_PAUSE_S: Final = 0.1
 GRACE_S: Final = 2.0
 """How long past the deadline to wait for the leader's response, which may say that nothing was written."""
@@ -148,7 +148,7 @@ class PublishService:
         controller.subscribe(lambda _delta, _image: self._new_image.set())
 
     def in_order(self, topic: str, producer_name: str) -> contextlib.AbstractAsyncContextManager[None]:
-        """Return the lock that orders a named producer's requests. An overtaken one would have too low sequences."""
+        """Return the lock that keeps a named producer's requests in order. An overtaken one has stale sequences."""
         if not producer_name:
             return contextlib.nullcontext()
         return self._senders.setdefault((topic, producer_name), asyncio.Lock())
@@ -211,7 +211,6 @@ class PublishService:
         return topic
 
     def _choose(self, command: PublishCommand, count: int) -> Steps[list[int]]:
-        """Choose a partition for each record."""
         chosen: list[int] = []
         without_key = -1
         asked = command.partitions
@@ -336,7 +335,7 @@ def _request(job: _PublishJob, writes: list[_PartitionWrite]) -> Steps[ProduceRe
 def _settle(
     job: _PublishJob, write: _PartitionWrite, answer: ProduceResponse.PartitionProduceResponse
 ) -> None:
-    """Note the outcome of the first batch of `write`. When in doubt, only a batch with a producer id is resent."""
+    """Record the Produce result of a batch. If its outcome is unknown, it is retried only if it has a producer id."""
     transaction = job.command.transaction
     if not answer.error_code:
         if transaction is not None:

@@ -106,7 +106,7 @@ class TransactionRequests(NamedTuple):
         return ProducerTransaction(name, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
 
     async def _ask(self, request: Message) -> Any:
-        """Send with retries. `Router.send` could report a commit as fenced whose earlier attempt has succeeded."""
+        """Send a request with retries. If a retried commit is fenced, report a timeout: it may have succeeded."""
         may_be_committed = False
         while True:
             try:

@@ -29,7 +29,7 @@ from odradek.proto.kafka.schema import Message, Struct
 WINDOW_S: Final = 10.0
 LINES_MAX: Final = 100
 CHANGES_MAX: Final = 20_000
-"""The most lines in a window for one kind of event, principal and host. Changes have the higher limit."""
+"""The most audit lines per window for the admin changes of one principal and host. Other events get `LINES_MAX`."""
 SOURCES_MAX: Final = 1000
 """The most clients with a limit of their own in a window. Further ones share one limit."""
 TEXT_LENGTH_MAX: Final = 500
@@ -163,7 +163,6 @@ def _client(context: RequestContext) -> dict[str, Any]:
 
 
 def _arrays(message: Any) -> dict[str, list[Any]]:
-    """Returns the non-empty array fields of a message, by name."""
     values = ((field.name, getattr(message, field.name)) for field in message.FIELDS)
     return {name: value for name, value in values if value and isinstance(value, list)}
 

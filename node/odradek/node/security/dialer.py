@@ -17,7 +17,7 @@ from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHands
 from odradek.raft.ports import Address
 
 _LOGIN_CLIENT_ID = "odradek-login"
-"""Not the nodes' usual client id, which makes the peer check for a node's principal: that is known only after login."""
+"""The client id during SASL. The usual one would make the peer check for a node's principal before there is one."""
 _LOGIN_MS_MAX = 10_000
 _SESSION_SHARE = 0.5
 

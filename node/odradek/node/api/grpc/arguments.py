@@ -44,7 +44,7 @@ def non_empty(values: Sized, field: str) -> None:
 
 
 def one_of(value: int, names: Mapping[str, int], field: str) -> None:
-    """Refuse `value` unless it is among `names`, the allowed items of an enum."""
+    """Refuse the request with INVALID_ARGUMENT unless `value` is one of the enum values in `names`."""
     if value not in names.values():
         raise invalid(f"{field} {value}: allowed are {', '.join(names)}", field=field)
 
@@ -78,7 +78,7 @@ def distinct_partitions(entries: Iterable[Any], field: str) -> Steps[list[tuple[
 def records_of(
     messages: Iterable[record_pb2.Record], now_ms: int
 ) -> Steps[tuple[list[Entry], dict[int, int]]]:
-    """Return the records, and the explicit partitions by record index. It is one plain loop, for speed."""
+    """Convert protobuf records. Also returns the client's explicit partitions by record index. Inlined for speed."""
     records: list[Entry] = []
     partitions: dict[int, int] = {}
     for index, message in enumerate(messages):
@@ -123,7 +123,6 @@ def transaction_of(message: record_pb2.Transaction) -> Steps[ProducerTransaction
 
 
 def put_transaction(message: record_pb2.Transaction, transaction: ProducerTransaction) -> Steps[None]:
-    """Write `transaction` into the Transaction field of a response."""
     message.transactional_id = transaction.transactional_id
     message.producer_id, message.producer_epoch = transaction.producer
     for (topic, index), sequence in transaction.sequences.items():

@@ -40,7 +40,7 @@ async def get_cluster(call: GrpcCall, request: pb.GetClusterRequest) -> pb.GetCl
 
 
 def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
-    """Describe the cluster. Without Describe on it, a client sees only its own topics and its own listener."""
+    """Build a GetCluster response. Without Describe on the cluster, a client sees only its listener and its topics."""
     node, image = call.node, call.node.image
     sees_all = node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER)
     leaders: Counter[int] = Counter()
@@ -123,9 +123,10 @@ async def _without_leader(call: GrpcCall) -> pb.GetQuorumResponse:
 
 
 async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumResponse) -> None:
-    """Asks each voter for the shards that it leads, because only a leader knows how far its voters are.
+    """Add the state of the coordinator shards to `answer`, by querying every voter.
 
-    The node asks in its own name: the client's permission was checked before.
+    Only a shard's leader knows which voters have caught up. The client is already authorized, so the node asks as
+    itself.
     """
     responses = await asyncio.gather(*(_ask_voter(call, voter) for voter in voters))
     told = {voter: one for voter, one in zip(voters, responses) if not one.error_code and one.has_log}

@@ -106,7 +106,7 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
 
 
 class _WrongRequestError(ConsumeError):
-    """Carries the refusal of an invalid request through the consumer, and so ends the stream."""
+    """Wraps the gRPC error for an invalid request of the client as a consumer error, which ends the Consume stream."""
 
     def __init__(self, refusal: RefusalError) -> None:
         super().__init__(ErrorCode.INVALID_REQUEST, refusal.message)
@@ -198,7 +198,6 @@ def _transact_of(asked: pb.Transact, now_ms: int) -> Steps[Transact]:
 
 
 def _subscription_of(first: pb.ConsumeRequest) -> Steps[Subscription]:
-    """Return the subscription in a stream's first request. Raises RefusalError."""
     action = first.WhichOneof("action")
     if action == "subscribe":
         return _subscription(first.subscribe)

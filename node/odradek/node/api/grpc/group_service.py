@@ -269,7 +269,7 @@ RETRY_S: Final = 0.1
 async def look_up(
     call: GrpcCall, timestamps: Iterable[tuple[tuple[str, int], int]]
 ) -> dict[tuple[str, int], ListedOffset]:
-    """Look up offsets at the partition leaders. A failed one is -1; a silent leader fails only its own partitions."""
+    """Send ListOffsets to the partition leaders. A partition gets offset -1 if its leader fails or does not answer."""
 
     def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
         # Wait at most half of the call's time, so that the call can go on without this leader.
@@ -295,7 +295,7 @@ async def _offsets_of_few(call: GrpcCall, positions: Sequence[pb.GroupPosition])
     hits: dict[tuple[str, int], ListedOffset] = {}
     missing = list(wanted)
     while True:
-        # Two requests, because ListOffsets names a partition only once. The end is read first: it stands for a time
+        # Two requests, because ListOffsets names a partition only once. The end is read first: it answers a time
         # that no record has reached, and must not skip a record that arrives between the two.
         found = await look_up(call, ((key, LATEST) for key in missing))
         ends |= found
@@ -310,7 +310,7 @@ async def _offsets_of_few(call: GrpcCall, positions: Sequence[pb.GroupPosition])
 
 
 def _timestamp(call: GrpcCall, one: pb.GroupPosition) -> int:
-    """Return the timestamp to look up for a position. For an offset it is EARLIEST, for the range check."""
+    """Return the ListOffsets timestamp for a position. An explicit offset gets EARLIEST, for its range check."""
     require(call, "SetGroupOffsets", Operation.READ, one.topic)
     kind = one.position.WhichOneof("kind")
     if kind is None:

@@ -19,7 +19,7 @@ _VARINT, _WITH_LENGTH = 0, 2
 
 
 def parse(message_class: Any, data: bytes) -> Steps[Any]:
-    """Parse `data` as a `message_class`, in steps. Raises DecodeError."""
+    """Parse `data` as a `message_class`, yielding to the event loop between pieces. Raises DecodeError."""
     message, view = message_class(), memoryview(data)
     parsed = position = 0
     with suppress(IndexError, ValueError):  # protobuf parses the rest, or says what is wrong with it
@@ -39,7 +39,7 @@ def parse(message_class: Any, data: bytes) -> Steps[Any]:
 
 
 def long_lists(response: Any) -> list[tuple[Any, Any]]:
-    """Return the repeated message fields that are too long to encode in one step, with their values."""
+    """Return the repeated message fields, with their values, that would block the event loop if encoded at once."""
     return [
         (field, value)
         for field, value in response.ListFields()
@@ -48,7 +48,7 @@ def long_lists(response: Any) -> list[tuple[Any, Any]]:
 
 
 def encode(response: Any) -> Steps[bytes]:
-    """Encode `response`, its long lists element by element. Clears those lists. Protobuf allows any field order."""
+    """Encode `response`. Its long repeated fields are encoded element by element, appended at the end, and cleared."""
     lists = bytearray()
     for field, value in long_lists(response):
         key = uvarint(field.number << 3 | _WITH_LENGTH)

@@ -34,7 +34,6 @@ _LED_ELSEWHERE: Final = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.F
 
 
 def acks_of(acks: int) -> int:
-    """Return Kafka's `acks` for a value of gRPC's enum. Raises RefusalError for an unknown value."""
     known = ACKS.get(acks)  # type: ignore[call-overload]
     if known is None:
         raise refused(ErrorCode.INVALID_REQUIRED_ACKS, f"acks {acks}; allowed are ACKS_ALL and ACKS_LEADER")
@@ -229,7 +228,7 @@ async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.Lis
     requests = await run(_to_list(request))
     for asked in drained(requests):
         adding = add_results(await call.handle_locally(asked))
-        await (later(adding) if requests else run(adding))  # else many short ones would never pause
+        await (later(adding) if requests else run(adding))  # yield, even if each request is short
     return answer
 
 

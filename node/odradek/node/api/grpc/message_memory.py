@@ -30,9 +30,9 @@ from odradek.proto.kafka.errors import ErrorCode
 REQUEST_COPIES: Final = 4
 """A Publish request is in memory four times: as bytes, message, records and batches."""
 SHORT_BYTES: Final = 1024
-"""A request up to this size is parsed at once, without the overhead of time slices."""
+"""A request up to this size is parsed in one go, without the overhead of yielding to the event loop."""
 WAITING_PART: Final = 0.25
-"""The part of the limit that requests may take while they wait for room."""
+"""The fraction of the node's memory limit that unparsed requests may occupy while they wait for free memory."""
 
 log = logging.getLogger(__name__)
 
@@ -71,7 +71,7 @@ class MessageMemory:
             self._waiting_bytes -= size
 
     def hold(self, call: GrpcCall, data: bytes, claim: MemoryClaim) -> None:
-        """Count a response. The caller releases `claim` when gRPC has sent the bytes."""
+        """Count a response against the memory limit. The caller releases `claim` when gRPC has sent the bytes."""
         size, client = max(RESPONSE_COPIES * len(data), claim.size), call.context
         if size > SMALL_BYTES:
             claim.hold(size)

@@ -126,7 +126,7 @@ class MethodType(Enum):
 class GrpcMethod(NamedTuple):
     """One rpc of a gRPC service, with the function that implements it and the parser of its requests.
 
-    `parse` returns the request or is a generator of steps that does. A request above `bytes_max` is never parsed.
+    `parse` may be a generator that yields to the event loop. A request above `bytes_max` is never parsed.
     """
 
     name: str

@@ -73,7 +73,6 @@ class Paging:
         return (yield from self.take(entries, lambda entry: entry[:2]))
 
     def token(self, key: Key) -> str:
-        """Return the token of the page that begins after `key`."""
         body = json.dumps(key).encode()
         return base64.urlsafe_b64encode(self._seal(body) + body).decode()
 

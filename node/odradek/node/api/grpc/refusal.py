@@ -161,7 +161,6 @@ class RefusalError(Exception):
 
 
 def refused(error: ErrorCode, message: str | None = None, **metadata: str) -> RefusalError:
-    """Return the RefusalError for a Kafka error code."""
     return RefusalError(
         status_of(error),
         error.name,
@@ -180,7 +179,6 @@ def check(error_code: int, message: str | None = None, **metadata: str) -> None:
 
 
 def invalid(message: str, **metadata: str) -> RefusalError:
-    """Return the RefusalError for an invalid argument."""
     return refused(ErrorCode.INVALID_REQUEST, message, **metadata)
 
 
@@ -214,7 +212,7 @@ def error_of(error_code: int, message: str | None = None) -> Error | None:
 
 
 def details(refusal: RefusalError) -> bytes:
-    """The serialised `google.rpc.Status` for `DETAILS_KEY`."""
+    """Encode an error as the `google.rpc.Status` that goes into the `grpc-status-details-bin` trailer."""
     found = Status(code=refusal.status.value[0], message=refusal.message)
     found.details.add().Pack(ErrorInfo(reason=refusal.reason, domain=DOMAIN, metadata=refusal.metadata))
     if refusal.retry_delay_ms:

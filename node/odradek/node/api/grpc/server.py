@@ -53,7 +53,6 @@ class GrpcServer:
     def __init__(
         self, node: Node, servicers: Sequence[Servicer], own_address: Callable[[], tuple[str, int]]
     ) -> None:
-        """`own_address` returns the advertised address, which may depend on the port that `bind` finds."""
         self._node = node
         self._servicers = servicers
         self._own_address = own_address
@@ -69,7 +68,7 @@ class GrpcServer:
         return format_address(self.host, self.port)
 
     def bind(self, host: str, port: int) -> None:
-        """Take the port. The server answers after `start`. Raises OSError or ConfigError."""
+        """Bind the listener's port. Calls are served only after `start`. Raises OSError or ConfigError."""
         self._security = GrpcSecurity(self._node)
         logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
         server = grpc.aio.server(options=self._options(), maximum_concurrent_rpcs=CALLS_MAX)
@@ -129,7 +128,7 @@ class GrpcServer:
     # -- calls
 
     def _handler(self, service: str, method: GrpcMethod) -> Any:
-        """Register every request as a stream: gRPC would read a unary one before the login and quotas are checked."""
+        """Build gRPC's handler, always as client-streaming: gRPC reads unary requests before login and quota checks."""
         is_stream = method.type is MethodType.BIDIRECTIONAL
         make = grpc.stream_stream_rpc_method_handler if is_stream else grpc.stream_unary_rpc_method_handler
         return make(partial(self._serve, service, method))
@@ -204,7 +203,7 @@ class GrpcServer:
 
 
 class _Stream:
-    """Runs one gRPC call, and reads and writes its messages. It applies quotas, and ends when the login does."""
+    """Runs one gRPC call: reads and writes its messages, applies quotas, and ends it if the login expires."""
 
     def __init__(
         self, memory: MessageMemory, security: GrpcSecurity, method: GrpcMethod, call: GrpcCall, context: Any

@@ -14,7 +14,7 @@ REQUEST_BYTES_MAX: Final = 64 * 1024
 
 
 def standard_servicers(statuses: Any, services: Sequence[str]) -> list[Servicer]:
-    """Return both services. `statuses` is gRPC's health servicer; `services` names the node's own services."""
+    """Return the health and reflection services. `services` names the node's own services, for reflection."""
     mirror = reflection.aio.ReflectionServicer([*services, health.SERVICE_NAME, reflection.SERVICE_NAME])
 
     async def watch(call: GrpcCall, stream: Stream) -> None:

@@ -49,7 +49,8 @@ class CallThrottle:
             await self._wait_for(QuotaType.FETCH)
 
     async def before_request(self) -> None:
-        """Wait for the request and produce quotas. Not for the fetch quota, which would hold up acknowledgements."""
+        """Wait while the client exceeds its request or produce quota. The fetch quota is not waited for here, because
+        that would delay a consumer's acknowledgements."""
         await self._wait_for(QuotaType.REQUEST)
         if self._bytes is QuotaType.PRODUCE:
             await self._wait_for(QuotaType.PRODUCE)
@@ -79,7 +80,7 @@ class CallThrottle:
             asyncio.get_running_loop().call_later(min(delay_ms / 1000, _PAUSE_S_MAX), self._hold_back)
 
     def timed(self, work: Awaitable[T]) -> Awaitable[T]:
-        """Charges the time that `work` runs, without the time that it waits."""
+        """Wrap `work` so that its running time, but not its waiting time, is charged to the client's request quota."""
         return self._timed(work) if self._quotas.is_used else work
 
     @types.coroutine

@@ -233,7 +233,7 @@ def is_allowed(call: GrpcCall, operation: Operation, topic: str) -> bool:
 
 
 def require(call: GrpcCall, method: str, operation: Operation, topic: str) -> None:
-    """Refuse a client without the permission. Call it before a topic is looked up, so no error reveals the topic."""
+    """Refuse an unauthorized client. Call it before a topic lookup, so no error reveals whether the topic exists."""
     if refusal := call.node.access.refusal(call.context, method, operation, Resource.TOPIC, topic):
         raise refused(*refusal, topic=topic)
 
@@ -247,7 +247,7 @@ def _existing(call: GrpcCall, method: str, name: str) -> TopicImage:
 
 
 def _count(request: pb.CreateTopicRequest, field: str, error: ErrorCode) -> int:
-    """Return a count of CreateTopic, or Kafka's -1 for the default if the field is absent. Clients may not send -1."""
+    """Return a new topic's partition count or replication factor, which must be positive, or -1 if it is unset."""
     if not request.HasField(field):
         return -1
     number = int(getattr(request, field))

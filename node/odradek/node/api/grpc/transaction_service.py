@@ -145,7 +145,7 @@ async def get_transaction(call: GrpcCall, request: pb.GetTransactionRequest) -> 
 async def terminate_transaction(
     call: GrpcCall, request: pb.TerminateTransactionRequest
 ) -> pb.TerminateTransactionResponse:
-    """Abort an open transaction with InitProducerId. Unchecked, that could create an id or fence an idle producer."""
+    """Abort a transaction with InitProducerId. Only an open one, so as not to add an id or fence an idle producer."""
     name = _id_of(request)
     described, _ = await _describe(call, name)
     if described.transaction_state != TxnState.ONGOING.title:

@@ -91,7 +91,7 @@ class HttpConnections(ServerState):
 
 
 class HttpConnection(H11Protocol):
-    """uvicorn's protocol with timeouts and size limits. Routes find `app_state` as `request.state`."""
+    """One HTTP connection: uvicorn's protocol class, extended by timeouts and size limits."""
 
     def __init__(self, shared: HttpConnections) -> None:
         super().__init__(shared.config, shared, {"certificate": None})

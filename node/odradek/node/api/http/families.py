@@ -32,7 +32,7 @@ except metadata.PackageNotFoundError:
 
 
 def write_all(page: Page, sources: Sources) -> Iterator[None]:
-    """Fill the page in short steps. The event loop may run between them."""
+    """Write all metrics of the node to the `/metrics` page, yielding to the event loop between groups of them."""
     for write in (
         _process,
         _requests,

@@ -22,7 +22,7 @@ from odradek.proto.kafka.schema import ZERO_UUID
 
 
 def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int], int]) -> Iterator[None]:
-    """Write all groups, which may change between steps. `high_watermarks` has the partitions that this node leads."""
+    """Write the metrics of all consumer groups, with lag for the partitions led here. Groups may change at a yield."""
     prefix, led_here = "kafka_consumergroup_", "of a group in the partitions led by this node"
     members = page.gauge(prefix + "members", "Members of a group")
     offsets = page.gauge(prefix + "current_offset", "Committed offset of a group in a partition")
@@ -43,7 +43,7 @@ def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int
     ) -> Iterator[None]:
         seen = total = total_lag = 0
         known = node.image.topic(topic)
-        ids = (known.topic_id, ZERO_UUID) if known else ()  # not that of a deleted topic with this name
+        ids = (known.topic_id, ZERO_UUID) if known else ()  # excludes a deleted topic of the same name
         for partition, commit in committed.items():
             yield
             high_watermark = high_watermarks.get((topic, partition))

@@ -128,7 +128,7 @@ class PartitionFamilies:
 
     def _write_cluster(self, image: MetadataImage) -> None:
         page, active = self._page, len(image.live_brokers)
-        # kafka_exporter counts what it can reach.
+        # Only live brokers, because kafka_exporter counts the brokers that it can reach.
         page.gauge("kafka_brokers", "Brokers that serve clients").add(active)
         info = page.family(Metric("kafka_broker", "A broker's node id and address", "info"))
         for node_id, broker in sorted(image.brokers.items()):

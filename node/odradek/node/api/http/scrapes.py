@@ -23,7 +23,7 @@ _BYTES_PER_TURN: Final = 512 * 1024
 
 
 class PageResponse(Response):
-    """Sends a finished page chunk by chunk. All readers of all pages take turns, one in a turn of the event loop."""
+    """Sends a finished `/metrics` page in chunks. Across all scrapers, one chunk is sent per event loop iteration."""
 
     def __init__(
         self, content_type: str, chunks: list[bytes], claim: MemoryClaim, turn: asyncio.Lock
@@ -46,7 +46,7 @@ class PageResponse(Response):
 
 
 class _Scrape:
-    """Holds one page and its memory until the tasks of all requests that share it have ended."""
+    """One `/metrics` page that concurrent requests share. Its memory stays reserved until all of them have ended."""
 
     def __init__(self, memory: MemoryLimit, claim: MemoryClaim, filling: asyncio.Task[PageResponse]) -> None:
         self.filling = filling
@@ -80,7 +80,7 @@ class _Scrape:
 
 
 class Scrapes:
-    """Builds one page at a time. Requests that arrive while a page in their format is built share it."""
+    """Builds `/metrics` pages, one at a time. A request shares the page being built if that has the format it wants."""
 
     def __init__(self, sources: Sources) -> None:
         self._sources = sources

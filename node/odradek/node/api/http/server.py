@@ -55,7 +55,6 @@ class HttpServer:
             self._on_stop.callback(probe.stop)
 
     def stop(self) -> None:
-        """Accept no more connections, and close the open ones."""
         self._on_stop.close()
 
     async def _serve(self, server: asyncio.Server, has_client: asyncio.Event, watching: ExitStack) -> None:

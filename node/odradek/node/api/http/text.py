@@ -17,9 +17,9 @@ from odradek.common.durations import SUM, Durations
 from odradek.common.slices import Steps
 
 FIRST_BITS: Final = 16
-"""Everything under 66 µs is one bucket."""
+"""The lowest bucket of a duration histogram ends at 2**16 ns, which is 66 µs."""
 LAST_BITS: Final = 34
-"""Everything from 17 s on is one bucket."""
+"""The highest finite bucket of a duration histogram ends at 2**34 ns, which is 17 s."""
 
 _LINES_PER_CHUNK: Final = 512
 _END: Final = b"# EOF\n"
@@ -33,7 +33,7 @@ def labels(**values: object) -> str:
 
 
 class Family:
-    """Collects the samples of one metric as text. `series` is what `labels` returns."""
+    """Collects the samples of one metric as text. A `series` argument is a sample's labels, formatted by `labels`."""
 
     def __init__(self, metric: Metric) -> None:
         self.metric = metric

@@ -44,7 +44,7 @@ log = logging.getLogger(__name__)
 
 
 class _State(Enum):
-    """The stage of a SASL login. Its messages come in SaslAuthenticate (REQUESTS) or without a header (RAW)."""
+    """The stage of a SASL login. In REQUESTS, SASL messages arrive in SaslAuthenticate; in RAW, without a header."""
 
     NEW = auto()
     REQUESTS = auto()
@@ -221,7 +221,7 @@ class SaslGate:
             self._node.authenticator.users.watch(transport, login.provisional)
 
     def _check_provisional(self, key: int) -> None:
-        """Allow no change and no token secret to a login that was checked against credentials that may be outdated."""
+        """Deny changes and token secrets to a login that was accepted before this node had the current SCRAM users."""
         users = self._node.authenticator.users
         transport = self._connection.transport
         route = self._served.get(key)

@@ -29,7 +29,7 @@ LONG_RESPONSE_BYTES = 16 * 1024 * 1024
 
 @dataclass(slots=True)
 class SessionRoute:
-    """The decoded header, context and callbacks that a connection's requests of one API and version share."""
+    """What a connection's requests of one API and version share: the decoded header, the context and the callbacks."""
 
     api: Api
     version: int
@@ -129,7 +129,7 @@ class Reply:
 
 
 def _first_steps(encoding: slices.Steps[list[Buffer]]) -> slices.Steps[list[Buffer]]:
-    """Run the first steps of an encoding. Returns its buffers, or an empty list if it needs more steps."""
+    """Start a response's encoder without reserving memory. Returns the buffers, or [] if the response is too long."""
     buffers: list[Buffer] = []
     try:
         for _ in range(_STEPS_WITHOUT_RESERVATION):

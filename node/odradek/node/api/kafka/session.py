@@ -54,7 +54,7 @@ log = logging.getLogger(__name__)
 
 
 class _DeferredReply(Reply):
-    """The queued response to a request whose handler has returned a `Deferred`."""
+    """The queued response to a request whose handler delivers its result later, through a callback."""
 
     __slots__ = ("deferred",)
 
@@ -116,7 +116,7 @@ class KafkaSession:
         return len(self._replies) + (self._held is not None)
 
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
-        """Return a request's memory cost and queue. Nodes have their own, so replication never waits for clients."""
+        """Return a request's memory cost and the queue where it waits for memory. Nodes never queue behind clients."""
         key = _PREFIX.unpack_from(head)[0]
         is_node = head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE and self._may_be_node()
         sender = "node" if is_node else "client"
@@ -181,7 +181,7 @@ class KafkaSession:
                 self._give_up("a throttled request", error)
 
     def _new_route(self, frame: memoryview) -> SessionRoute | None:
-        """Decode a request's header into a route. Returns None after it has refused the version of an ApiVersions."""
+        """Decode a request header for reuse. Answers an unsupported version of ApiVersions itself, and returns None."""
         assert self._connection is not None
         key, version, correlation_id = _PREFIX.unpack_from(frame)
         if key not in self._served:
@@ -321,7 +321,7 @@ class KafkaSession:
 
 
 def _decode_short(route: SessionRoute, frame: memoryview) -> Any:
-    """Decode a request, or return None if that takes more than one step."""
+    """Decode a short request. Returns None for one so long that its decoder must yield to the event loop."""
     try:
         next(decode_steps(request_class(route.api.key), route.version, frame, route.body_at))
     except StopIteration as end:

@@ -32,7 +32,7 @@ from odradek.proto.kafka.headers import decode_response_header
 _FETCH_LIMITS: Final = Struct(">iii")  # max_wait_ms, min_bytes, max_bytes
 _THROTTLE_TIME: Final = Struct(">i")
 _FETCHED_S_MIN: Final = 0.1
-"""A consumer with no quota left still gets this many seconds' worth of bytes in a response, or one batch."""
+"""A consumer that has used up its quota still gets this many seconds' worth of its rate per response, or one batch."""
 
 
 class Throttle:
@@ -53,7 +53,7 @@ class Throttle:
     def admit(
         self, route: SessionRoute, frame: memoryview, buckets: Mapping[QuotaType, QuotaBucket]
     ) -> SessionRoute | None:
-        """Charge a request and return its route, or None if it must be retried after `on_unmuted`. Raises PeerError."""
+        """Charge a request to the quotas. Returns its route, or None if it must wait while muted. Raises PeerError."""
         self._context, now_ms, key = route.context, self._quotas.now_ms(), route.api.key
         if self._timer is not None or not self._enter(key, len(frame), buckets, now_ms):
             return None
@@ -97,7 +97,7 @@ class Throttle:
         self._cancel_timer()
 
     def _enter(self, key: int, size: int, buckets: Mapping[QuotaType, QuotaBucket], now_ms: int) -> bool:
-        """Delay a connection's first request if its client is in debt, except for fetch bytes (it gets no records)."""
+        """Mute a new connection and return False if its client already exceeds the request or produce quota."""
         for quota in (
             (QuotaType.REQUEST, QuotaType.PRODUCE) if key == ApiKey.PRODUCE else (QuotaType.REQUEST,)
         ):

@@ -89,7 +89,7 @@ class Committer:
         return message
 
     async def _send(self, offsets: Iterable[_Offset | None], asked_at: int) -> list[ErrorCode]:
-        """Send one OffsetCommit, and return an error code for each offset. A None in `offsets` is only a pause."""
+        """Send one OffsetCommit, and return each offset's error code. A None in `offsets` only yields to the loop."""
         request = OffsetCommitRequest(group_id=self._subscription.group_id)
         if self._membership is not None:
             request.generation_id_or_member_epoch = min(self._generation, self._membership.generation)
@@ -121,7 +121,7 @@ class Committer:
         return held
 
     def on_assigned(self) -> None:
-        """Note the generation of the new assignment. Commits carry that one, even if the member knows a newer one."""
+        """Remember the generation of the new assignment. Commits carry it even if the member knows a newer one."""
         if self._membership is not None:
             self._generation = self._membership.generation
 
@@ -132,19 +132,21 @@ class Committer:
             self._commit_later()
 
     async def commit_before_error(self) -> None:
-        """Commit before the node ends a stream with an error. After `on_client_gone`, other commits would win."""
+        """Commit before failing a stream that is no group member. A commit after the error would be dropped in favour
+        of those of the client's next stream."""
         if self._membership is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_BEFORE_END_S):
                     await self.commit_all()
 
     def on_client_gone(self) -> None:
-        """Keep late commits from undoing those of the client's next stream. For a member, its generation does so."""
+        """Keep delayed commits from undoing those of the client's next stream. For a group member, its generation does
+        that."""
         if self._membership is None:
             self._liveness.end()
 
     async def on_unstable(self) -> None:
-        """Called while an open transaction has offsets for a partition that the stream is about to read."""
+        """Hook for when OffsetFetch reports UNSTABLE_OFFSET_COMMIT for a partition that the stream is about to read."""
 
     def _commit_later(self) -> None:
         if self._timer is None and self._subscription.group_id and not self._is_over:

@@ -46,9 +46,9 @@ T = TypeVar("T")
 class StreamConsumer:
     """The Kafka consumer that a node runs for one gRPC Consume stream.
 
-    Only `run` writes to the client and adds, removes or reorders partitions, so it iterates over them without a copy.
-    Other methods note what they want and wake it. `write` returns when the client can take more. With `counts_bytes`
-    the client grants credit in bytes too. `publish` is given for a stream with `exactly_once`.
+    Only the task in `run` writes to the client and changes the set of partitions, so it iterates without a copy. Other
+    methods record a request and wake that task. The client limits delivery by granting credit: a number of records, and
+    with `counts_bytes` also of bytes. `publish` writes the output of an exactly-once stream.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class StreamConsumer:
         self._seeks: deque[tuple[TopicPartition, SeekPosition, int]] = deque()
         self._awake = asyncio.Event()
         self.wake = self._awake.set
-        """Wakes `run`, which then looks for work."""
+        """Wakes the stream's main loop, which then checks for pending work."""
         self._is_ending = False
         self._is_stale = not subscription.assigned and not subscription.group_id
         self._failure: ConsumeError | None = None
@@ -118,7 +118,7 @@ class StreamConsumer:
         self.wake()
 
     def release(self, generation: int) -> None:
-        """Take the client's answer to `Revoking`, after which the rebalance need not wait any longer."""
+        """Note that the client has finished with its revoked partitions, so the rebalance need not wait any longer."""
         if self.membership is not None and self.membership.generation == generation:
             self._is_released = True
             self.wake()
@@ -164,7 +164,7 @@ class StreamConsumer:
         self.wake()
 
     def on_image(self, changed: Set[str]) -> Steps[None]:
-        """React to created, deleted or changed topics. Filters them first, because a failover changes thousands."""
+        """React to created, deleted or changed topics. Filters by subscription first: failovers change thousands."""
         counts = self._counts if self.membership is None else self.membership.counted
         if not counts.keys().isdisjoint(changed) or (yield from self.subscription.wants_any(changed)):
             yield from self._check_topics()
@@ -192,9 +192,9 @@ class StreamConsumer:
     # -- the work
 
     async def run(self, waking: asyncio.Semaphore) -> None:
-        """Serve the stream until `end`. Raises ConsumeError. It is cancelled if the client disconnects.
+        """Serve the stream until the client half-closes it. Raises ConsumeError. A disconnect cancels it.
 
-        `close` must follow. All consumers share `waking`, and each holds it for the turn of the loop in which it wakes.
+        Call `close` afterwards. `waking` limits how many of the node's consumers wake in one event loop iteration.
         """
         self._waking = waking
         await run(self._check_access())
@@ -245,14 +245,14 @@ class StreamConsumer:
         return is_committed
 
     def clear(self) -> Steps[None]:
-        """Free the partitions in steps, after the last `close`. Freeing 50,000 at once would block the event loop."""
+        """Free the partitions gradually, after the last `close`. Freeing 50,000 at once would block the event loop."""
         for partitions in (self._progress, self.subscription.assigned):
             while partitions:
                 partitions.popitem()
                 yield
 
     async def _wait(self) -> None:
-        """Wait for `wake`, or write a queued response if there is one."""
+        """Write one queued response to the client, or if there is none, sleep until there is new work."""
         if self._outbox:
             await self._write(self._outbox.popleft())
         else:
@@ -369,7 +369,6 @@ class StreamConsumer:
         await self._write(await run(self._assigned()))
 
     def _replace(self, partitions: Iterable[TopicPartition], kept: Progress) -> Steps[list[ConsumeProgress]]:
-        """Replace the assigned partitions, and return the new ones."""
         progress, fresh = {}, []
         for key in partitions:
             progress[key] = kept.get(key) or ConsumeProgress(*key)

@@ -132,7 +132,7 @@ class Delivery:
         return True
 
     def _sift(self, offsets: Mapping[TopicPartition, int], response: FetchResponse) -> Steps[None]:
-        """Keep the partitions that have records or an error that must be acted on."""
+        """Queue for delivery those partitions of a Fetch response that have records or an error."""
         for key in offsets if response.error_code else ():
             self._on_error(self._progress[key], ErrorCode(response.error_code))
             yield
@@ -168,7 +168,7 @@ class Delivery:
     def _add(
         self, message: pb.ConsumeResponse, progress: ConsumeProgress, fetched: FetchResponse.PartitionData
     ) -> Steps[bool]:
-        """Add a partition's records, and return whether all fit. One message may overdraw the credit in bytes."""
+        """Add a partition's records to a message, and return whether all fit. A message may exceed the byte credit."""
         key, limit, partition = progress.key, MESSAGE_BYTES_MAX // self._divisor, None
         self._progress[key] = self._progress.pop(key)  # the other partitions come first in the next Fetch
         aborted = [(one.first_offset, one.producer_id) for one in fetched.aborted_transactions or ()]

@@ -1,10 +1,10 @@
 """Commits the offsets of an `exactly_once` Consume stream in transactions, together with the client's output.
 
 Why no output is written twice:
-* A stream begins at stable committed offsets, and takes only inputs behind them that it has delivered itself.
-* The offsets carry the member and the generation in which that was checked, so the group refuses a former owner.
-* A failure ends the stream, because only the committed offsets tell the transaction's outcome.
-* The stream sends no OffsetCommit. A late one could set the group back.
+* A stream starts at stable committed offsets, and commits only later input records that it has delivered itself.
+* TxnOffsetCommit carries the member id and generation of that check, so the group rejects a partition's former owner.
+* A failure ends the stream, because only the committed offsets show whether the transaction was committed.
+* The stream sends no OffsetCommit, because a delayed one could rewind the group.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class TransactionalCommitter(Committer):
         )
 
     async def on_unstable(self) -> None:
-        """Abort a transaction that the client's previous stream may have left open, by taking over its id."""
+        """Abort a transaction that a static member's previous stream may have left open, by sending InitProducerId."""
         async with self._turn:
             if self._subscription.instance_id is not None:
                 with suppress(TransactionError):
@@ -97,7 +97,7 @@ class TransactionalCommitter(Committer):
     async def _send(
         self, offsets: Iterable[tuple[str, int, int, str] | None], asked_at: int
     ) -> list[ErrorCode]:
-        """Commit offsets that only skip markers and aborted records. On failure, the next stream skips them again."""
+        """Commit offsets that only advance past markers and aborted records. A failure is harmless, and is ignored."""
         member = self._member
         passed = [one[:3] for one in await run(collect(offsets)) if one]
         if passed and self._next is not None:
@@ -138,7 +138,7 @@ class TransactionalCommitter(Committer):
         await run(self._note_committed(offsets, asked_at))
 
     async def _has_lost_partitions(self, error: ErrorCode) -> bool:
-        """Whether `error` means a lost assignment. A static member that rejoins after expiry fences its own old id."""
+        """Whether `error` means lost partitions. FENCED_INSTANCE_ID does if this member rejoined and fenced itself."""
         assert self._membership is not None
         if error is ErrorCode.FENCED_INSTANCE_ID:
             return await self._membership.holds_instance_id()

@@ -67,7 +67,7 @@ class Fetcher:
         return None
 
     def send_fetches(self, progress: Progress, now_s: float) -> Steps[float]:
-        """Fetch each readable partition from its position. Returns when to retry the others, or 0."""
+        """Fetch each readable partition from its position. Returns when to retry those that are backing off, or 0."""
         image = self._controller.image
         readable: dict[int, dict[TopicPartition, int]] = {}
         lacking: set[int] = set()

@@ -54,7 +54,7 @@ _LOST: Final = frozenset((ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERAT
 
 
 class GroupMembership:
-    """One member of a classic consumer group. It calls `wake` after it has set `must_rejoin` or `failure`."""
+    """One member of a classic consumer group. It wakes its consumer when it must rejoin the group or has failed."""
 
     def __init__(
         self,
@@ -128,7 +128,7 @@ class GroupMembership:
                 await asyncio.sleep(RETRY_PAUSE_S)
 
     async def _ask_to_join(self) -> tuple[ErrorCode, JoinGroupResponse]:
-        """Send a JoinGroup. It may succeed although the caller was cancelled, so `leave` looks at its result."""
+        """Send a JoinGroup. It goes on if the caller is cancelled, so that a later LeaveGroup can use the member id."""
         subscription = self._subscription
         session_ms = subscription.session_timeout_ms
         self._joined_topics = await run(subscription.matching(self._controller.image))
@@ -185,10 +185,10 @@ class GroupMembership:
         return ((topic, partition) for topic, indexes in assignment.items() for partition in indexes)
 
     def _assign(self, joined: JoinGroupResponse) -> Steps[dict[str, bytes]]:
-        """Compute each member's assignment, as the group leader. The leader's own ends with a checksum of `counted`.
+        """Compute each member's assignment, as the group leader.
 
-        A static leader that comes back gets only its own old assignment. The checksum tells it whether topics have
-        changed while it was away.
+        The leader's own assignment carries a checksum of the topics' partition counts. A static leader that restarts
+        gets only that assignment back, and sees from the checksum whether topics have changed meanwhile.
         """
         subscriptions, order, wanted = {}, {}, set[str]()
         decoded: dict[bytes, Set[str]] = {}  # most members have the same subscription

@@ -32,7 +32,7 @@ ELECTION_WAIT_S: Final = 15.0
 
 
 class PositionFinder:
-    """Sets a partition's position to the one the client gave, else the committed offset, else by `offset_reset`."""
+    """Finds a partition's start offset: the one the client gave, else the committed one, else by the reset policy."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class PositionFinder:
         self._is_any_missing = False
 
     async def find(self, fresh: Sequence[ConsumeProgress]) -> None:
-        """Give newly assigned partitions their positions; some may be left for `find_missing`."""
+        """Set the positions of newly assigned partitions. Any whose leader is unavailable are retried later."""
         for first in range(0, len(fresh), PARTITIONS_MAX):
             await self._find_few(fresh[first : first + PARTITIONS_MAX])
         await self.find_missing(fresh)
@@ -103,7 +103,7 @@ class PositionFinder:
         return positioned
 
     def reset(self, one: ConsumeProgress, message: str) -> None:
-        """Clear a position for `find_missing` to reset. Raises OFFSET_OUT_OF_RANGE if `offset_reset` is NONE."""
+        """Clear a position so that the offset reset policy applies. Raises OFFSET_OUT_OF_RANGE if that is NONE."""
         if self._subscription.offset_reset is None:
             raise ConsumeError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{message}, and the offset reset is NONE")
         one.seek(UNKNOWN_POSITION)

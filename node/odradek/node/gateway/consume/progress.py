@@ -33,7 +33,7 @@ class ConsumeProgress:
     retry_at_s: float = 0.0
     """After an error, the leader is not asked before this time."""
     moved_at: int = 0
-    """The `tick` of the last seek. The result of a commit from before it is ignored."""
+    """The logical time (`tick`) of the last seek. The result of a commit from before it is ignored."""
 
     @property
     def key(self) -> TopicPartition:
@@ -45,7 +45,7 @@ class ConsumeProgress:
         return self.delivered <= max(self.acknowledged, self.committed)
 
     def past_gap(self, offset: int) -> int:
-        """Return the position if no deliverable record lies between `offset` and it, else `offset`."""
+        """Advance `offset` to the fetch position if only markers, aborted records or gaps lie between them."""
         return self.position if 0 <= max(self.start, self.delivered) <= offset < self.position else offset
 
     def seek(self, offset: int) -> None:

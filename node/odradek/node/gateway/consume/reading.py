@@ -23,15 +23,15 @@ if TYPE_CHECKING:
 
 SMALL_BATCH_BYTES: Final = 2048
 GATHERED_MAX: Final = 64
-"""Small batches share a run until it has so many records. A run for each would double their cost."""
+"""Small batches are decoded into one list of up to this many records. A list for each would double their cost."""
 _offset = attrgetter("offset")
 
 
 class RecordReader:
     """Decodes record batches from a position on, and skips control batches and aborted transactions.
 
-    It keeps the batch in which its caller stopped, because the next grant of credit nearly always goes on there, and
-    decoding the batch again each time would cost more than everything else. The owner must call `drop` before long.
+    It caches the batch in which the caller stopped, because the next read nearly always continues there, and decoding
+    it again would dominate the cost. The caller must free it with `drop` when the stream stalls.
     """
 
     def __init__(self) -> None:
@@ -52,11 +52,11 @@ class RecordReader:
         wanted: int = GATHERED_MAX,
         aborted: Iterable[tuple[int, int]] = (),
     ) -> Iterator[tuple[list[Record], int]]:
-        """Yield runs of the records from `position` on, each with the position after it. A run is one step of work.
+        """Yield short lists of the records from `position` on, each with the offset at which to continue.
 
-        An empty run skips a control batch, or offsets that compaction has removed. `wanted` is the number of records
-        that the caller can take. `aborted` has the first offset and the producer id of each transaction to skip.
-        Raises InvalidBatchError at a damaged batch.
+        An empty list skips a control batch, or offsets that compaction has removed. `wanted` is the number of records
+        that the caller can deliver. `aborted` has the first offset and the producer id of each transaction to skip.
+        Raises InvalidBatchError at a corrupt batch.
         """
         gathered: list[Record] = []
         wanted = min(wanted, GATHERED_MAX)

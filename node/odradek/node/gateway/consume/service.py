@@ -42,7 +42,6 @@ class ConsumeService:
         self._notifying: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
-        """Return the number of open streams."""
         return len(self._consumers)
 
     async def serve(self, consumer: StreamConsumer) -> None:

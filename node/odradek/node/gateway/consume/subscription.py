@@ -37,7 +37,7 @@ class Subscription(NamedTuple):
     topics: frozenset[str] = frozenset()
     pattern: Pattern[str] | None = None
     assigned: dict[TopicPartition, SeekPosition | None] = {}
-    """A partition without a position starts at the committed offset."""
+    """Manually assigned partitions and where to start in each. None means at the committed offset."""
     instance_id: str | None = None
     session_timeout_ms: int = 0
     rebalance_timeout_ms: int = 0
@@ -82,7 +82,6 @@ class ConsumeError(Exception):
 
 
 def partition_count(image: MetadataImage, name: str) -> int:
-    """Return the number of partitions of a topic, or 0 if it does not exist."""
     topic = image.topic(name)
     return 0 if topic is None else len(topic.partitions)
 

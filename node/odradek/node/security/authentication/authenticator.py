@@ -236,7 +236,7 @@ class Authenticator:
     async def _catch_up(self, user: str = "") -> None:
         """Waits until this node has all users and tokens committed before the call. Raises TryLaterError.
 
-        Concurrent callers share the next request to the active controller. `user` has sent an unknown password."""
+        Concurrent callers share the next request to the active controller. `user` is for the audit log."""
         if not self.users.is_current:
             raise TryLaterError(f"the password is not accepted, but {STARTING}", user=user)
         begun_before = self._catch_ups_begun
@@ -296,7 +296,7 @@ class Authenticator:
     async def _stretched(self, results: BoundedCache[K, T], key: K, stretch: Callable[[], T]) -> T:
         """Runs a password hash on a thread, once for all concurrent callers with the same key. Raises TryLaterError.
 
-        `results` caches a result that is not empty, also for a client that has given up and comes again."""
+        A successful result is cached in `results` even if the client has given up, so that its retry is fast."""
 
         def on_done(work: asyncio.Future[T]) -> None:
             del self._stretching[key]
@@ -315,7 +315,6 @@ class Authenticator:
 
 
 def _basic(value: str) -> tuple[str, str]:
-    """Decodes the user and the password of HTTP Basic authentication (RFC 7617)."""
     try:
         user, password = b64decode(value, validate=True).decode().split(":", 1)
     except ValueError:

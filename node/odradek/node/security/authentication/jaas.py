@@ -50,9 +50,9 @@ def missing(listener: str, mechanism: str, what: str) -> ConfigError:
 
 
 def kafka_class(security: ListenerSecurity, setting: str, mechanism: str, served: tuple[str, ...]) -> str:
-    """The class that the setting names, without its package; empty for none. Raises ConfigError for a plugin.
+    """Returns the simple name of the Java class in a setting, or "" if it is not set.
 
-    `served` has the names below the package of Kafka's security classes.
+    Raises ConfigError unless it is in `served`, the Kafka security classes that Odradek emulates.
     """
     name = security.text(setting, mechanism)
     if name and name not in (_PACKAGE + one for one in served):
@@ -76,7 +76,8 @@ def _section(config: NodeConfig, security: ListenerSecurity, source: str) -> lis
 
 
 def _served(entries: list[JaasEntry], config: NodeConfig, mechanism: str, source: str) -> list[JaasEntry]:
-    """Keeps the entries of Kafka's module for the mechanism. Refuses a plugin in its place; warns of one beside it."""
+    """Returns the JAAS entries of Kafka's login module for the mechanism. A custom module is an error if that one is
+    missing, and otherwise only a warning."""
     wanted = _MODULES[_module_of(mechanism)]
     classes = [_MODULES.get(entry.module, entry.module) for entry in entries]
     for module in classes:

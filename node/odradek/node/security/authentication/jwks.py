@@ -104,7 +104,7 @@ class JwtValidator:
                 await asyncio.wait_for(self._is_wanted.wait(), wait_s - FETCH_PAUSE_S)
 
     def _verify(self, token: str, header: Mapping[str, Any]) -> dict[str, Any]:
-        """Verifies a token's signature, audience and issuer, and returns the claims that `login_of` reads."""
+        """Verifies a token's signature, audience and issuer, and returns its claims for lifetime and principal."""
         options: Any = {**_NOT_BY_PYJWT, "require": ["exp", "iat"], "verify_aud": bool(self._audience)}
         reason = f"no key of {self._endpoint.setting} has the token's key id and algorithm"
         for kid, algorithms, key in self._keys:

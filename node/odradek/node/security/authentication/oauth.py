@@ -57,7 +57,8 @@ def time_ms(claims: Mapping[str, Any], name: str) -> int:
 def login_of(
     claims: Mapping[str, Any], principal_claim: str, now_ms: int, skew_ms: int, *, trims: bool
 ) -> Login:
-    """Turns a token's claims into a login. Raises LoginError outside its lifetime. Kafka trims only a signed name."""
+    """Turns a token's claims into a login. Raises LoginError outside its lifetime. As in Kafka, only the validator of
+    signed tokens `trims` whitespace from the principal's name."""
     name, expires_ms = claims.get(principal_claim), time_ms(claims, "exp")
     if not isinstance(name, str) or not trim(name) or re.search("[\ud800-\udfff]", name):
         raise invalid(f"the claim {principal_claim} is not a name")

@@ -24,7 +24,7 @@ class Login(NamedTuple):
     is_token: bool = False
     expires_ms: int | None = None
     provisional: Any = None
-    """Set if the node did not know the cluster's SCRAM users yet: the credential that `ScramUsers.watch` rechecks."""
+    """The credential used, if the login came before the node had the cluster's SCRAM users. It is rechecked later."""
 
 
 class LoginError(Exception):
@@ -45,7 +45,7 @@ class SaslStep(NamedTuple):
 
     reply: bytes
     then: Login | LoginError | Callable[[bytes], Awaitable[SaslStep]]
-    """The result, or the handler of the next message. A failure ends the login once the client has acknowledged it."""
+    """The login, the handler of the client's next message, or an error to raise once the client acks `reply`."""
 
 
 class BoundedCache(dict[K, V]):

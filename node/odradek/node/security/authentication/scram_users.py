@@ -89,8 +89,8 @@ class ScramUsers:
 
     @property
     def _must_remind(self) -> bool:
-        """Whether to record again that all users were deleted. A snapshot of an earlier release does not say so, and a
-        node that has started from one accepts the initial users until the log does."""
+        """Whether to write to the metadata log again that all SCRAM users were deleted. Snapshots of earlier releases
+        omit that, so a node that starts from one would accept the initial users again."""
         image = self._controller.image
         return image.has_had_scram_users and not image.scram and not self._has_reminded
 
@@ -134,9 +134,10 @@ class ScramUsers:
         return first.get(user, {}).get(mechanism)
 
     def own_user_record(self) -> bytes:
-        """Encodes the user with which this node logs in to other controllers, for their `on_peer_user`.
+        """Encodes the SCRAM user with which this node logs in to other controllers, for a controller that starts.
 
-        The credentials are left out while the session that asks may have an old password."""
+        The credentials are left out until this node has the current users, as the asker may have used an old
+        password."""
         user = next(iter(self._own.get(self._config.controller_listener_names[0], ())), "")
         row = self._controller.image.scram.get(user) if self.are_known else None
         return encode_to_bytes(row or ScramRecord(user=user), 0)
@@ -150,7 +151,7 @@ class ScramUsers:
             self._peer_users[row.user] = row
 
     def is_of_controller(self, listener: str, claim: _Claim) -> bool:
-        """Whether a provisional login is that of a controller, as far as a node that starts can tell."""
+        """Whether a login accepted while this node starts is another controller's, as far as the node can tell yet."""
         user, mechanism, used = claim
         if used is self._own[listener].get(user, {}).get(mechanism):
             return True
@@ -160,7 +161,7 @@ class ScramUsers:
         return not self.is_current and (user in self._peer_users or self._has_silent_peer)
 
     def decoy(self, user: str, mechanism: ScramMechanism) -> Credential:
-        """Fakes an unknown user's credential from a stored one, so that all nodes show one salt, as for a real user."""
+        """Fakes a credential for an unknown user. It derives from a stored one, so all nodes send the same salt."""
         row = next(iter(self.all.values()), None)
         return mechanism.decoy(user, _credential(row) or self._model if row else self._model)
 
@@ -228,7 +229,7 @@ class ScramUsers:
                     transport.abort()
 
     def _holds(self, user: str, mechanism: ScramMechanism, used: Credential) -> bool:
-        """Whether `used` is still valid. A configured password is hashed again: each node salts it differently."""
+        """Whether a login's credential is still valid. A configured password is rehashed: salts differ by node."""
         valid = self.find(user, mechanism)
         if valid is None or valid == used:
             return valid is not None

@@ -45,7 +45,7 @@ class DelegationTokens:
         return Login(token.owner, is_token=True, expires_ms=token.expiry_ms)
 
     async def until_changed(self, token_id: str) -> None:
-        """Returns when the token is renewed, given an earlier end, or removed."""
+        """Waits until the delegation token's expiry time changes or the token is removed."""
         token = self._controller.image.tokens.get(token_id)
         while self._controller.image.tokens.get(token_id) is token:
             await self._have_changed.wait()

@@ -1,7 +1,7 @@
 """Decides whether a principal may do an operation on a resource, and records the decision.
 
-`rules` asks it for every request, on the node that handles the request. Other code that reads the node's state for a
-client asks `refusal` or `allows`. `authorizer` matches the ACLs.
+The module `rules` calls it for every request, on the node that handles the request. Other code that shows the node's
+state to a client must call it too. The module `authorizer` matches the ACLs.
 """
 
 from __future__ import annotations
@@ -61,16 +61,16 @@ class Access:
         self._warnings = RateLimitedLog(log)
 
     def on_current(self) -> None:
-        """The node has applied all metadata that was committed before it started."""
+        """Starts to authorize by the ACLs, now that the node has applied all metadata committed before it started."""
         self.authorizer.is_current = True
 
     def stop(self) -> None:
         self.audit.stop()
 
-    # -- questions, which leave no trace
+    # -- checks that are neither counted nor audited
 
     def operations(self, context: RequestContext, resource: Resource, name: str = CLUSTER_NAME) -> int:
-        """A bit for each `Operation` that the client may do."""
+        """Returns the operations that the client may do on a resource, as a bit mask of `Operation` values."""
         if not self.is_enabled or context.is_node:
             return EVERYTHING
         return self.authorizer.operations(context.principal, context.client_host, resource, name)
@@ -86,10 +86,10 @@ class Access:
         return self.allows(context, api.operation, api.resource, name) and "allowed" not in self.audit.events
 
     def is_node(self, context: RequestContext) -> bool:
-        """Whether the client may send the requests between nodes.
+        """Whether the client may send inter-broker requests.
 
-        While `inter.broker.listener.name` changes, nodes call each other on a listener for clients too. There it takes
-        a super user or an ACL, and without an authorizer the handshake id of a broker.
+        While `inter.broker.listener.name` changes, nodes also connect to a client listener. There the client needs to
+        be a super user or have a ClusterAction ACL; without an authorizer, it must have identified itself as a broker.
         """
         if context.is_node:
             return True
@@ -138,7 +138,7 @@ class Access:
     def topic_refusal(
         self, context: RequestContext, api: str, operation: Operation, name: str | None, topic_id: bytes
     ) -> Refusal | None:
-        """`refusal` for a topic. It refuses an unknown id, which might be known when a handler looks it up."""
+        """Authorizes an operation on a topic given by name or id. Refuses an unknown id, which may resolve later."""
         if (name := self.topic_name(name, topic_id)) is None:
             return Refusal(ErrorCode.UNKNOWN_TOPIC_ID, "there is no topic with this id")
         return self.refusal(context, api, operation, Resource.TOPIC, name)

@@ -24,9 +24,9 @@ ALL_OPERATIONS: Final = 2
 WILDCARD: Final = "*"
 CLUSTER_NAME: Final = "kafka-cluster"
 PREFIX_LENGTH_MAX: Final = 255
-"""A decision looks up each prefix of a name up to this length."""
+"""The longest name of a prefixed ACL. Authorizing a resource looks up each prefix of its name up to this length."""
 CHANGES_MAX: Final = 10_000
-"""ACLs that one request creates or deletes, as in Kafka."""
+"""The most ACLs that one request may create or delete, as in Kafka."""
 _CLUSTER: Final = 4
 _RESOURCE_TYPES: Final = range(2, 8)
 _OPERATIONS: Final = range(2, 16)
@@ -96,7 +96,7 @@ class AclBindingFilter(NamedTuple):
         return None
 
     def has_pattern(self, resource_type: int, pattern_type: int, name: str) -> bool:
-        """Whether the filter matches a pattern. MATCH finds all that apply to a resource of the filter's name."""
+        """Whether the filter selects a resource pattern. The type MATCH selects all that apply to the filter's name."""
         if self.resource_type not in (ANY, resource_type):
             return False
         if self.pattern_type != MATCH or self.name is None:
@@ -114,7 +114,7 @@ class AclBindingFilter(NamedTuple):
 
 
 def find(image: MetadataImage, wanted: AclBindingFilter) -> Steps[list[AclBinding]]:
-    """The ACLs that match a filter. Those of one pattern are neighbours in the result."""
+    """Returns the ACLs that match a filter, grouped by resource pattern."""
     found = []
     patterns: Iterable[AclPattern] = image.acls
     if wanted.resource_type != ANY and wanted.pattern_type in (LITERAL, PREFIXED) and wanted.name is not None:
@@ -134,14 +134,15 @@ def find(image: MetadataImage, wanted: AclBindingFilter) -> Steps[list[AclBindin
 
 
 def create(image: MetadataImage, acls: Sequence[AclBinding]) -> Steps[ControllerResult[None]]:
-    """The records that add ACLs. An ACL that exists is no error."""
+    """Returns the metadata records that add the ACLs. An ACL that already exists is no error."""
     return ControllerResult((yield from _records(image, acls, AclAction.ADD)), None)
 
 
 def delete(
     image: MetadataImage, filters: Sequence[AclBindingFilter]
 ) -> Steps[ControllerResult[list[list[AclBinding]] | None]]:
-    """The ACLs that each filter matches. None, and no change, if they are too many."""
+    """Returns the records that delete the matching ACLs, and each filter's matches. If too many ACLs match, it returns
+    no records and None."""
     matches, doomed = [], []
     for wanted in filters:
         matches.append((yield from find(image, wanted)))
@@ -153,7 +154,7 @@ def delete(
 
 
 def _records(image: MetadataImage, acls: Sequence[AclBinding], action: AclAction) -> Steps[list[AclsRecord]]:
-    """One record for each pattern that changes."""
+    """Builds one metadata record for each resource pattern whose ACLs change."""
     by_pattern: dict[AclPattern, dict[tuple[str, Rule], None]] = {}
     for acl in acls:
         exists = acl.rule in image.acls.get(acl.pattern, NO_ACLS).get(acl.principal, ())

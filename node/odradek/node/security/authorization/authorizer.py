@@ -30,14 +30,14 @@ from odradek.proto.kafka.config_types import trim
 
 EVERYTHING: Final = sum(1 << operation for operation in Op)
 BY_DEFAULT: Final = 1
-"""This bit says that `allow.everyone.if.no.acl.found` has decided."""
+"""An extra bit in a set of operations: no ACL matched, and `allow.everyone.if.no.acl.found` granted them."""
 CACHED_MAX: Final = 100_000
 _EVERYONE: Final = "User:*"
 _IMPLIED: Final[Mapping[int, int]] = {
     **dict.fromkeys((Op.READ, Op.WRITE, Op.DELETE, Op.ALTER), 1 << Op.DESCRIBE),
     Op.ALTER_CONFIGS: 1 << Op.DESCRIBE_CONFIGS,
 }
-"""What an ACL that allows an operation allows too. One that denies implies nothing."""
+"""The operations that allowing an operation also allows, as Read does Describe. A denial implies nothing."""
 
 
 class Authorizer:
@@ -51,7 +51,7 @@ class Authorizer:
         self._image = image
         self._acls: Mapping[AclPattern, ByPrincipal] = {}
         self._cache: dict[tuple[Any, ...], Any] = {}
-        """What follows from `_acls` for a principal and a host: on a resource, by a pattern, or on any topic."""
+        """Results of matching the current ACLs for a principal and host: per resource, per pattern, for any topic."""
 
     def operations(self, principal: str, host: str, resource: Resource, name: str) -> int:
         if principal in self.super_users:

@@ -1,6 +1,6 @@
-"""The clauses from which `rules` builds the authorization rule of each API.
+"""The building blocks (clauses) of the authorization rule of each API, which the module `rules` combines.
 
-A clause refuses the whole request, takes the denied elements out of it, or leaves an amendment for the response.
+A clause refuses the whole request, removes its denied elements, or registers a function that edits the response.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from odradek.proto.kafka.schema import ZERO_UUID
 
 
 class Check(AuthorizedRequest):
-    """A request while the clauses of its rule check it, with the tools that they share."""
+    """A request that is being authorized, with the helpers by which the clauses of its API's rule check and edit it."""
 
     def __init__(self, access: Access, api: Api, context: RequestContext, request: Any, version: int) -> None:
         super().__init__(request)
@@ -37,7 +37,7 @@ class Check(AuthorizedRequest):
         return self.access.refusal(self.context, self.api.key.name, operation, resource, name)
 
     def refusal_of(self, element: Any, operation: Operation, resource: Resource) -> Refusal | None:
-        """Of an element of a request: a name, or a structure that has one."""
+        """Authorize one element of a request: a resource name, or a topic or group entry. Returns a denial or None."""
         if isinstance(element, str):
             return self.refusal(operation, resource, element)
         if resource is Resource.GROUP:
@@ -47,19 +47,19 @@ class Check(AuthorizedRequest):
         return self.access.topic_refusal(self.context, self.api.key.name, operation, name, topic_id)
 
     def refuse(self, refusal: Refusal | None) -> Steps[None]:
-        """The whole request, unless `refusal` is None."""
+        """Answer the whole request with the error of `refusal`. Does nothing if that is None."""
         if refusal is not None:
             self.is_refused = True
             self.response = yield from error_response_steps(self.request, *refusal)
 
     def having(self, field: str, value: object) -> Any:
-        """A copy of the request."""
+        """Return a copy of the request with one field replaced."""
         request = copy(self.request)
         setattr(request, field, value)
         return request
 
     def split(self, asked: str, answered: str, refusal_of: Callable[[Any], Refusal | None]) -> Steps[None]:
-        """Take the refused elements out of an array of the request, and put their errors into one of the response."""
+        """Remove denied elements from the request's array `asked`; add their errors to the response's `answered`."""
         allowed = []
         errors: list[Any] = []
         for element in getattr(self.request, asked):
@@ -83,7 +83,7 @@ class Check(AuthorizedRequest):
             self.response = response_class(self.api.key)()
 
     def visible(self, elements: Iterable[Any], resource: Resource, name: str) -> Steps[list[Any]]:
-        """The elements of a response whose field `name` the client may describe."""
+        """Return the elements of a response that the client may describe. Their field `name` names the resource."""
         kept = []
         for element in elements:
             if self.allows(Operation.DESCRIBE, resource, getattr(element, name)):
@@ -92,7 +92,7 @@ class Check(AuthorizedRequest):
         return kept
 
     def authorized(self, operations: int, resource: Resource, name: str = CLUSTER_NAME) -> int:
-        """What the client has of the authorized operations that a handler has filled in."""
+        """Reduce the authorized operations (KIP-430) that a handler put into a response to those the client may do."""
         if operations == NOT_ASKED:
             return operations
         if not self.allows(Operation.DESCRIBE, resource, name):
@@ -101,7 +101,7 @@ class Check(AuthorizedRequest):
 
 
 def _merged(errors: list[Any], answers: list[Any]) -> Steps[list[Any]]:
-    """Errors and answers in the order of the request: the next answer replaces each None in `errors`."""
+    """Merge the errors of denied elements with the handler's results, in request order. A None stands for a result."""
     rest = iter(answers)
     merged = yield from collect(filter(None, (error or next(rest, None) for error in errors)))
     return merged + list(rest)
@@ -111,7 +111,7 @@ Clause = Callable[[Check], Steps[None]]
 
 
 def whole(operation: Operation, resource: Resource, field: str | None = None) -> Clause:
-    """The request needs the permission on the resource that `field` names, or on the cluster."""
+    """Build a clause by which the whole request needs the permission on the resource in `field`, or on the cluster."""
 
     def clause(check: Check) -> Steps[None]:
         name = CLUSTER_NAME if field is None else getattr(check.request, field)
@@ -121,12 +121,12 @@ def whole(operation: Operation, resource: Resource, field: str | None = None) ->
 
 
 def each(operation: Operation, resource: Resource, asked: str = "topics", answered: str = "topics") -> Clause:
-    """Each element of the array `asked` needs the permission."""
+    """Build a clause that checks the permission for each element of the request's array `asked`."""
     return lambda check: check.split(asked, answered, lambda one: check.refusal_of(one, operation, resource))
 
 
 def each_by_row(asked: str, answered: str) -> Clause:
-    """Like `each`, with the permission in the row of the API, which its fast path checks too."""
+    """Build a per-element clause with the API's permission from `api/kafka/table`, which its fast path checks too."""
 
     def clause(check: Check) -> Steps[None]:
         assert check.api.operation is not None and check.api.resource is not None
@@ -136,7 +136,7 @@ def each_by_row(asked: str, answered: str) -> Clause:
 
 
 def afterwards(amend: Callable[[Check, Any], Steps[None]]) -> Clause:
-    """`amend(check, response)` takes out what the client may not see."""
+    """Build a clause that lets `amend` remove from the response what the client may not see."""
 
     def clause(check: Check) -> Steps[None]:
         check.amendments.append(lambda response: amend(check, response))

@@ -38,7 +38,7 @@ from odradek.proto.kafka.schema import ZERO_UUID
 
 TOPIC, GROUP, CLUSTER, TXN_ID, TOKEN, USER, _ = Resource
 _ALSO_OF_NODES: Final = (Key.ADD_PARTITIONS_TO_TXN, Key.WRITE_TXN_MARKERS)
-"""Some forms of these are for nodes alone, also without an authorizer."""
+"""APIs of which some forms may be sent only by other nodes. That is checked even without an authorizer."""
 _HIDDEN: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 Rule = tuple[Clause, ...]
@@ -61,7 +61,7 @@ def authorize(
 def _apply(rule: Rule, check: Check) -> Steps[Check]:
     access, api, context = check.access, check.api, check.context
     if rule and access.is_enabled and not access.can_decide(context):
-        # An authorization error would end the client. After these it asks again.
+        # Clients treat an authorization error as fatal, but retry after these errors.
         error = ErrorCode.NOT_CONTROLLER if api.owner is Owner.CONTROLLER else ErrorCode.BROKER_NOT_AVAILABLE
         reason = "this node is loading its ACLs"
         if api.is_inter_broker:
@@ -102,7 +102,7 @@ def _is_node(check: Check) -> bool:
 
 
 def _transactional_batches(check: Check) -> Steps[None]:
-    """`dataplane/produce` rejects such a batch in a request without a transactional id."""
+    """Require Write on the transactional id if a Produce has a transactional batch. Without an id, the append fails."""
     for topic in () if check.request.transactional_id is None else check.request.topic_data:
         for one in topic.partition_data:
             if len(one.records or b"") >= HEADER_SIZE and parse_header(one.records).is_transactional:
@@ -122,7 +122,7 @@ def _init_producer_id(check: Check) -> Steps[None]:
 
 
 def _add_partitions(check: Check) -> Steps[None]:
-    """From version 4 on a partition leader asks. Before, one denied topic keeps all out."""
+    """Authorize AddPartitionsToTxn. Only nodes may send version 4 and up. Before, one denied topic fails all topics."""
     yield from (_NODES if check.version >= 4 else whole(Op.WRITE, TXN_ID, "v3_and_below_transactional_id"))(
         check
     )
@@ -135,7 +135,7 @@ def _add_partitions(check: Check) -> Steps[None]:
 
 
 def _write_markers(check: Check) -> Steps[None]:
-    """An administrator may abort a transaction. Numbered markers are those of a coordinator."""
+    """Authorize WriteTxnMarkers. Coordinators' markers must come from nodes; an admin's abort needs cluster Alter."""
     is_of_node = check.request.are_numbered or _is_node(check)
     return (_NODES if is_of_node else whole(Op.ALTER, CLUSTER))(check)
 
@@ -157,7 +157,7 @@ def _listed(resource: Resource, field: str, name: str) -> Clause:
 
 
 def _find_coordinator(check: Check) -> Steps[None]:
-    """The handler rejects other types of keys."""
+    """Require Describe on each group or transactional id of a FindCoordinator. The handler rejects other key types."""
     resource = {0: GROUP, 1: TXN_ID}.get(check.request.key_type)
     if resource is not None and check.version < 4:
         yield from whole(Op.DESCRIBE, resource, "key")(check)
@@ -172,7 +172,7 @@ def _operations_on_groups(check: Check, response: Any) -> Steps[None]:
 
 
 def _offset_fetch(check: Check) -> Steps[None]:
-    """Topics are checked in the response. From version 10 on, that of another node has their ids and no names."""
+    """Authorize OffsetFetch: groups in the request, and topics in the response, by their ids from version 10 on."""
     is_batched = check.version >= 8
     clause = (
         each(Op.DESCRIBE, GROUP, "groups", "groups") if is_batched else whole(Op.DESCRIBE, GROUP, "group_id")
@@ -214,7 +214,7 @@ def _offset_fetch(check: Check) -> Steps[None]:
 
 
 def _metadata(check: Check) -> Steps[None]:
-    """Names are checked before the handler may create their topics. Ids and listings are checked in the response."""
+    """Authorize Metadata: named topics before they can be auto-created; topic ids and full listings in the response."""
     request, access = check.request, check.access
     is_listing = request.topics is None or (check.version == 0 and not request.topics)
     creates = request.allow_auto_topic_creation and access.config.auto_create_topics_enable
@@ -235,7 +235,7 @@ def _metadata(check: Check) -> Steps[None]:
 
     def amend(response: Any) -> Steps[None]:
         topics = []
-        for one in response.topics if allowed or is_listing else ():  # in version 0 no topics are all
+        for one in response.topics if allowed or is_listing else ():  # in version 0, [] asks for all
             if not one.name or check.allows(Op.DESCRIBE, TOPIC, one.name):
                 one.topic_authorized_operations = check.authorized(
                     one.topic_authorized_operations, TOPIC, one.name or ""
@@ -256,7 +256,7 @@ def _operations_on_cluster(check: Check, response: Any) -> Steps[None]:
 
 
 def _topic_partitions(check: Check) -> Steps[None]:
-    """A listing becomes a request for the visible topics, so that no cursor names another one."""
+    """Authorize DescribeTopicPartitions. "All topics" becomes a list of the visible ones, so no cursor leaks names."""
     request = check.request
     is_listing = not request.topics
     if is_listing:
@@ -309,7 +309,7 @@ def _delete_topics(check: Check) -> Steps[None]:
 
 
 def _configs(operation: Op, answered: str) -> Clause:
-    """The configs of brokers, loggers and client metrics belong to the cluster."""
+    """Build the clause for a config API. Topics and groups have their own ACLs; other resources use the cluster's."""
     named = {ResourceType.TOPIC: TOPIC, ResourceType.GROUP: GROUP}
 
     def clause(check: Check) -> Steps[None]:

@@ -89,7 +89,7 @@ class Certificates:
             self._wake.set()
 
     async def check(self, config: NodeConfig, names: Collection[str]) -> None:
-        """Raises ConfigError unless all TLS listeners can change to `config`, in which a request sets `names`."""
+        """Raises ConfigError unless all TLS listeners can use the new `config`. `names` are the altered settings."""
         for listener in list(self.loaded):
             await asyncio.to_thread(self._check, config, names, listener)
         self._wake.set()  # a request that repeats a path changes no setting, but asks for a reload

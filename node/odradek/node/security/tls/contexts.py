@@ -51,7 +51,6 @@ class TlsContexts:
     server_context: ssl.SSLContext
     client_context: ssl.SSLContext
     new_client_context: Callable[[], ssl.SSLContext]
-    """Makes a new client context, which the caller may change."""
     key_pem: bytes = field(repr=False)
     chain: list[Certificate]
     """The node's certificate chain. Empty, like the key, if the node only connects to this listener and has no key."""

@@ -58,7 +58,6 @@ def octets(string: Element) -> bytes:
 
 
 def children(encoded: bytes) -> list[Element]:
-    """Returns the elements inside one encoded SEQUENCE or SET. Raises ValueError."""
     (parent,) = elements(encoded)
     return elements(parent.content)
 

@@ -125,7 +125,6 @@ def _secrets(password: str) -> list[bytes]:
 
 
 def _derived(derivation: der.Element, password: str, size: int) -> bytes:
-    """Derives a key from a password with PBKDF2 or scrypt."""
     name, (parameters,) = der.identified(derivation)
     salt, count, *rest = der.elements(parameters.content)
     if name == _SCRYPT:

@@ -29,7 +29,8 @@ def context_trusting(
 ) -> ssl.SSLContext:
     """Returns an SSL context that trusts all of `trusted`. `new_context` builds a context from a list of certificates.
 
-    OpenSSL completes the node's chain `own` from the trusted certificates, so wrong issuers of it are left out too."""
+    OpenSSL completes the node's chain `own` from the trust store, so certificates with the name of its issuer but
+    another key are left out."""
     keys: dict[bytes, set[bytes]] = {}
     for one in trusted:
         keys.setdefault(one.subject, set()).add(one.key)

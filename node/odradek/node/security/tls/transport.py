@@ -317,7 +317,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._socket.resume_reading()
 
     def _decrypt(self, received: memoryview) -> None:
-        """Decrypts received bytes. It fills the protocol's buffer before each call, so that reads are few and large."""
+        """Decrypts received bytes and passes them to the protocol, in full buffers so that reads are few and large."""
         incoming, is_full = self._incoming, True
         while is_full and not (self._is_paused or self._is_closing):
             buffer, read = self._plain_buffer(), self._ssl.read

@@ -1,8 +1,8 @@
 """Handles the requests of brokers to the active controller (registration, heartbeats, ...), and UnregisterBroker.
 
-Brokers ask on the controller listener. Those of an earlier release ask on the inter-broker listener.
-Cordoned log directories (BrokerHeartbeat 2) are not implemented. The previous broker epoch is ignored: a broker names
-the topics of which it may lack records in `shortened_topics`, a tagged field of Odradek.
+Brokers send them to the controller listener, or in an earlier release to the inter-broker listener. Cordoned log
+directories (BrokerHeartbeat 2) are not implemented. The previous broker epoch is ignored: instead, a broker lists the
+topics in which it may have lost records in `shortened_topics`, a tagged field of Odradek.
 """
 
 from __future__ import annotations

@@ -54,7 +54,7 @@ async def check_stores(node: Node, context: RequestContext, request: Any) -> Any
 async def _ask(
     node: Node, context: RequestContext, request: Any, broker: int, changes: list[AlterConfigOp]
 ) -> Any:
-    """Have another broker run `check_stores`, in an Envelope. gRPC clients can change a broker through any node."""
+    """Have `broker` validate its new `ssl.*` configs, which a gRPC client sent here. Returns an error or None."""
     changes = [one for one in changes if plain_name(one.name).startswith("ssl.")]
     if not changes or broker not in node.image.brokers:
         return None

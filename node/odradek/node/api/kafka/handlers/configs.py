@@ -135,7 +135,7 @@ def _security_findings(node: Node) -> ConfigEntry:
 def _entry(
     definition: ConfigDefinition, own: Configs, source: ConfigSource, config: NodeConfig, setting: str = ""
 ) -> ConfigEntry:
-    """Describe a config of a group or a metrics subscription (never secret). The broker's `setting` is its default."""
+    """Build the DescribeConfigs entry of a group or client metrics config. It defaults to the broker's `setting`."""
     name, default = definition.name, ConfigSource.DEFAULT_CONFIG
     synonyms: list[tuple[str, str | None, ConfigSource]] = [(name, own[name], source)] if name in own else []
     if setting:
@@ -153,7 +153,7 @@ async def alter_configs(
     request: AlterConfigsRequest | IncrementalAlterConfigsRequest,
     version: int,
 ) -> Message:
-    """AlterConfigs replaces all configs of a resource. IncrementalAlterConfigs has an operation for each."""
+    """Handle AlterConfigs, which replaces all configs of a resource, and IncrementalAlterConfigs, which edits some."""
     asked_node = node.node_id if context.received_by is None else context.received_by
     replaces = isinstance(request, AlterConfigsRequest)
     response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
@@ -195,7 +195,7 @@ def _fill_in(results: list[Any], outcomes: list[ConfigOutcome]) -> Steps[None]:
 
 
 def _refusal(asked: int, resource_type: int, name: str) -> Refusal | None:
-    """Return the error for a change that must not reach the controller. The client sent it to the node `asked`."""
+    """Refuse a change of loggers, or of another broker than `asked`, which received the request. Else return None."""
     if resource_type == ResourceType.BROKER and name:
         return _other_broker(asked, name)
     if resource_type == ResourceType.BROKER_LOGGER:
@@ -218,7 +218,7 @@ def _other_broker(asked: int, name: str) -> Refusal | None:
 def list_config_resources(
     node: Node, context: RequestContext, request: ListConfigResourcesRequest, version: int
 ) -> Steps[ListConfigResourcesResponse]:
-    """Version 0 lists only client metrics subscriptions."""
+    """List the resources that can have configs. Version 0 lists only client metrics subscriptions."""
     kinds: Iterable[int] = [ResourceType.CLIENT_METRICS] if version == 0 else request.resource_types
     response, image = ListConfigResourcesResponse(), node.image
     for kind in dict.fromkeys(kinds or ResourceType):

@@ -1,4 +1,4 @@
-"""Handles forwarded requests, which arrive in an Envelope, over a Raft connection or in a poll of the controller.
+"""Handles requests that other nodes forward: in an Envelope, over a Raft connection, or in a broker's metadata poll.
 
 A request in an Envelope runs as if its client had connected here, with its principal, address and listener.
 """
@@ -32,7 +32,7 @@ _NOT_CARRIED_OUT: Final = (
     ErrorCode.COORDINATOR_NOT_AVAILABLE,
     ErrorCode.NOT_CONTROLLER,
 )
-"""These errors also answer a request that a later one overtook while it was checked or prepared."""
+"""The errors that a handler also returns when it drops a delayed request as outdated (`requests/request_order`)."""
 
 
 async def envelope(

@@ -45,9 +45,9 @@ def fetch(
 
 
 class _PendingFetch(FetchOperation):
-    """A Fetch request that the handler serves, until it has its response.
+    """A Fetch request on the regular path (not the fast path), which waits for records and builds the response.
 
-    The response has the records as bytes. Only a local gRPC call gets file regions (`gateway/partition_requests`).
+    Records are copied into memory. Only a gRPC call at this node gets references to file ranges instead.
     """
 
     copied_bytes_max = 64 * 1024
@@ -85,7 +85,7 @@ def _copy(region: Region) -> slices.Steps[Buffer]:
 def _fill(
     response: FetchResponse, node: Node, context: RequestContext, done: FetchOperation
 ) -> slices.Steps[None]:
-    """Build the response from `done.reads`. Empties that list, so that the reads are freed in steps too."""
+    """Fill the response from the partition reads of a finished fetch. Each is freed once used, to spread that cost."""
     topics: list[FetchResponse.FetchableTopicResponse] = []
     response.error_code, response.session_id = done.plan.error, done.plan.session_id
     response.responses = topics

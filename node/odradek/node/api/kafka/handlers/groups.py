@@ -106,14 +106,14 @@ def _reject(node: Node, context: RequestContext, kind: int) -> str:
 
 
 def _write(node: Node, operation: Any, command: Any) -> Deferred[Any]:
-    """Run an operation on the group's shard. The result is the operation's, or an ErrorCode."""
+    """Run an operation on the coordinator shard of the command's group. Resolves to its result, or to an ErrorCode."""
     if not command.group_id:
         return Deferred.resolved(ErrorCode.INVALID_GROUP_ID)
     return node.coordinators.write(GroupShard, command.group_id, operation, command)
 
 
 def _all(answers: Iterable[Deferred[Any]]) -> Steps[Deferred[list[Any]]]:
-    """Gather `answers`, one in each step, into a Deferred of their values in the same order."""
+    """Combine pending results into one that resolves to a list of the values. Yields to the event loop after each."""
     values: list[Any] = []
     whole: Deferred[list[Any]] = Deferred()
     waiting, is_asking = 0, True

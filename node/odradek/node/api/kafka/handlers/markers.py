@@ -1,7 +1,7 @@
 """Handles WriteTxnMarkers, which writes the commit or abort marker of a transaction to partitions and group shards.
 
-A coordinator's markers carry the transaction's number (`transactions/states`), and one that is not needed succeeds too.
-Markers without a number come from an administrator, as in `kafka-transactions.sh abort`, and follow Kafka's rules.
+A coordinator's markers carry a counter of the producer's transactions (`transactions/states`), so a late or repeated
+one succeeds without effect. Others come from an administrator (`kafka-transactions.sh abort`) and follow Kafka's rules.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ from odradek.proto.kafka.record_batch import EndTxnMarker
 _TIMEOUT_S: Final = 5.0
 """How long to wait for the replication of markers. The request has no timeout of its own."""
 _NUMBERED_TIMEOUT_S: Final = 0.25
-"""Short, because the coordinator's next markers wait for this request. It resends those that are not confirmed."""
+"""The wait for a coordinator's markers to replicate. Short, as its next ones queue behind, and it retries anyway."""
 _MARKERS_PER_STEP: Final = 16
-"""The markers of one step share a round of syncs."""
+"""How many markers are appended before yielding to the event loop. They share one round of fsyncs."""
 
 _Marker = WriteTxnMarkersRequest.WritableTxnMarker
 _Written = tuple[WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult, Deferred[ErrorCode]]
@@ -112,7 +112,7 @@ class _MarkerWrite(Deferred[ErrorCode]):
 
 
 def _end_offset(partition: LocalPartition, marker: _Marker) -> int:
-    """Return the offset after the marker. Waiting for the log end offset could time out again and again under load."""
+    """Return the offset after the marker, for the high watermark to reach. Under load, the log end keeps moving."""
     entry = partition.log.producer(marker.producer_id)
     if entry is None:
         return partition.replica.log_end_offset
@@ -120,7 +120,7 @@ def _end_offset(partition: LocalPartition, marker: _Marker) -> int:
 
 
 def _is_superseded(partition: LocalPartition, marker: _Marker) -> bool:
-    """Whether the log has this marker or a later one. An open transaction there is then not the marker's own."""
+    """Whether the log already has this marker or a later one of the producer, so an open transaction is a newer one."""
     entry = partition.log.producer(marker.producer_id)
     return entry is not None and (
         marker.coordinator_epoch <= entry.coordinator_epoch or marker.producer_epoch < entry.epoch

@@ -191,7 +191,7 @@ class _ListenerView:
 
 
 def _partitions(topic: TopicImage, view: _ListenerView) -> Iterator[_Partition]:
-    """Describe a topic's partitions. Neighbours that are one object in the image share their lists of brokers."""
+    """Describe a topic's partitions. Consecutive ones with the same state object share their lists of brokers."""
     previous: PartitionImage | None = None
     for index, image in enumerate(topic.partitions):
         if image is not previous:

@@ -92,9 +92,9 @@ async def txn_offset_commit(
 
 
 class _Admission:
-    """Tells the group shard whether an offset commit or deletion may still be applied.
+    """Tells the group coordinator whether an offset commit or deletion may still be applied.
 
-    Not if a later request has overtaken it. Nor after a cancellation, which would not stop the shard's long work.
+    It may not once a later request of the client was applied, or the handler was cancelled: the coordinator runs on.
     """
 
     def __init__(self, node: Node, context: RequestContext, request: Any, version: int) -> None:
@@ -153,7 +153,7 @@ class _Commit:
             yield
 
     def write_few(self) -> Deferred[Any]:
-        """Commit a few offsets, without the task that `write` needs."""
+        """Commit a small number of offsets, without the cost of the asyncio task that a large commit needs."""
         return self._ask().map(lambda answer: finish(self.respond(answer)))
 
     async def write(self) -> Any:

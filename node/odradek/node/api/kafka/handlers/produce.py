@@ -45,7 +45,7 @@ _INTERNAL = AppendResult(
 )
 _NAMED_TWICE = AppendResult(ErrorCode.INVALID_REQUEST, error_message="the request names this partition twice")
 _BULK_FROM = 33
-"""The logs of a request with so many partitions are synced after those of smaller requests (`storage/log/backlog`)."""
+"""From this many partitions on, a request's logs are fsynced after those of small requests (`storage/log/backlog`)."""
 _UNPAUSED_PARTITIONS = 8
 
 log = logging.getLogger(__name__)
@@ -63,7 +63,7 @@ def produce(node: Node, context: RequestContext, request: ProduceRequest, versio
 
 
 class _PendingProduce(Deferred[Outcome]):
-    """A Produce request of the handler, from its first append until all of its partitions are acknowledged."""
+    """A Produce request on the regular path (not the fast path), from its first append until it is acknowledged."""
 
     def __init__(self, node: Node, context: RequestContext, request: ProduceRequest, version: int) -> None:
         super().__init__()
@@ -123,7 +123,7 @@ class _PendingProduce(Deferred[Outcome]):
         return internal.name if internal else name or ""
 
     def guarded(self, steps: Steps[None]) -> Steps[None]:
-        """Close the connection if `steps` raise. After a pause the session would miss the error, and never respond."""
+        """Run a generator, and close the connection if it raises: once it has yielded, no caller sees the error."""
         try:
             yield from steps
         except Exception:
@@ -268,9 +268,9 @@ def _answer(index: int, result: AppendResult) -> ProduceResponse.PartitionProduc
 
 @cache
 def _layouts(version: int, length: int) -> tuple[struct.Struct, struct.Struct, bytes]:
-    """Return the layouts of a one-partition request up to its batch and of its response, and the response's tail.
+    """Return the fast path's structs for a request up to its batch and for the response, and the response's fixed end.
 
-    `length` is the last byte of the length field of the topic's name.
+    `length` is the last byte of the length prefix of the topic name.
     """
     if version < _FIRST_FLEXIBLE:
         # No record errors, a null error message, no throttle time.

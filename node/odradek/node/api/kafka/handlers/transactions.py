@@ -53,10 +53,10 @@ _TopicResult = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
 
 
 async def _ask(node: Node, request: TxnRequest) -> tuple[ErrorCode, TxnResponse]:
-    """Run a request on the shard of its transactional id.
+    """Run a request on the coordinator shard of its transactional id.
 
-    A paused coordinator may have been replaced, so an answer that wrote no record needs a quorum's confirmation. A
-    successful add or verify does not: the transaction's number makes a stale answer harmless.
+    This node may have lost the shard's leadership unnoticed, so a result that wrote no record needs a quorum's
+    confirmation. A successful add or verify does not: partitions detect a stale one (`transactions/states`).
     """
     if not request.transactional_id:
         return ErrorCode.INVALID_REQUEST, TxnResponse(ErrorCode.INVALID_REQUEST)
@@ -155,7 +155,8 @@ async def _add(
     *,
     may_name_groups: bool,
 ) -> tuple[list[_TopicResult], int]:
-    """Add or verify partitions, all or none. Returns their results and the number of the transaction."""
+    """Add partitions to a transaction or verify them, all or none. Returns their results, and the counter that tells
+    this transaction from the producer's earlier ones."""
 
     def refusal(name: str, index: int) -> ErrorCode:
         if name in INTERNAL_TOPIC_IDS:

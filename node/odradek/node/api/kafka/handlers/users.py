@@ -103,7 +103,7 @@ def _alter(
 def _apply(
     changes: list[_Deletion | _Upsertion], credentials: dict[int, ScramRecord.Credential]
 ) -> tuple[ErrorCode, str | None]:
-    """Changes the credentials of one user. After an error they must not be written."""
+    """Apply one user's upsertion or deletion to `credentials`. After an error, the caller must not store them."""
     if len(changes) > 1:
         return ErrorCode.DUPLICATE_RESOURCE, "a user credential cannot be altered twice in the same request"
     (change,) = changes

@@ -244,7 +244,7 @@ async def _is_taken(node: Node, row: ControllerRecord) -> bool:
 def _changeable(
     node: Node, request: AddRaftVoterRequest | RemoveRaftVoterRequest
 ) -> tuple[VoterChanges, frozenset[int]]:
-    """Check that the voters can be changed. Returns the `VoterChanges` and the voters. Raises ControllerError."""
+    """Return the component that changes voters, and the current voters. Raises ControllerError if changes are off."""
     _check_voter_key(node, request)
     if node.quorum.voter_changes is None or not node.image.features.get(KRAFT_VERSION):
         message = f"voters cannot be changed without a controller listener, or while {KRAFT_VERSION} is 0"
