@@ -203,7 +203,7 @@ class GrpcServer:
 
 
 class _Stream:
-    """Runs one gRPC call: reads and writes its messages, applies quotas, and ends it if the login expires."""
+    """Runs one gRPC call: passes its messages, applies quotas, and ends it if the login expires or is revoked."""
 
     def __init__(
         self, memory: MessageMemory, security: GrpcSecurity, method: GrpcMethod, call: GrpcCall, context: Any

@@ -132,7 +132,7 @@ class Committer:
             self._commit_later()
 
     async def commit_before_error(self) -> None:
-        """Commit before failing a stream that is no group member. A commit after the error would be dropped in favour
+        """Commit before failing a stream that is no group member. A commit after the error could be dropped in favour
         of those of the client's next stream."""
         if self._membership is None:
             with suppress(TimeoutError):
