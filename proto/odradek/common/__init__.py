@@ -1,4 +1,1 @@
-"""Code that all parts of Odradek share, and that belongs to no protocol.
-
-Start with `slices`, which runs long work without blocking the event loop.
-"""
+"""Utilities for all parts of Odradek. Start with `slices`, which keeps long work from blocking the event loop."""

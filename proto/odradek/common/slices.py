@@ -26,20 +26,23 @@ Steps = Generator[None, None, T]
 _Work = tuple[Steps[Any], asyncio.Future[Any]]
 
 FIRST_SLICE_S: Final = 0.0005
-"""How long new work runs at once, so that a small request does not queue behind large ones."""
+"""How long a new generator runs before it is queued, so that a small request does not wait behind large ones."""
 SLICE_S: Final = 0.002
 _FREE_TURNS: Final = 8
 _FREE_S: Final = 0.005
-"""Two slices are `_FREE_TURNS` loop turns apart, or this long. A Produce or a gRPC message needs several turns."""
+"""Slices are `_FREE_TURNS` event loop iterations or this many seconds apart: a Produce needs several iterations."""
 _URGENT_SLICE_S: Final = 0.003
 _FIRST_SLICES_S: Final = 0.004
 _BRIEF_S: Final = 0.00005
-"""The length of a first slice once the first slices of one turn have taken _FIRST_SLICES_S together."""
+"""How long a new generator runs once new generators have used up `_FIRST_SLICES_S` of this event loop iteration."""
 _SORTED_PER_STEP: Final = 2000
 
 
 def run(steps: Steps[T]) -> asyncio.Future[T]:
-    """Start the work and return its future, which is done already for short work. Cancelling ends it at its pause."""
+    """Run a generator in time slices and return the future of its result, which is done at once if the work is short.
+
+    Cancelling the future closes the generator at its current `yield`.
+    """
     if running.account is not None:
         steps = running.account.steps(steps)
     loop = asyncio.get_running_loop()
@@ -55,21 +58,21 @@ def run(steps: Steps[T]) -> asyncio.Future[T]:
 
 
 def spawn(steps: Steps[None]) -> asyncio.Future[None]:
-    """Start work that is not awaited. Its exception reaches the loop's handler, like that of a callback."""
+    """Run a generator in time slices in the background. An exception goes to the event loop's exception handler."""
     future = run(steps)
     future.add_done_callback(_raise_its_error)
     return future
 
 
 def begin(steps: Steps[None], unpaused: int) -> asyncio.Future[None] | None:
-    """Like `spawn`, but work with up to `unpaused` yields ends inside this call and needs no future."""
+    """Run a generator past `unpaused` yields at once. If it has not ended, run the rest in the background (`spawn`)."""
     for _ in islice(steps, unpaused, None):
         return spawn(steps)
     return None
 
 
 def later(steps: Steps[None]) -> asyncio.Future[None]:
-    """Like `spawn`, but run no step before returning."""
+    """Queue a generator to run in time slices in the background. Unlike `spawn`, run none of it before returning."""
     if running.account is not None:
         steps = running.account.steps(steps)
     loop = asyncio.get_running_loop()
@@ -80,7 +83,7 @@ def later(steps: Steps[None]) -> asyncio.Future[None]:
 
 
 def prioritize(future: asyncio.Future[Any]) -> None:
-    """Give paused work a slice of its own besides the shared one, because a failover waits for it."""
+    """Give the generator behind `future` an extra time slice besides the shared one, as a failover waits for it."""
     if future.done():
         return
     queue = _queue(future.get_loop())
@@ -91,12 +94,12 @@ def prioritize(future: asyncio.Future[Any]) -> None:
 
 
 def is_busy(loop: asyncio.AbstractEventLoop) -> bool:
-    """Whether long work is under way."""
+    """Whether any generator is waiting for a time slice on this event loop."""
     return loop in _queues
 
 
 def finish(steps: Steps[T]) -> T:
-    """Do the work without a pause: for work that is known to be small, or while the node serves no client."""
+    """Run a generator to its end, blocking the event loop. For small work, or while the node serves no client."""
     try:
         while True:
             next(steps)
@@ -106,7 +109,7 @@ def finish(steps: Steps[T]) -> T:
 
 
 def collect(items: Iterable[T]) -> Steps[list[T]]:
-    """A list comprehension with a step for each item: `yield from collect(describe(one) for one in asked)`."""
+    """Build a list from `items`, and yield to the event loop after each item."""
     collected = []
     for item in items:
         collected.append(item)
@@ -115,7 +118,7 @@ def collect(items: Iterable[T]) -> Steps[list[T]]:
 
 
 def in_order(items: Iterable[T], key: Any = None) -> Steps[list[T]]:
-    """`sorted` in steps."""
+    """Sort like `sorted`, but yield to the event loop regularly."""
     rest, runs = iter(items), []
     while part := sorted(islice(rest, _SORTED_PER_STEP), key=key):
         runs.append(part)
@@ -124,14 +127,14 @@ def in_order(items: Iterable[T], key: Any = None) -> Steps[list[T]]:
 
 
 def release(items: list[Any]) -> Steps[None]:
-    """Empty a list that has the last references to its items. To free a million objects takes 50 ms."""
+    """Empty a list item by item, yielding to the event loop, because freeing a million objects takes 50 ms."""
     while items:
         del items[-1]
         yield
 
 
 class _Queue:
-    """The paused work of one event loop. Half of each slice is for new work, because most of that is short."""
+    """The generators that wait for a time slice on one event loop. New ones, mostly short, get half of each slice."""
 
     def __init__(self) -> None:
         self.first_slices_s = 0.0
@@ -162,7 +165,7 @@ class _Queue:
             del _queues[loop]
 
     def _serve_new(self, clock: Callable[[], float], until: float) -> None:
-        """Share half a slice among the new work. If much waits, work that it starts gets a brief first slice too."""
+        """Share half a slice among the new generators. If there are many, those they start also run only briefly."""
         is_first = True
         while self.new:
             share_s = max(_BRIEF_S, SLICE_S / 2 / len(self.new))
@@ -188,7 +191,7 @@ def _queue(loop: asyncio.AbstractEventLoop) -> _Queue:
 
 
 def clock_of(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
-    """Return the clock for slices. A simulated loop has its own, so that work pauses at the same steps in each run."""
+    """Return the clock that times the slices. A simulated event loop has its own, to keep its runs deterministic."""
     return getattr(loop, "slice_clock", perf_counter)
 
 
@@ -198,7 +201,7 @@ def _raise_its_error(future: asyncio.Future[None]) -> None:
 
 
 def _advance(steps: Steps[T], future: asyncio.Future[T], clock: Callable[[], float], until: float) -> bool:
-    """Do one step or more. True if the work has ended."""
+    """Advance a generator at least once, and on to the time `until`. If it ends, resolve `future` and return True."""
     try:
         while not future.cancelled():
             next(steps)
@@ -210,6 +213,6 @@ def _advance(steps: Steps[T], future: asyncio.Future[T], clock: Callable[[], flo
             future.set_result(end.value)
     except Exception as error:
         if not future.cancelled():
-            # Without this frame, which would close a reference cycle with the future.
+            # Drop this stack frame from the traceback: it would form a reference cycle with the future.
             future.set_exception(error.with_traceback(error.__traceback__ and error.__traceback__.tb_next))
     return True

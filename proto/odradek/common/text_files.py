@@ -1,8 +1,8 @@
 """Reads and decodes the text files that people give to a node or a client, such as settings and passwords.
 
 A file may be UTF-8, UTF-16 or UTF-32, with or without a byte-order mark. Other bytes, such as Latin-1, become lone
-surrogates, as in `os.environ`. So they do no harm in a comment, and `checked` finds them elsewhere. They are not
-guessed: a wrong guess would be another password.
+surrogates, as in `os.environ`. They do no harm in a comment, and the function `checked` rejects them elsewhere. Their
+encoding is not guessed, because a wrong guess would change a password.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def secret(text: str) -> str:
 
 
 def _unmarked_encoding(data: bytes) -> str | None:
-    """Without a mark, the zero bytes of a first character below U+0100 show the encoding."""
+    """Detect UTF-16 or UTF-32 without a byte-order mark, from the zero bytes of a first character below U+0100."""
     for encoding in _WIDE:
         width = len("a".encode(encoding))
         if len(data) >= width and "\0" < data[:width].decode(encoding, "replace") <= "\xff":

@@ -1,7 +1,7 @@
 """Measures how long the event loop works for one request, without the time in which the request waits.
 
-Long work (`slices`) that begins under an account stays under it. The account is not a context variable, because the
-timers and sockets that a request happens to start would inherit it.
+A `WorkAccount` is charged with that time, also for generators that the request runs in time slices (`slices`). It is
+not a context variable, because the timers and sockets that a request happens to start would inherit it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class _Running(threading.local):
-    """Holds the account to which the work now running in this thread is charged."""
+    """Holds the `WorkAccount` of the request that this thread is working on, if any."""
 
     account: WorkAccount | None = None
 
@@ -24,7 +24,7 @@ running = _Running()
 
 
 class WorkAccount:
-    """Charges the event loop's time for one request: `pay` gets each piece's seconds, up to `seconds_max` in all."""
+    """Measures the event loop time spent on one request, and reports it to the callback `pay`, up to `seconds_max`."""
 
     def __init__(
         self, clock: Callable[[], float], pay: Callable[[float], object], seconds_max: float
@@ -48,7 +48,7 @@ class WorkAccount:
 
     @types.coroutine
     def steps(self, work: Generator[Any, Any, T]) -> Generator[Any, Any, T]:
-        """`yield from work`, with each step under this account."""
+        """Run the generator `work` like `yield from`, and charge the time between its yields to this account."""
         resume: Callable[[Any], Any] = work.send
         value = None
         while True:
@@ -64,5 +64,5 @@ class WorkAccount:
 
 
 def accounted(waiting: Awaitable[T]) -> Awaitable[T]:
-    """Keeps a coroutine that a task will await under the running account."""
+    """Wrap an awaitable so that its event loop time is charged to the current request, whichever task awaits it."""
     return waiting if running.account is None else running.account.steps(waiting.__await__())

@@ -159,17 +159,15 @@ class LogConfig:
 
     @property
     def is_compacted(self) -> bool:
-        """True if compaction is one of the cleanup policies."""
         return "compact" in self.cleanup_policy
 
     @property
     def is_deleted(self) -> bool:
-        """True if old segments are deleted by retention."""
         return "delete" in self.cleanup_policy
 
     @property
     def max_segment_ms(self) -> int:
-        """Age at which a segment is rolled: a compacted log may have to roll earlier."""
+        """The age at which a segment rolls: `segment.ms`, or for a compacted log `max.compaction.lag.ms` if lower."""
         is_earlier = self.max_compaction_lag_ms < self.segment_ms and self.is_compacted
         return self.max_compaction_lag_ms if is_earlier else self.segment_ms
 

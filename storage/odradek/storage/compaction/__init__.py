@@ -1,1 +1,1 @@
-"""One run of the log cleaner over one log. Start with `compaction`, which rewrites the segments that `plan` chose."""
+"""The log cleaner. Start with `compaction`, which rewrites the segments that the module `plan` has selected."""

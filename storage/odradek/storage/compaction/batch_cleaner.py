@@ -1,15 +1,14 @@
-"""Decides what one pass of compaction keeps of each batch. `compaction` reads the batches and passes them in order.
+"""Decides which records of each batch one pass of log compaction keeps.
 
-First the dirty batches enter the key map (`add_keys`). Then all batches from the log start on are cleaned (`clean`):
+First the keys of the dirty batches are mapped. Then all batches from the log start on are cleaned, in order:
 
-    a record          goes if a later one has its key, if it has no key, or if its transaction was aborted
-    a tombstone       gets a delete horizon when it is first cleaned, and goes in a pass after that time
-    a marker          the same, once no batch of its transaction is left, unless only it has its producer's epoch
-    an empty batch    stays if it is one of the last five of a producer that the log knows
+* A record is removed if a later one has its key, if it has no key, or if its transaction was aborted.
+* A tombstone gets a delete horizon when it is first cleaned, and is removed by a pass after that time.
+* So is a transaction marker once its transaction has no batch left, unless no batch shows the producer's current epoch.
+* A batch without records is kept if it is among the last five of a known producer, to preserve its sequence numbers.
 
-A batch keeps its offsets, sequences and codec. One whose records cannot be decoded stays as it is.
-
-Source: KIP-98, KIP-534; Kafka's Cleaner.
+A batch keeps its offsets, sequences and codec. One whose records cannot be decoded stays as it is. Source: KIP-98,
+KIP-534; Kafka's Cleaner.
 """
 
 from __future__ import annotations
@@ -44,9 +43,9 @@ Work = Generator[BlockingJob | None, None, T]
 
 STEP_RECORDS: Final = 64
 _CODEC_BYTES_MAX: Final = 64 * 1024
-"""Larger batches are compressed and decompressed in the worker. For gzip, which is slow, a sixteenth applies."""
+"""Larger batches are compressed and decompressed in a worker thread. For slow gzip the limit is a sixteenth of this."""
 _ABORTS_WINDOW: Final = 1024
-"""Offsets for which the aborted transactions are looked up at a time."""
+"""The size of the offset range whose aborted transactions are read from the transaction index at a time."""
 _LATEST_HORIZON_MS: Final = 1 << 62
 
 
@@ -65,7 +64,7 @@ class BatchCleaner:
         self.horizon_ms = NEVER
         """The earliest delete horizon among the tombstones and markers that were kept."""
         self.purged_end = 0
-        """The offset after the last batch that has lost a tombstone or marker to its delete horizon."""
+        """The offset after the last batch from which an expired tombstone or transaction marker was removed."""
         self._next_mark = 0
         self._unmarked: set[int] = set()  # producers with a kept batch whose marker is still to come
         self._window = range(0)
@@ -152,7 +151,7 @@ class BatchCleaner:
     # records
 
     def _decode(self, header: BatchHeader, batch: bytes) -> Work[tuple[bytes, list[bytes | None], bytearray]]:
-        """Return a batch's plain records, keys and marks. A malformed batch has no keys, and marks that keep it."""
+        """Return a batch's uncompressed records, their keys, and a keep-or-drop byte each. Malformed ones are kept."""
         keys: list[bytes | None] = []
         marks, pos, left = bytearray(), 0, header.record_count
         try:
@@ -207,7 +206,7 @@ class BatchCleaner:
         return self._run_codec(header.codec, len(batch), steps)
 
     def _run_codec(self, codec: int, size: int, steps: Steps[T]) -> Work[T]:
-        """Run a large codec job in the worker. Codecs release the interpreter lock, so the event loop goes on."""
+        """Run a compression or decompression, in a worker thread if it is large. Codecs release the GIL meanwhile."""
         if not codec or size * (16 if codec == GZIP else 1) <= _CODEC_BYTES_MAX:
             return (yield from steps)
         results: list[T] = []

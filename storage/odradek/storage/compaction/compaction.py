@@ -1,11 +1,11 @@
-"""Compacts one log in steps: reads its segments, and replaces them by what `batch_cleaner` keeps.
+"""Compacts one log without blocking the event loop: rewrites its segments with the records that `batch_cleaner` keeps.
 
-A pass maps the keys of as many dirty records as its buffer holds, and then rewrites the log from its start up to them.
-Further passes follow until the plan's end is clean. Segments are replaced from the oldest on, each durably before the
-next. So a tombstone or a marker never goes before the records that it hides. Small segments are merged.
+A pass maps the keys of as many dirty records as its buffer holds, and rewrites the log up to the last of them. Passes
+repeat until the planned range is clean. Segments are replaced from the oldest on, each durably before the next, so a
+tombstone or a transaction marker is never removed before the records that it hides. Small segments are merged.
 
-The work is given up if the log is cut, moved, deleted or no longer compacted during a pause. Retention removes no files
-meanwhile. The cleaner checks the CRC and the offset of every batch, because it would hide damage under a new CRC.
+Compaction stops if the log is truncated, moved, deleted or no longer a compacted topic. Retention removes no files
+meanwhile. The CRC and the offset of every batch are checked, because a new CRC would hide corruption.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, CorruptSegmentE
 _READ_BYTES: Final = 64 * 1024
 _WARMED_BYTES: Final = 4 << 20
 _BATCH_RECORDS: Final = 8
-"""The fixed cost of a batch, counted in records, when the work of one step is measured."""
+"""The overhead of one batch, as a number of records, in the count that decides when to yield to the event loop."""
 _MERGED_MAX: Final = 16
-"""The most segments that one swap replaces, because it renames their files in one step."""
+"""The most segments merged into one, because their files are renamed without yielding to the event loop."""
 
 
 class Compaction:
-    """One run of the log cleaner over one log. The caller makes `plan` in the same step, and calls `run` once."""
+    """One run of the log cleaner over one log. Construct it right after computing `plan`, and call `run` once."""
 
     def __init__(self, log: PartitionLog, plan: CompactionPlan, now_ms: int, buffer_bytes: int) -> None:
         local = log.load()
@@ -54,17 +54,17 @@ class Compaction:
         self._plan = plan
         self._buffer_bytes = buffer_bytes
         self.now_ms = now_ms
-        """The current time, which the caller updates. Delete horizons and the delay of removals count from it."""
+        """The current time, kept up to date by the caller. Delete horizons and `file.delete.delay.ms` count from it."""
         self._version = local.segments.generation, local.segments[0].base_offset
         self._output: CleanedSegment | None = None
         self.is_cancelled = False
-        """Set by the caller to end the compaction at its next step."""
+        """Set by the caller to stop the compaction at its next `yield`."""
         self.has_failed = False
         self.read_bytes = 0
         self.written_bytes = 0
 
     def run(self) -> MaintenanceSteps:
-        """Compact the log. Raises nothing. If it is closed early, the next load cleans up as after a crash."""
+        """Compact the log. Raises nothing. If the generator is closed early, loading the log later cleans up."""
         log, local, log_dir = self._log, self._local, self._local.log_dir
         local.is_compacting = True
         try:
@@ -143,7 +143,7 @@ class Compaction:
         yield from output.write()
 
     def _replace_some(self, cleaner: BatchCleaner, left: deque[Segment]) -> MaintenanceSteps:
-        """Clean the first segments of `left`, and replace them by one new segment."""
+        """Clean one or more of the oldest segments still to be cleaned, and replace them by one new segment."""
         output = self._output = CleanedSegment(self._log, self._local, left[0].base_offset)
         yield from output.create()
         for _ in range(_MERGED_MAX):
@@ -160,7 +160,7 @@ class Compaction:
         self._output = None
 
     def _may_merge(self, output: Segment, segment: Segment) -> bool:
-        """Whether `segment` may join the output. A small output takes one more even beyond `segment.bytes`."""
+        """Whether `segment` may be merged into the cleaned segment `output`. A small one may exceed `segment.bytes`."""
         # If small outputs kept the limit too, the segments of a log that shrinks would never merge.
         config, size = self._log.config, output.size + segment.size
         if size > config.segment_bytes and output.size > config.segment_bytes // 8:
@@ -174,7 +174,7 @@ class Compaction:
         return output.max_timestamp // period_ms >= segment.max_timestamp // period_ms
 
     def _read(self, segment: Segment) -> Iterator[list[tuple[BatchHeader, bytes]] | BlockingJob | None]:
-        """Yield checked batches in lists of about one step's work, and pauses for the caller to pass on."""
+        """Yield a segment's CRC-checked batches in short lists. The caller must re-yield any item that is no list."""
         position, offset, size, wanted = 0, segment.base_offset, segment.size, _READ_BYTES
         with closing(self._local.log_dir.disk.open(segment.log_path)) as file:
             while size - position >= HEADER_SIZE:

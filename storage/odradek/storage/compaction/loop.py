@@ -17,7 +17,7 @@ VALUE: Final = 1
 TOMBSTONE: Final = 2
 
 KEY_BYTES: Final = 176
-"""Memory for one key at most: the key, the number of its record, and its share of a dict that has just grown."""
+"""The most memory that one key takes in the key map: the key, its record's index, and its share of the dict."""
 _DIGEST_BYTES: Final = 48
 """A key of this length or more is replaced by its SHA-384, which no shorter key can equal."""
 _SHARDS: Final = 256
@@ -30,7 +30,10 @@ _TWO_BYTES: Final = [(high << 6) - 62 for high in range(128)]
 
 
 def read_keys(data: bytes, pos: int, count: int, keys: list[bytes | None], marks: bytearray) -> int:
-    """Append key and mark of `count` records from `pos` on, and return where they end. Raises RecordError."""
+    """Decode `count` records at `pos`, and return their end position. Raises RecordError.
+
+    Each record's key is appended to `keys`, and its kind (DROP, VALUE or TOMBSTONE) to `marks`.
+    """
     marks += _VALUES * count
     try:
         for _ in range(count):
@@ -68,7 +71,7 @@ def read_keys(data: bytes, pos: int, count: int, keys: list[bytes | None], marks
 
 
 class KeyMap:
-    """The cleaner's map from each key to its latest record, like Kafka's OffsetMap. `marks` has a byte per record."""
+    """The cleaner's map from each key to its latest record, like Kafka's OffsetMap. It also notes replaced records."""
 
     __slots__ = ("_buffer_bytes", "_count_at", "_shards", "marks")
 
@@ -79,7 +82,7 @@ class KeyMap:
         self.marks = bytearray()
 
     def add(self, keys: list[bytes | None], marks: bytearray) -> None:
-        """Add the next records. Each marks the earlier record with its key as dropped."""
+        """Add the keys of the next dirty records, and mark any earlier record with the same key to be dropped."""
         shards, all_marks, mask = self._shards, self.marks, _SHARDS - 1
         first = len(all_marks)
         all_marks += marks
@@ -99,14 +102,14 @@ class KeyMap:
         return records >= self._count_at
 
     def drop_replaced(self, keys: list[bytes | None], marks: bytearray, first: int) -> None:
-        """Mark as dropped the records of the clean part whose keys are in the map. Their marks begin at `first`."""
+        """Set `marks` to DROP, from index `first` on, for already compacted records whose key is in this map."""
         shards, mask = self._shards, _SHARDS - 1
         for index, key in enumerate(keys, first):
             if key in shards[hash(key) & mask]:
                 marks[index] = DROP
 
     def release(self) -> Steps[None]:
-        """Free the keys. A million at once take 50 ms."""
+        """Empty the map piece by piece, yielding to the event loop, because freeing a million keys takes 50 ms."""
         for shard in filter(None, self._shards):
             is_large = len(shard) > 100
             shard.clear()
@@ -119,7 +122,7 @@ def copy_records(
 ) -> int:
     """Append the records that are not dropped to `out`, and return where the records end.
 
-    `read_keys` has accepted them. `shift_ms` is added to their timestamp deltas, and `deltas` gets the old ones.
+    They must be well-formed. `shift_ms` is added to their timestamp deltas, and the old ones are appended to `deltas`.
     """
     for mark in marks:
         start, size = pos, data[pos]

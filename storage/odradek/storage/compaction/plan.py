@@ -27,7 +27,7 @@ class CompactionPlan(NamedTuple):
     end_offset: int = 0
     """The base offset of the first segment that must not be compacted."""
     may_purge: bool = False
-    """Whether tombstones and markers may be removed, because no replica is absent that could miss them."""
+    """Whether tombstones and transaction markers may be removed: only if no absent replica could miss them."""
 
 
 def plan_compaction(log: PartitionLog, now_ms: int, *, may_purge: bool) -> Steps[CompactionPlan]:

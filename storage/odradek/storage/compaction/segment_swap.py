@@ -1,13 +1,14 @@
 """Writes a compacted segment and swaps it for the old segments. A crash leaves the old ones or the new one.
 
-    1. BASE.log.cleaned and its indexes are written and synced. A load removes such files. If tombstones or markers go,
-       the new purge point is synced too.
-    2. The empty file BASE.END.swap is made. Once it is there, a load completes the swap (`recovery`).
-    3. In one step, the files from BASE to before END go, the cleaned ones get their names, and the checkpoint follows.
-    4. The mark is removed.
+    1. BASE.log.cleaned and its indexes are written and synced. Recovery deletes such files. If tombstones or
+       transaction markers were removed, the file that records this (`log/purge_point`) is synced too.
+    2. The empty file BASE.END.swap is created. Once it exists, recovery completes the swap after a crash.
+    3. The old segments in [BASE, END) are deleted, the `.cleaned` files renamed, and the cleaner checkpoint written,
+       all without yielding to the event loop.
+    4. The `.swap` file is removed.
 
-The directory is synced before each of these. The syncs run in the worker. A `Region` of an old segment can be read
-until its file is removed, after `file.delete.delay.ms`.
+The directory is synced before each of these, in a worker thread. A Fetch response that is being sent can go on reading
+an old segment until its file is removed, after `file.delete.delay.ms`.
 """
 
 from __future__ import annotations
@@ -32,11 +33,11 @@ _CLEANED: Final = ".cleaned"
 _WRITE_BYTES: Final = 64 * 1024
 _WRITE_BATCHES: Final = 32
 _SYNC_BYTES: Final = 256 * 1024
-"""Bytes synced at a time. The sync of a Produce may have to wait, and 2 MiB take as long as ten small syncs."""
+"""Bytes written between two syncs. A Produce may wait for one, and syncing 2 MiB takes as long as ten small syncs."""
 
 
 class CleanedSegment:
-    """The segment that compaction writes. Each old batch goes to `keep` or to `skip`. Methods raise DiskError."""
+    """The new segment that compaction writes from the batches it keeps. Methods raise DiskError."""
 
     def __init__(self, log: PartitionLog, local: LocalLog, base_offset: int) -> None:
         self._log = log
@@ -80,7 +81,7 @@ class CleanedSegment:
         return self._unwritten_bytes >= _WRITE_BYTES or len(self._batches) >= _WRITE_BATCHES
 
     def write(self) -> MaintenanceSteps:
-        """Write what was kept so far."""
+        """Append the buffered batches to the `.cleaned` file, and sync it if enough bytes are unsynced."""
         segment = self.segment
         if self._batches:
             segment.append_all(b"".join(self._batches), self._headers, self._log.config.index_interval_bytes)
@@ -94,7 +95,7 @@ class CleanedSegment:
     def swap(
         self, now_ms: int, cleaned: CleanerCheckpoint, purge_point: PurgePoint | None
     ) -> MaintenanceSteps:
-        """Replace the old segments by this one, and store the cleaner checkpoint and any new purge point."""
+        """Replace the old segments by this one, and record how far the log is compacted and purged of tombstones."""
         local, segment = self._local, self.segment
         self._close_gap()
         yield from self.write()

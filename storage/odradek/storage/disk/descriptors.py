@@ -1,7 +1,7 @@
 """Manages the process's limit of open files, and reserves a few file descriptors for the disk.
 
-Connections take every descriptor that they can get. A disk that finds none left could not sync what it has written. So
-the soft limit stays `RESERVED` below the hard one, and only `open_file` moves it, for the moment of its call.
+If connections used up all descriptors, written data could not be synced. So the soft limit stays `RESERVED` below the
+hard limit, and only `open_file` raises it, for the duration of its call.
 
 A listener refuses connections while a few descriptors are still free (`refusal`), because libuv closes a connection
 that it accepts without one, and the node could not log why.
@@ -43,7 +43,7 @@ def limit() -> int:
 
 
 def refusal(newest: int) -> str | None:
-    """Return why a new connection with descriptor `newest` (the lowest free one) must be closed, or None."""
+    """Return an error text if a connection just accepted as descriptor `newest` is too near the limit, else None."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if newest < soft - _SCARCE:
         return None
@@ -69,7 +69,7 @@ def open_file(path: str, flags: int) -> int:
 
 
 def open_to_sync(path: str, flags: int) -> int:
-    """Like `open_file`, but wait for a descriptor: a sync that has not begun has lost nothing. Raises OSError."""
+    """Open a file to sync it, waiting up to 5 s for a free descriptor: the delay loses no data. Raises OSError."""
     deadline = time.monotonic() + _PATIENCE_S
     while True:
         try:

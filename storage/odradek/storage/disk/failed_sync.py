@@ -1,8 +1,8 @@
 """A marker file that tells the next process that an fsync in a directory has failed.
 
 After a failed sync the page cache may hold bytes that the disk lacks, marked clean. A process that starts on the same
-machine would read them, sync them with success, and lose them at the next power cut. So it rewrites all that counts
-before it syncs. The marker itself is not synced: a power cut removes it together with the doubtful pages.
+machine would read them, sync them with success, and lose them at the next power cut. So it first rewrites the data that
+may be affected. The marker itself is not synced: a power cut removes it together with the doubtful pages.
 
 Source: "Can Applications Recover from fsync Failures?" (Rebello and others, USENIX ATC 2020).
 """

@@ -7,11 +7,11 @@ since its last round, syncs each file once, and reports the durable end offset o
 
 * An offset is durable when everything that was submitted for the log before it is synced. So a new segment, a new
   file name or a checkpoint is submitted before the offset that needs it.
-* A log that is truncated begins a new generation, and ignores reports of older ones.
+* A log increments its *generation* number when it is truncated, and ignores reports for older generations.
 * A failed sync is never retried: its round is not reported, `on_failure` is called once, and later submissions are
   dropped.
 
-`PartitionLog` decides when it submits, and its `flush_listener` which requests are answered.
+The logs decide when to submit, and the node decides which requests a report completes.
 
 Measured on ext4 (virtio disk, 2 cores), ms from first to last sync of a round of dirty files of 4 KiB each:
 
@@ -55,7 +55,7 @@ class FlushedLog(Protocol):
 
 
 class Flusher(ABC):
-    """Syncs submitted files in rounds (group commit), and reports in order. Subclasses differ in who waits."""
+    """The base class of group commit: syncs all files submitted since the last round, then notifies their logs."""
 
     def __init__(self, name: str, on_failure: OnFailure) -> None:
         self._name = name
@@ -99,7 +99,10 @@ class FlusherFactory(Protocol):
     """Creates the flusher of a directory. The classes `ThreadFlusher` and `SteppedFlusher` are such factories."""
 
     def __call__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = False) -> Flusher:
-        """Create a flusher. An isolated one shares no thread, even in the kernel, and reports only through `post`."""
+        """Create a flusher. With `is_isolated` it syncs in its own thread, so that another slow disk cannot delay it.
+
+        It then also reports only through `post`, which schedules a callback on the event loop.
+        """
 
 
 class _Callback:
@@ -277,7 +280,7 @@ class ThreadFlusher(Flusher):
 
 
 class SteppedFlusher(Flusher):
-    """A flusher without a thread, for a disk in memory. A round runs through `post`, or at a call of `step`."""
+    """A flusher without a thread, for an in-memory disk. It syncs on the event loop, or when a test calls `step`."""
 
     def __init__(
         self, name: str, post: Post | None, on_failure: OnFailure, *, is_isolated: bool = True
@@ -293,7 +296,7 @@ class SteppedFlusher(Flusher):
             self._post(self.step)
 
     def step(self) -> None:
-        """One round: sync and report what was submitted so far."""
+        """Sync everything submitted so far, and report the durable offsets to the logs."""
         self._sync(operator.call)
 
     def close(self) -> None:

@@ -1,8 +1,8 @@
 """A minimal binding of Linux's io_uring that submits fdatasync calls and reports completions through an eventfd.
 
-A Python thread that waits for a sync has to get the interpreter lock back twice for each round, from a loop that is
-busy exactly then. The kernel's own workers do not. It needs Linux 5.4 or newer, where both rings are one mapping. A
-container, a kernel setting or a limit may forbid some of its calls, so the constructor tries a sync first.
+A Python thread that waits for a sync has to get the interpreter lock back twice for each round, from an event loop that
+is busy exactly then. The kernel's own workers do not. This binding needs Linux 5.4 or newer, where both rings are one
+mapping. A container, a kernel setting or a limit may forbid some of its calls, so the constructor tries a sync first.
 
 Memory order: entries are published by the system call that submits them, and completions are read after reading the
 eventfd, which is a system call too.
@@ -48,7 +48,6 @@ class SyncRing:
     """An io_uring for fdatasync calls. The descriptor `event` becomes readable on completions. Not thread-safe."""
 
     def __init__(self, entries: int = 64) -> None:
-        """Set up and probe the ring. Raises OSError if the kernel or a sandbox refuses."""
         if not is_supported():
             raise OSError("io_uring is a Linux interface")
         # Why PyDLL: fsync is always handed to a kernel worker, so the call returns at once; giving up the interpreter

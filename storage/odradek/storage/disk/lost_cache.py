@@ -4,7 +4,7 @@ A killed process leaves its writes in the page cache, where the next one finds t
 loses what was not synced. So the directory stores the machine's boot id, and the next start compares it. A volume that
 was moved to another machine counts as having lost the cache, and so does every restart on a system without boot ids.
 
-Not noticed: a volume that was torn off a running machine with unsynced bytes, and attached to the same one again.
+Not detected: a volume that was detached with unsynced bytes, and attached to the same running machine again.
 
 Source: KIP-966, where every unclean shutdown counts as a loss.
 """
@@ -20,7 +20,7 @@ BOOT: Final = ".odradek-boot"
 
 
 def is_cache_lost(disk: Disk, directory: str) -> bool:
-    """Whether the machine may have rebooted since `note_boot`. Raises DiskError."""
+    """Whether the machine may have rebooted since its boot id was stored in `directory`. Raises DiskError."""
     boot = disk.boot_id()
     try:
         return not boot or disk.read(f"{directory}/{BOOT}") != boot.encode()
@@ -29,7 +29,7 @@ def is_cache_lost(disk: Disk, directory: str) -> bool:
 
 
 def note_boot(disk: Disk, directory: str) -> None:
-    """Store the current boot id, once nothing is lost or the cluster knows of the loss. Raises DiskError."""
+    """Store the boot id in `directory`. Call it only once any lost writes are reported. Raises DiskError."""
     if is_cache_lost(disk, directory):
         try:
             replace_file(disk, f"{directory}/{BOOT}", disk.boot_id().encode())

@@ -1,7 +1,7 @@
-"""Lets log maintenance run in steps on the event loop (`slices`), and hand its blocking disk calls to a worker.
+"""Lets log maintenance, a generator on the event loop (`common/slices`), hand blocking disk calls to a worker thread.
 
 An fsync takes as long as a journal commit, and to unlink a full segment takes hundreds of milliseconds. So a node runs
-such a call in the directory's worker, and resumes the work afterwards.
+such a call in the log directory's worker thread, and resumes the generator afterwards.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from odradek.common.slices import Steps, finish
 
 @dataclass(slots=True)
 class BlockingJob:
-    """Blocking disk work that maintenance yields, for a `Worker`. The runner stores any exception in `error`."""
+    """Disk work that a maintenance generator yields to have it run in a worker thread. `error` gets its exception."""
 
     directory: str
     job: Steps[None]
@@ -25,7 +25,7 @@ MaintenanceSteps = Generator[BlockingJob | None, None, None]
 
 
 def in_worker(directory: str, job: Steps[None]) -> MaintenanceSteps:
-    """Pause until `job` has run in the worker of the log directory. Raises what it raised."""
+    """Suspend the calling generator until the log directory's worker thread has run `job`. Raises what `job` raised."""
     blocking = BlockingJob(directory, job)
     yield blocking
     if blocking.error is not None:
@@ -33,7 +33,7 @@ def in_worker(directory: str, job: Steps[None]) -> MaintenanceSteps:
 
 
 def do_now(steps: MaintenanceSteps) -> None:
-    """Run maintenance steps and their blocking jobs to the end in this thread, without a pause."""
+    """Run a maintenance generator to its end in this thread, including the disk jobs meant for a worker thread."""
     for blocking in filter(None, steps):
         try:
             finish(blocking.job)

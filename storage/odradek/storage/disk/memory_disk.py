@@ -1,8 +1,8 @@
 """An in-memory disk for tests and the simulation, which loses writes, tears files and fails on demand.
 
 It keeps two states: what processes see, and what is durable. `sync` makes a file's bytes durable, and `sync_dir` the
-entries of one directory. A synced file whose entry was never synced is lost, which is stricter than ext4. Of the
-changes to entries that are not synced, `crash` keeps a prefix.
+entries of one directory. A synced file whose entry was never synced is lost, which is stricter than ext4. A simulated
+power cut (`crash`) keeps the first few unsynced changes to directory entries.
 
 Faults, all of them set by plain attributes and methods:
 * `fail_call(n)`: the nth call from now on fails, `calls` counts them; with `sticky` all later ones do as
@@ -36,7 +36,7 @@ from odradek.storage.disk.worker import Post, Worker
 _PAGE: Final = 512
 """The page size: the unit in which unsynced bytes are torn, and in which the page cache holds a file."""
 _NOTHING_REACHED_IT: Final = 5
-"""The crash outcome that leaves a file as its last sync did, even if truncated since. Outcome 4 keeps all writes."""
+"""The random outcome of a power cut that restores a file to its last synced content. Outcome 4 keeps all writes."""
 _TAKES_ROOM: Final = frozenset({"append", "create", "makedirs"})
 
 
@@ -57,7 +57,6 @@ class Inode:
         self._evicted = 0  # a bit for each page that is not in the page cache
 
     def evict(self) -> None:
-        """Drop the synced pages from the page cache."""
         self._evicted = (1 << self.stable // _PAGE) - 1
 
     def is_cached(self, offset: int, length: int) -> bool:
@@ -79,7 +78,7 @@ class Inode:
                 sync.limit, sync.is_disturbed = offset, True
 
     def make_durable(self, lose: bool) -> None:
-        """End a sync. With `lose` it wrote nothing: the disk keeps its old bytes, and has zeros for the new ones."""
+        """Make the content durable. With `lose`, simulate a failed sync: old bytes stay on disk, new ones are zeros."""
         if lose:
             del self.durable[len(self.data) :]
             self.durable += bytes(len(self.data) - len(self.durable))
@@ -241,7 +240,7 @@ def _is_below(root: str, parents: frozenset[str]) -> bool:
 
 
 class MemoryDisk:
-    """A `port.Disk` in memory, with power cuts and injected faults. The test sets `now_ms`, which dates the files."""
+    """An in-memory file system with power cuts and injected faults. Files get `now_ms` as their modification time."""
 
     def __init__(self, capacity: int | None = None) -> None:
         self.capacity = capacity
@@ -253,7 +252,7 @@ class MemoryDisk:
         self._sticky = False
         self._full = False
         self._locks: set[str] = set()
-        # path -> content, None for a directory; and the same as a power cut would leave it
+        # path -> content (None for a directory): as processes see it, and as a power cut would leave it
         self._names: _Names = {}
         self._durable: _Names = {}
         self._pending: list[tuple[frozenset[str], _Change]] = []
@@ -277,10 +276,10 @@ class MemoryDisk:
         self._fail_at = None
 
     def begin(self, sync: Callable[[], None]) -> Callable[[], None]:
-        """Call `sync`, and have what it syncs become durable only when the returned callable is called.
+        """Simulate a slow sync: call `sync`, but make file contents durable only when the returned function is called.
 
-        Names are durable at once. A crash in between leaves the bytes as a sync that never ended does. Raises what
-        `sync` raises.
+        Directory entries are durable at once. A crash in between treats the contents as unsynced. Raises what `sync`
+        raises.
         """
         begun: list[BegunSync] = []
         self._begun = begun
@@ -301,7 +300,7 @@ class MemoryDisk:
         return None if node is None else bytes(node.durable)
 
     def crash(self, rng: Random | None = None) -> None:
-        """Cut the power. Without `rng` only what is durable is left; with it, any part of the rest too."""
+        """Simulate a power cut. Unsynced changes are lost, or with `rng` a random part of them survives."""
         self._crashes += 1
         kept = 0 if rng is None else rng.randint(0, len(self._pending))
         for _, change in self._pending[:kept]:
@@ -320,7 +319,6 @@ class MemoryDisk:
         self.heal()
 
     def evict(self) -> None:
-        """Drop all synced pages from the page cache."""
         for node in self._names.values():
             if node is not None:
                 node.evict()
@@ -451,7 +449,6 @@ class MemoryDisk:
         self.sync_node(path, self._file(path))
 
     def sync_volume(self, path: str) -> bool:
-        """Make everything durable: this disk is one volume."""
         self.count("sync_volume", path)
         for name, node in list(self._names.items()):
             if node is not None:
@@ -478,7 +475,6 @@ class MemoryDisk:
         return total, total - self.used_bytes
 
     def sync_node(self, path: str, node: Inode) -> None:
-        """Make the content of a file durable."""
         self.count("sync", path, lambda: node.make_durable(lose=True))
         self.syncs += 1
         if self._begun is not None:

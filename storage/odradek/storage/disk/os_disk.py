@@ -1,4 +1,4 @@
-"""Implements the `Disk` port on the operating system's files, with a bounded number of open descriptors.
+"""Implements the `Disk` interface on the operating system's files, with a bounded number of open descriptors.
 
 A file's descriptor is evicted when more than `max_open_files` are open, and reopened at its next use. Eviction is in
 second-chance order: a file that was used recently or has unsynced bytes is passed over once. Only the thread that opens
@@ -40,7 +40,7 @@ DEFAULT_MAX_OPEN_FILES: Final = 4096
 _FEW: Final = 16
 """Files that stay open while the process has no descriptor left."""
 _CHANCES: Final = 32
-"""Files that one eviction passes over. After a bulk write, thousands have unsynced bytes."""
+"""The most recently used or unsynced files that one eviction skips. After a large write there are thousands."""
 _MAX_VECTOR: Final = 1024
 """Buffers in one pwritev: IOV_MAX of Linux."""
 
@@ -91,7 +91,7 @@ class OsFile:
         self._disk = disk
         self._fd = fd
         self._pins = 0
-        self._nowait = True  # until the file system refuses such a read
+        self._nowait = True  # False once the file system refuses RWF_NOWAIT reads
         self._used = True
         self._dirty = False
         self.closed = False
@@ -220,7 +220,6 @@ class OsFile:
             raise failure(self.path, error.strerror or str(error)) from error
 
     def unpin(self, fd: int) -> None:
-        """Release the descriptor that `pin` returned."""
         with self._disk.lock_descriptors:
             if fd >= 0 and fd != self._fd:
                 os.close(fd)
@@ -242,7 +241,7 @@ class OsFile:
         return True
 
     def second_chance(self) -> bool:
-        """Whether the file was used since the last call, or has something to sync."""
+        """Whether descriptor eviction should skip this file: it was used since the last call, or has unsynced bytes."""
         used, self._used = self._used or self._dirty, False
         return used
 
@@ -282,7 +281,7 @@ class _OsLock:
 
 
 class OsDisk:
-    """The `port.Disk` of the operating system. `open_files` is the number of descriptors in use now."""
+    """The real file system behind the `Disk` interface. `open_files` is the number of descriptors in use now."""
 
     def __init__(self, max_open_files: int = DEFAULT_MAX_OPEN_FILES) -> None:
         self.max_open_files = min(max_open_files, limit() // 4)  # the rest is left for connections
@@ -299,7 +298,7 @@ class OsDisk:
         file = OsFile(self, path, fd, size)
         order = self._order
         order.append(file)
-        if len(order) > 2 * self.open_files + 64:  # files that were closed are still in line
+        if len(order) > 2 * self.open_files + 64:  # drop closed files from the queue
             self._order = deque(other for other in order if other.is_open)
         return file
 
@@ -329,7 +328,7 @@ class OsDisk:
         return fd
 
     def _evict(self, limit: int) -> None:
-        """Close descriptors until one more fits below `limit`; two rounds at most, for some may be pinned."""
+        """Close descriptors until fewer than `limit` are open. Gives up after two passes, as syncs may hold some."""
         order = self._order
         with self.lock_descriptors:
             count = len(order)

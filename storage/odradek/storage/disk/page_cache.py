@@ -5,7 +5,8 @@ Linux 5.9 and 5.10 may return 0 instead. So the caller asks only for bytes that 
 macOS has no such flag, and a file system or a sandbox may refuse it. Reads block there.
 
 Single bytes are probed. Reading the whole range this way needs a zeroed buffer, which makes a cached read of 1 MiB a
-quarter slower. A log is read and evicted in long runs, so a gap between two probes is rare. It blocks the read.
+quarter slower. A page missing between two probes makes the read block, but logs are evicted in long runs, so that is
+rare.
 
 Source: readv(2).
 """
@@ -20,7 +21,7 @@ _PROBE_EVERY_BYTES: Final = 256 * 1024
 
 
 def is_cached(fd: int, offset: int, length: int) -> bool:
-    """Whether the page cache has a non-empty range. Raises OSError or NotImplementedError if the system cannot tell."""
+    """Whether a non-empty byte range is all in the page cache. Raises OSError or NotImplementedError if unknown."""
     if not _NOWAIT:
         raise NotImplementedError("RWF_NOWAIT")
     byte, last = (bytearray(1),), offset + length - 1

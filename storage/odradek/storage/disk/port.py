@@ -2,10 +2,10 @@
 
 Promises that the callers build on:
 * `File.append` is all or nothing: when it raises `DiskFullError` the file is as it was before.
-* Nothing written survives a power cut before `File.sync` returned, and no name (new, renamed, removed) before
-  `Disk.sync_dir` of its directory returned. Survival without them is possible, in any part and in any order.
-* After a failed sync nothing is known about what was written before it; a second sync that succeeds proves
-  nothing (the kernel marks the pages clean). Whoever sees `DiskSyncError` gives the directory up.
+* Written bytes are durable only after `File.sync`, and a created, renamed or removed directory entry only after
+  `Disk.sync_dir`. Unsynced changes may survive a power cut in any part and in any order.
+* After a failed sync nothing is known about what was written before it; a second sync that succeeds proves nothing (the
+  kernel marks the pages clean). Whoever sees `DiskSyncError` takes the directory offline.
 * One thread uses a disk, except for `File.sync`, `Disk.sync_file`, `Disk.sync_dir` and `Disk.warm`, which any thread
   may call at any time, also on a file that is being closed or whose directory is gone. Any thread may also
   `scandir`, `remove` and `remove_tree` what no log uses any more.
@@ -53,7 +53,7 @@ class DiskLockedError(DiskError):
 
 
 class NotCachedError(Exception):
-    """A range is not in the page cache, so a read would block. Nothing has failed: see `LogDirectory.warm`."""
+    """A read would block because its bytes are not in the page cache. The caller loads them in a thread and retries."""
 
     def __init__(self, path: str, offset: int, length: int) -> None:
         super().__init__(path, offset, length)
@@ -83,7 +83,7 @@ class File(Protocol):
     size: int
 
     def append(self, buffers: Sequence[Buffer]) -> int:
-        """Write all buffers at the end, and return the new size. Buffers have items of one byte. Raises DiskError."""
+        """Append all buffers (of single bytes) to the file, and return its new size. Raises DiskError."""
 
     def pread(self, offset: int, length: int) -> bytes:
         """Bytes from `offset`, fewer than `length` only at the end of the file. Raises DiskError."""
@@ -124,7 +124,7 @@ class Disk(Protocol):
         """Read a range of a file into the page cache. Blocks. Raises MissingFileError, DiskError."""
 
     def worker(self, name: str, post: Post) -> Worker:
-        """A new worker for long jobs on this disk."""
+        """Create the worker that runs blocking jobs on this disk, and reports to the event loop through `post`."""
 
     def stat(self, path: str) -> FileStat:
         """Return a file's size and modification time. Raises MissingFileError, DiskError."""
@@ -136,7 +136,7 @@ class Disk(Protocol):
         """Names in a directory, unordered. Raises MissingFileError, DiskError."""
 
     def scandir(self, path: str) -> Iterator[str]:
-        """`listdir`, read piece by piece. It may miss names that come or go meanwhile."""
+        """Iterate lazily over the names in a directory. It may miss entries that are added or removed meanwhile."""
 
     def makedirs(self, path: str) -> None:
         """Make the directory and its parents; it may exist. Raises DiskError."""
@@ -145,7 +145,7 @@ class Disk(Protocol):
         """Restrict a directory to its owner, if this process may change its mode. Raises DiskError."""
 
     def rename(self, old: str, new: str) -> None:
-        """Rename atomically over any file at `new`. Close open files: they keep the old path. Raises DiskError."""
+        """Rename atomically, replacing any file at `new`. Close the file first: it keeps its path. Raises DiskError."""
 
     def remove(self, path: str) -> None:
         """Remove a file; a missing one is fine. Raises DiskError."""
@@ -154,7 +154,7 @@ class Disk(Protocol):
         """Remove a directory with all it holds; a missing one is fine. Raises DiskError."""
 
     def sync_dir(self, path: str) -> None:
-        """Make the names in `path` durable. Raises MissingFileError, DiskSyncError."""
+        """Make the entries of the directory `path` durable. Raises MissingFileError, DiskSyncError."""
 
     def sync_file(self, path: str) -> None:
         """Make the content of a file durable that is not open. Raises MissingFileError, DiskSyncError."""
@@ -162,7 +162,7 @@ class Disk(Protocol):
     def sync_volume(self, path: str) -> bool:
         """Make everything durable that was written to the volume of `path`, also by processes that are gone.
 
-        False where the system cannot do that and say how it went. Raises DiskSyncError.
+        Returns False if the operating system has no such call that reports errors. Raises DiskSyncError.
         """
 
     def boot_id(self) -> str:
@@ -186,7 +186,7 @@ def error_of_sync(path: str, error: Exception) -> DiskError:
 
 
 def warming(disk: Disk, miss: NotCachedError) -> Steps[None]:
-    """Read a range into the page cache in steps, as a job for the worker. Raises DiskError."""
+    """Load the byte range of a page cache miss into the cache, as a job for a worker thread. Raises DiskError."""
     end = miss.offset + miss.length
     for offset in range(miss.offset, end, _WARM_STEP_BYTES):
         disk.warm(miss.path, offset, min(_WARM_STEP_BYTES, end - offset))
@@ -194,7 +194,7 @@ def warming(disk: Disk, miss: NotCachedError) -> Steps[None]:
 
 
 def make_directory(disk: Disk, path: str) -> None:
-    """Make a directory that is missing, with its parents. No power cut takes it away again. Raises DiskError."""
+    """Durably create a directory and its parents, if they are missing. Raises DiskError."""
     parent, slash, _ = path.rpartition("/")
     holder = parent or slash or "."
     if disk.exists(path):

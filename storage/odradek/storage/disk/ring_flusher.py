@@ -1,12 +1,13 @@
 """Group commit through Linux's io_uring: the kernel syncs, and the event loop is told, without a thread.
 
-It has the contract of `flusher.ThreadFlusher`. A round begins at the end of the loop's turn in which something was
-submitted, or when the round before it ends, and syncs each file once. A round with a target that has no descriptor (a
-directory, a small replaced file) goes to a thread. That happens when a log gets a segment, not per request.
+It gives the same guarantees as `ThreadFlusher`. A round of syncs begins after the event loop iteration in which
+something was submitted, or when the round before it ends, and syncs each file once. A round with a target that has no
+descriptor (a directory, a small replaced file) goes to a thread. That happens when a log gets a segment, not per
+request.
 
 Measured on ext4 (virtio disk, 2 cores), submission to report, ms: 1 file 0.15, 3 files 0.26, 6 files 0.33, 16 files
-0.61; small requests over 20 connections to 6 partitions were 1.5 times those with the thread, because nobody
-contends with the loop for the interpreter lock.
+0.61; the rate of small requests (20 connections, 6 partitions) was 1.5 times that of `ThreadFlusher`, because no thread
+contends with the event loop for the interpreter lock.
 """
 
 from __future__ import annotations
@@ -196,7 +197,7 @@ class RingFlusher(Flusher):
 
 
 def _sync_here(held: list[tuple[OsFile, int]]) -> None:
-    """Sync the files that the ring did not take, blocking, which is rare. Unpins all before it raises DiskSyncError."""
+    """Sync, blocking, the files that io_uring did not accept. Releases all descriptors before raising DiskSyncError."""
     failure: DiskSyncError | None = None
     for target, descriptor in held:
         try:

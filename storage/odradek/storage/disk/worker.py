@@ -16,25 +16,25 @@ from queue import SimpleQueue
 Post = Callable[[Callable[[], None]], object]
 """Runs a callable on the loop thread soon; `loop.call_soon_threadsafe` is one."""
 OnDone = Callable[[Exception | None], None]
-"""Called on the loop thread when a job has ended, with what it raised."""
+"""A callback that runs on the event loop when a disk job has ended. It gets the job's exception, or None."""
 
 
 class Worker:
-    """Runs disk jobs step by step on the event loop, through `post`. It serves a disk that never blocks."""
+    """Runs disk jobs (iterators) on the event loop, one item per callback. For an in-memory disk that never blocks."""
 
     def __init__(self, post: Post) -> None:
         self._post = post
         self._is_closed = False
         self._closing = threading.Lock()
         self.step: object = None
-        """Identifies the step that is running, for a caller that watches for a hanging disk."""
+        """Identifies the piece of a job that is running now, or None. If it stays the same for long, the disk hangs."""
 
     def run(self, job: Iterator[None], done: OnDone) -> None:
         """Start a job. `done` is never called before this returns."""
         self._schedule(partial(self._step, job, done))
 
     def close(self) -> None:
-        """Drop the jobs that are left, without `done`. Does not wait for a step, whose disk may hang."""
+        """Drop the unfinished jobs without calling their callbacks. Does not wait for a running one, which may hang."""
         with self._closing:
             self._is_closed = True
 
@@ -64,7 +64,7 @@ class Worker:
 
 
 class ThreadWorker(Worker):
-    """Runs disk jobs step by step in a thread, which starts with the first job."""
+    """Runs blocking disk jobs (iterators) in turns in one thread, which starts with the first job."""
 
     def __init__(self, name: str, post: Post) -> None:
         super().__init__(post)

@@ -3,9 +3,9 @@
 The directory stays online: what can be written is written, and a partition without another replica goes on as soon as
 there is room. A failed directory (`log_dir`) is different, and stays offline until the process ends.
 
-A disk is full from the first write that finds no room until a part of it is free and a file can be written, so small
-gains do not count. A disk hangs when no sync has ended for SYNC_MS_MAX, or when one step of the directory's worker,
-such as a cold read, takes as long. There is no cost per write and no timer: the caller asks at every heartbeat.
+A disk counts as full from the first write that finds no space until 5 % (at most 10 GiB) is free and a trial file can
+be written. It hangs when a sync, or a disk call of the directory's worker thread, takes SYNC_MS_MAX. There is no cost
+per write and no timer: the broker checks at each heartbeat to the controller.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ TRIAL_BYTES: Final = 1 << 20
 """The size of a trial file that tests for room, because volumes also run out of inodes and quotas."""
 SYNC_MS_MAX: Final = 5_000
 COUNTED_MS_MAX: Final = 1_000
-"""The most time counted between two checks: a process that was frozen has not yet heard that a sync has ended."""
+"""The most time that counts between two checks, so that a pause of the process is not taken for a hanging disk."""
 TRIAL_FILE: Final = ".odradek-room"
 
 logger = logging.getLogger(__name__)
@@ -38,7 +38,7 @@ class Writability:
         self._is_full = False
         self._synced = -1
         self._waited_ms = 0
-        """How long a sync has been under way while `Flusher.progress` stayed at `_synced`."""
+        """How long the flusher has been syncing without completing any sync."""
         self._step: object = None
         self._step_ms = 0
         self._asked_ms = 0
@@ -46,7 +46,7 @@ class Writability:
 
     @property
     def hangs(self) -> bool:
-        """Whether a sync or a worker's step had been running for too long at the last check."""
+        """Whether a sync or a disk call of the worker thread had been running for too long at the last check."""
         return max(self._waited_ms, self._step_ms) >= SYNC_MS_MAX
 
     def on_refused(self) -> bool:
@@ -56,7 +56,7 @@ class Writability:
         return is_news
 
     def unwritable_reason(self, flusher: Flusher, now_ms: int, step: object = None) -> str | None:
-        """Return why the directory takes no writes, or None if it does. `step` is `Worker.step`."""
+        """Check the disk, and return why it accepts no writes (it is full or hangs), or None if it does."""
         found = self._hanging(flusher, now_ms, step)
         if found is None and self._is_full:
             found = self._shortage()

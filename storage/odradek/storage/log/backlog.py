@@ -1,4 +1,4 @@
-"""Lets the logs of a write to many partitions enter group commit a few at a time.
+"""Spreads the syncs of a *bulk write*, one that changes many partitions, over several rounds of group commit.
 
 One request can write to 50,000 logs. In one round their syncs would take many seconds, and every other write would wait
 for them. Bulk writes take turns, so a write to 100 logs does not wait for a write to 50,000.
@@ -15,14 +15,14 @@ from odradek.storage.disk.port import Syncable
 
 SYNCS_PER_ROUND: Final = 48
 _LOGS_PER_ROUND: Final = 1024
-"""The most logs that one round takes from the backlog, including those that have nothing left to submit."""
+"""The most logs taken from the backlog for one round of group commit, including those with nothing left to sync."""
 
 Submit = Callable[[], tuple[int, Syncable | None]]
 """A function that submits one log to the flusher, namely its `LocalLog.submit_pending`."""
 
 
 class Backlog:
-    """The queue of one log directory's logs that bulk writes have changed and that wait to be flushed."""
+    """Queues the logs changed by writes to many partitions, and submits them to the flusher a few at a time."""
 
     def __init__(self, flusher: Flusher, directory: Syncable) -> None:
         self._flusher = flusher

@@ -117,7 +117,7 @@ class OffsetFile(MutableMapping[str, int]):
         return lines is not None
 
     def write(self) -> MaintenanceSteps:
-        """Replace the file durably. Only `do_now` may run another write while this one pauses. Raises DiskError."""
+        """Replace the file durably. A write that overlaps this one must run without yielding. Raises DiskError."""
         disk, temporary = self._disk, f"{self._path}.tmp"
         self._writes = number = self._writes + 1
         text = "\n".join([_VERSION, str(len(self)), *self._lines.values(), ""])

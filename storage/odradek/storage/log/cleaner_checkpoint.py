@@ -44,7 +44,7 @@ def read_cleaner_checkpoint(disk: Disk, directory: str) -> CleanerCheckpoint:
 
 
 def after_cut(disk: Disk, directory: str, cleaned: CleanerCheckpoint, active_base: int) -> CleanerCheckpoint:
-    """Remove the checkpoint if a truncation reached into the compacted part, before any append. Raises DiskError."""
+    """Return the cleaner checkpoint after a truncation. Deletes it if compacted records were cut. Raises DiskError."""
     if cleaned.first_dirty <= active_base:
         return cleaned
     disk.remove(f"{directory}/{CLEANER_CHECKPOINT}")

@@ -1,29 +1,25 @@
-"""Detects records that were synced and are now corrupt or missing, and lists what the log does in each case.
+"""Detects *damage*: records that were synced to disk and are now corrupt or missing.
 
-A power cut takes only what was not synced. That is no damage: `recovery` truncates the log there. Anything else that is
-missing or corrupt was acknowledged once. The log keeps all that is left, and reports where the first loss begins
-(`PartitionLog.damaged_offset`):
+Losing unsynced records in a power cut is no damage: `recovery` truncates the log there. A damaged log keeps all that is
+left, and reports the first lost offset (`PartitionLog.damaged_offset`). The cases are:
 
-    lost                                noticed                                     the log
-    the first files                     the log start offset on disk is lower       starts where it did
-    a file in the middle                other files with its offset are there       goes on behind the gap
-    the last file, the end of it        the recovery point is higher                goes on at the recovery point
-    the directory                       the checkpoints name the log                is empty
-    bytes below the recovery point      batches are checked after a crash,          keeps them
-                                        the youngest 64 MiB of a directory
-    other bytes, a whole segment        a read finds no batch, or batches that do   keeps the rest
-                                        not follow each other (`batch_order`);
-                                        a follower does not take what it was sent
-    indexes, epochs, snapshots, ids     missing, or not what the batches say        makes them anew
+* The first segments are missing: the checkpointed log start offset is lower. The log keeps that start offset.
+* A segment in the middle is missing: its index or snapshot files remain. The log keeps the segments after it.
+* The end of the log is missing: the recovery point is higher. New records are appended at the recovery point.
+* The log's directory is missing: the checkpoint files still name it. The log is empty.
+* Bytes below the recovery point are corrupt: after a crash, the newest 64 MiB of each log directory are checked.
+* Other bytes are corrupt or missing: a read finds no batch or batches out of order (`batch_order`), or a follower
+  rejects what it fetched. In these two cases the log keeps its files as they are.
+* Indexes, leader epochs, producer snapshots or topic ids are missing or contradict the batches: they are rebuilt.
 
-A read of lost records gives CORRUPT_MESSAGE. No start reads more for these checks than it would otherwise.
+A read of lost records gives CORRUPT_MESSAGE. These checks add no reads to the start of a node.
 
-Not noticed: the loss of an end that was written after the last recovery point, which is written once a minute.
-Nor is a batch at the border of two leader epochs whose epoch has changed to the neighbouring one, until a follower's
-fetch ends with it or the start after a crash compares it with the epoch file, which a power cut may take.
+Not detected: the loss of records after the last recovery point, which is checkpointed once a minute. If the first or
+last batch of a leader epoch is corrupted to the neighbouring epoch, that shows only when a follower's Fetch ends with
+it, or when recovery after a crash compares it with the epoch checkpoint, which a power cut may have lost.
 
-The replica decides what comes of the damage (`partition/damaged_replica`): it has the log cut at the first loss
-(`PartitionLog.repair`) once another replica has the records, and it fetches them again.
+Once another replica has the lost records, the node's `partition/damaged_replica` truncates the log at the first lost
+offset (`PartitionLog.repair`), and fetches them again.
 """
 
 from __future__ import annotations
@@ -55,7 +51,7 @@ _SCAN_BYTES: Final = 1 << 20
 _MIN_BATCH_LENGTH: Final = HEADER_SIZE - LOG_OVERHEAD
 EXAMINED_BATCHES_MAX: Final = 128
 EXAMINED_BYTES_MAX: Final = 256 * 1024
-"""How much `examine` checks. A follower appends no more at a time, so a batch that it refuses lies within it."""
+"""The most bytes that one corruption check reads. No follower appends more at once, so a rejected batch is inside."""
 
 
 def find_gaps(segments: Sequence[Segment], strays: Collection[int]) -> Steps[list[int]]:
@@ -86,7 +82,7 @@ def _last_entry(segment: Segment) -> int:
 def find_bit_rot(log_dir: LogDirectory, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
     """Check the newest synced bytes of a log. Returns the base offset of the first corrupt batch, or -1.
 
-    It reads below the recovery point, within the budget `log_dir.unchecked_bytes`. Raises DiskError.
+    It reads below the recovery point, within a byte budget that all logs of the log directory share. Raises DiskError.
     """
     found = -1
     for segment in reversed(segments):
@@ -113,9 +109,9 @@ def find_bit_rot(log_dir: LogDirectory, segments: Sequence[Segment], recovery_po
 
 
 def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]], int]:
-    """Check some batches in full, from the one that holds `offset` on. Raises DiskError.
+    """Check CRC, offsets and leader epoch of a limited number of batches, from `offset` on. Raises DiskError.
 
-    Returns position and header of those before the first damage, and the offset where that begins, or -1.
+    Returns position and header of the intact batches, and the offset of the first corrupt or missing one, or -1.
     """
     if offset < segment.base_offset:  # the files before the first are lost
         return [], offset
@@ -135,7 +131,7 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
         if header.base_offset != end:
             break
         epochs.append(header.partition_leader_epoch)
-        # Epochs that fall and stay low are no damage: a cluster that lost metadata may have counted anew.
+        # Epochs that fall and stay low are valid: a cluster that lost its metadata may have restarted them.
         if len(epochs) > 2 and epochs[-3] <= epochs[-1] and not epochs[-3] <= epochs[-2] <= epochs[-1]:
             return intact[:-1], last
         if len(intact) > 1 and (

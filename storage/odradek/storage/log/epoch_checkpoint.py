@@ -1,8 +1,8 @@
 """Keeps the file `leader-epoch-checkpoint` of a loaded log up to date with its leader epoch cache.
 
 The file is replaced at each change without a sync, because the batches have the epochs too: recovery notices a missing,
-damaged or old file and reads them there. The epoch of the first batch waits until the indexes are written, because
-recovery reads all batches until then. A clean shutdown syncs the file, since the next start reads no batches.
+damaged or old file and reads them there. A new log's first epoch is written only with its indexes, because until then
+recovery reads all batches anyway. A clean shutdown syncs the file, since the next start reads no batches.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class StoredEpochs:
                 self.save(local)
 
     def save(self, local: LocalLog, *, durable: bool = False) -> None:
-        """Write the file if it is behind; with `durable` it is synced before the next offset counts as flushed."""
+        """Write the file if it is outdated. With `durable`, have it synced before the flushed offset next advances."""
         if not self.is_saved:
             local.write_file(LEADER_EPOCHS, self.cache.encode(), durable=False)
             self.is_saved = True

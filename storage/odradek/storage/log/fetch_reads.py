@@ -1,4 +1,4 @@
-"""The reads that a Fetch needs besides `PartitionLog.read`: for consumers, for aborted transactions, for damage."""
+"""Helpers for Fetch: reads for consumers, the list of aborted transactions, and checks of what a follower rejected."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def read_for_consumer(
     on_ready: Callable[[], None] | None = None,
     copied_max: int | None = None,
 ) -> Buffer | Region | ErrorCode | None:
-    """Read like `PartitionLog.read`, but leave out empty batches. If there are no others, the last one is returned."""
+    """Read batches for a consumer, leaving out those without records. If all are empty, the last one is returned."""
     if (local := log.load()) is None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     return local.read(
@@ -29,10 +29,10 @@ def read_for_consumer(
 
 
 def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[int, int]] | ErrorCode | None:
-    """Producer id and first offset of each aborted transaction that overlaps [start, end).
+    """Return producer id and first offset of each aborted transaction that overlaps [start, end).
 
-    Call it in the same step as the read: compaction forgets a transaction when it has removed its records.
-    None until `producers.rebuild_index` has replaced a lost file.
+    Do not yield to the event loop between the read and this call: compaction may remove the transaction meanwhile.
+    Returns None if an index file is lost. The caller then runs `log.producers.rebuild_index` and tries again.
     """
     if log.is_blank or log.load() is None:
         return ErrorCode.KAFKA_STORAGE_ERROR if log.is_offline else []
@@ -44,11 +44,11 @@ def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[
 
 
 def check_refused(log: PartitionLog, offset: int) -> None:
-    """Check the batches from `offset` on, which a follower did not keep, and record the loss if they are damaged."""
+    """Check the leader's batches from `offset` on, which a follower fetched but did not keep, and record corruption."""
     if (local := log.load()) is not None:
         for header in local.check(offset):
             # At the end of a segment or an epoch no neighbour reveals a corrupt epoch, and the follower would truncate
-            # that batch forever. Later batches may have lower epochs: a cluster that lost metadata counts anew.
+            # that batch forever. Later batches may have lower epochs if the cluster once lost its metadata.
             epoch, known = header.partition_leader_epoch, log.epochs.cache.epoch_for(header.last_offset)
             is_first = log.epochs.cache.start_offset_of(known) == header.base_offset
             if known >= 0 and (epoch > known or (is_first and epoch < known)):

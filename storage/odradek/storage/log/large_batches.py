@@ -1,7 +1,7 @@
-"""Appends batches that are too large to check and write in one turn of the event loop.
+"""Appends batches that are too large to validate and write without blocking the event loop.
 
-The batch is written behind the log end in pieces (`LocalLog.write_ahead`). The log changes only in the last step,
-by an ordinary append. So the caller may close the work at any pause.
+A generator writes the batch in pieces past the end of the segment file. Only the final, ordinary append makes it part
+of the log. So the caller may close the generator at any `yield`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 def write_then(log: PartitionLog, batch: Buffer, now_ms: int, append: Callable[[], T]) -> Steps[T]:
-    """Write most of a valid batch, then call `append`, which appends that same buffer or refuses it."""
+    """Write most of a large, valid batch in pieces past the log end, then call `append` to complete or reject it."""
     local = log.load(now_ms) if len(batch) > LARGE_BYTES else None
     if local is None:
         return append()
@@ -43,6 +43,6 @@ def write_then(log: PartitionLog, batch: Buffer, now_ms: int, append: Callable[[
 
 
 def append_as_follower(log: PartitionLog, batch: Buffer, now_ms: int) -> Steps[AppendResult]:
-    """Run `PartitionLog.append_as_follower` in steps for exactly one large batch."""
+    """Append exactly one large batch fetched from the leader, yielding to the event loop while it is written."""
     crc = yield from crc_steps(batch)
     return (yield from write_then(log, batch, now_ms, lambda: log.append_as_follower(batch, now_ms, crc=crc)))

@@ -54,7 +54,6 @@ class LeaderEpochCache:
 
     @property
     def entries(self) -> list[EpochEntry]:
-        """All entries, oldest first."""
         return [EpochEntry(epoch, start) for epoch, start in zip(self._epochs, self._starts, strict=True)]
 
     def assign(self, epoch: int, start_offset: int) -> bool:
@@ -90,8 +89,8 @@ class LeaderEpochCache:
     def end_offset_for(self, epoch: int, log_end_offset: int) -> EpochEndOffset:
         """The largest known epoch that is not above `epoch`, and the offset at which the next one begins.
 
-        The latest epoch ends at the log end. An epoch above it is unknown: (-1, -1). An epoch below the
-        first ends, itself, where the first begins.
+        The latest epoch ends at the log end. An epoch above it is unknown: (-1, -1). An epoch below the first known one
+        is returned unchanged, with the start offset of that first one.
         """
         epochs, starts = self._epochs, self._starts
         if epoch < 0 or not epochs or epoch > epochs[-1]:
@@ -123,7 +122,6 @@ class LeaderEpochCache:
         self.truncate_from_end(0)
 
     def encode(self) -> bytes:
-        """The entries as the text of `leader-epoch-checkpoint`."""
         lines = [_VERSION, str(len(self._epochs))]
         lines += [f"{epoch} {start}" for epoch, start in zip(self._epochs, self._starts, strict=True)]
         return ("\n".join(lines) + "\n").encode()

@@ -3,9 +3,9 @@
 `PartitionLog` decides what is appended or deleted, and when. This module creates and removes the files, and submits
 them to the flusher in the order in which they must become durable.
 
-Invariants: durable end <= submitted offset <= log end. What an offset needs (a rolled segment, the directory entry of a
-new file, a checkpoint) is submitted before the offset is, so the durable end never covers a record that a power cut can
-take. Each truncation begins a new generation, and the flusher's reports for older ones are ignored.
+Invariants: flushed offset <= submitted offset <= log end. What an offset needs (a rolled segment, the directory entry
+of a new file, a checkpoint) is submitted before the offset is, so no record below the flushed offset can be lost in a
+power cut. The flusher's reports on syncs that were submitted before a truncation are ignored.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _COPIED_BYTES_MIN: Final = 4096
 class LocalLog:
     """Writes, reads, flushes and deletes the segments of one partition's log.
 
-    `on_flush` is called on the loop thread when the durable end has moved. Every method but `read` and `check` may
+    `on_flush` is called on the loop thread when the flushed offset advances. Every method but `read` and `check` may
     raise DiskError.
     """
 
@@ -103,10 +103,10 @@ class LocalLog:
             PurgePoint(self.end_offset) if may_be_purged else NOTHING_PURGED
         )
         self.needs_purge_file = may_be_purged and found.purge_point is None
-        """Whether the next append must write `purge-point`, or a later load would count new records as purged."""
+        """Whether the next append must write `purge-point`, or a restart would assume that tombstones were purged."""
         self.is_compacting = False
         self.swaps = 0
-        """How often compaction has replaced segments."""
+        """The number of times that compaction has replaced segments since the log was loaded."""
         self.swap_mark: str | None = None
         """The path of the `.swap` file while compaction replaces segments: see `segment_swap`."""
         if not found.names_are_synced:
@@ -135,8 +135,7 @@ class LocalLog:
         self.offsets.log_end, self.ahead = headers[-1].last_offset + 1, None
 
     def write_ahead(self, batch: Buffer) -> Steps[None]:
-        """Write most of a large batch behind the log end, so that its `append` is short. Other changes drop these
-        bytes.
+        """Write most of a large batch past the log end, so that appending it is quick. Any other write discards this.
 
         The header and the last byte are left out, so recovery cuts the batch off as a torn tail. A power failure must
         not leave a header with a provisional leader epoch, which the CRC does not cover.
@@ -162,7 +161,7 @@ class LocalLog:
         return view[written:]
 
     def drop_ahead(self) -> None:
-        """Cut off what `write_ahead` has written."""
+        """Truncate the active segment's file to the log end, discarding a large batch that was only partly written."""
         if self.ahead is not None:
             file = self.active.open()
             file.truncate(self.active.size)
@@ -182,7 +181,6 @@ class LocalLog:
         self.sync_names()
 
     def create_directory(self) -> None:
-        """Make the directory of a log that has none."""
         if self.has_directory:
             return
         disk = self.log_dir.disk
@@ -199,14 +197,14 @@ class LocalLog:
         self.has_directory = True
 
     def write_file(self, name: str, data: bytes, *, durable: bool = True) -> None:
-        """Replace a small file of the log. If `durable`, it is synced before the next offset counts as flushed."""
+        """Replace a metadata file of the log. If `durable`, it is synced before the flushed offset next advances."""
         self.create_directory()
         replace_file(self.log_dir.disk, f"{self.path}/{name}", data, sync=False)
         if durable:
             self.sync_file(name)
 
     def write_purge_point(self, point: PurgePoint, *, sync: bool = False) -> None:
-        """Replace `purge-point`. It is durable on return with `sync`, else before the next offset counts as flushed."""
+        """Replace the file `purge-point`. It is synced now with `sync`, else before the flushed offset advances."""
         self.create_directory()
         replace_file(self.log_dir.disk, f"{self.path}/{PURGE_POINT}", point.encode(), sync=sync)
         if not sync:
@@ -214,12 +212,12 @@ class LocalLog:
         self.needs_purge_file = False
 
     def sync_file(self, name: str) -> None:
-        """Have a small file and its directory entry synced before the next offset counts as flushed."""
+        """Have a metadata file of the log and its directory entry synced before the flushed offset next advances."""
         self._unsynced[PathSync(self.log_dir.disk, f"{self.path}/{name}")] = None
         self.sync_names()
 
     def sync_names(self) -> None:
-        """Have the log's directory synced before the next offset counts as flushed."""
+        """Have the entries of the log's directory synced before the flushed offset next advances."""
         self._unsynced[PathSync(self.log_dir.disk, self.path, is_directory=True)] = None
 
     def finish_active(self) -> None:
@@ -287,7 +285,7 @@ class LocalLog:
         return bool(self._unsynced) or self.offsets.durable_end < self.offsets.log_end
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
-        """Advance the durable end to what the flusher reports, unless the log was truncated since."""
+        """Advance the flushed offset to what the flusher reports, unless the log was truncated since the submission."""
         if generation == self.segments.generation and end_offset > self.offsets.durable_end:
             self.offsets.durable_end = end_offset
             self.on_flush()
@@ -301,7 +299,7 @@ class LocalLog:
     # reading
 
     def unless_changed(self, steps: Steps[T], otherwise: T) -> Steps[T]:
-        """Run `steps` on the segments. Returns `otherwise` if the log loses records or goes offline during a pause."""
+        """Run a generator over the segments. Returns `otherwise` if the log is cut, compacted or fails meanwhile."""
         while True:
             try:
                 next(steps)
@@ -324,7 +322,7 @@ class LocalLog:
         skips_empty: bool = False,
         is_compacted: bool = False,
     ) -> Buffer | Region | ErrorCode | None:
-        """Reads whole batches from `offset` on, for `PartitionLog.read` and `fetch_reads.read_for_consumer`."""
+        """Read whole batches from `offset` on, like `PartitionLog.read`. With `skips_empty`, omit empty batches."""
         end = self.offsets.log_end
         if not self.offsets.log_start <= offset <= end:
             return ErrorCode.OFFSET_OUT_OF_RANGE
@@ -358,7 +356,7 @@ class LocalLog:
     def _read_intact(
         self, offset: int, max_bytes: int, end: int, min_one_batch: bool, skips_empty: bool, error: DiskError
     ) -> Buffer | ErrorCode:
-        """After a read has met damage, return the intact batches before it, or the error if there are none."""
+        """After a read has met corruption, return the intact batches before it, or the error if there are none."""
         try:
             segment, intact = self._examine(offset)
             if not intact:
@@ -376,7 +374,7 @@ class LocalLog:
         return without_empty(data, empty) if empty and skips_empty else data
 
     def _examine(self, offset: int) -> tuple[Segment, list[tuple[int, BatchHeader]]]:
-        """Run `damage.examine` on the segment that holds `offset`, and record any loss that it finds."""
+        """Check the batches from `offset` on, record any corruption, and return the segment and its intact batches."""
         segment = self.segments[self.segments.number_of(offset)]
         self.segments.use(segment)
         intact, lost = examine(segment, offset)
@@ -385,7 +383,7 @@ class LocalLog:
         return segment, intact
 
     def note_loss(self, offset: int) -> None:
-        """Notes that the batch at `offset` is damaged or missing."""
+        """Record that the batch at `offset` is corrupt or missing. If it is the earliest one, notify the node."""
         offset = max(offset, self.offsets.log_start)
         if not 0 <= self.damaged_offset <= offset:
             log.error("%s: the records from offset %d on are damaged", self.path, offset)
@@ -393,7 +391,7 @@ class LocalLog:
             self.log_dir.on_damage(self.path.rpartition("/")[2])
 
     def check(self, offset: int) -> list[BatchHeader]:
-        """Look for damage from `offset` on. Returns the headers of the intact batches that were looked at."""
+        """Check some batches from `offset` on, and record any corruption. Returns the headers of the intact ones."""
         try:
             return [header for _, header in self._examine(offset)[1]]
         except DiskError as error:
@@ -401,7 +399,7 @@ class LocalLog:
             return []
 
     def on_unreadable(self, offset: int, error: DiskError) -> ErrorCode:
-        """Return the error code for a failed read at `offset`. After a corrupt read, look for the damage."""
+        """Return the error code for a failed read at `offset`. If the cause is corruption, find where it begins."""
         if isinstance(error, CorruptSegmentError):
             self.check(offset)
         return self.log_dir.on_error(error)
@@ -464,7 +462,6 @@ class LocalLog:
         self.log_dir.remove_later(due_ms, f"{path}.deleted")
 
     def remove_snapshots(self, offsets: Iterable[int]) -> None:
-        """Remove producer snapshots by their offsets."""
         for offset in offsets:
             self.log_dir.disk.remove(f"{self.path}/{segment_name(offset)}.snapshot")
             self.sync_names()
@@ -477,7 +474,7 @@ class LocalLog:
         return SegmentSummary(segment.base_offset, segment.next_offset, segment.size, newest)
 
     def close(self, *, submit: bool) -> None:
-        """Close the files, after submitting what is unflushed if asked. The flusher also syncs a closed file."""
+        """Close the files. With `submit`, first hand unflushed writes to the flusher, which can sync closed files."""
         self.drop_ahead()
         if submit and self.needs_flush:
             self.submit()

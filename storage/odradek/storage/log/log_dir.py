@@ -5,7 +5,7 @@ such a log gets its directory, or at the next maintenance. One write serves all 
 
 Invariants: once `error` is set it stays until the process ends, and nothing in the directory is acknowledged, served or
 synced again. `.kafka_cleanshutdown` is on disk only while no log is open, and names the logs whose end is not known to
-be clean. After a failed sync (`failed_sync`), the next recovery rewrites all that it checks before it syncs.
+be clean. After a failed fsync, the next recovery rewrites the unflushed data before it syncs (`disk/failed_sync`).
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ DELETE_SUFFIX: Final = "-delete"
 STRAY_SUFFIX: Final = "-stray"
 FUTURE_SUFFIX: Final = "-future"
 MOVED: Final = ".odradek-moved"
-"""The file that marks a future log as complete: it may become the log once the old one is gone. See `future_log`."""
+"""The file that marks a future log (KIP-113) as fully copied, so that it may replace the log once that is gone."""
 SYNCED: Final = " synced"
 """Follows a log's name in `.kafka_cleanshutdown` if the log is synced but needs recovery. See `clean_stop`."""
 RETRY_MS: Final = 1000
@@ -88,34 +88,34 @@ class LogDirectory:
         self.warnings = RateLimitedLog(logger)
         self._on_failure = on_failure
         self.on_damage: Callable[[str], None] = lambda name: None
-        """Called with a log's name when a read finds damage in that log."""
+        """Called with a log's name when a read finds corrupt or missing records in that log."""
         self.on_full: Callable[[], None] | None = None
         """Called when the disk has become full."""
         self._writability = Writability(disk, path)
         self.on_new_log: Callable[[str, bytes], Sequence[Syncable]] = lambda name, topic_id: ()
-        """Called with name and topic id before a log is created here or moves here. It may raise DiskError. What it
-        returns is synced before any record of the log counts as flushed.
+        """A hook called with name and topic id before a log is created in or moved to this directory. It may raise
+        DiskError. The files that it returns are synced before any record of the log counts as flushed.
         """
         self.names: set[str] = set()
         self.moved: list[str] = []
         """The directories of complete future logs that the last process did not rename before it ended."""
         self.is_unknown = False
-        """Whether the directory failed before its `names` were listed, so that any log may be in it."""
+        """Whether the directory failed before its logs were listed, so that any partition may be in it."""
         self.log_count = 0
         self.clean_names: set[str] = set()
         """Logs that were closed cleanly and have not been touched since."""
         self.synced_names: set[str] = set()
         """Logs that a clean shutdown synced but left to recovery, and that have not been touched since."""
         self.lost_names: set[str] = set()
-        """Logs that the checkpoints knew at the start, and that have no directory."""
+        """The logs that the checkpoint files named at startup, but whose directories are missing."""
         self.suspects: set[str] = set()
-        """Logs whose bytes may be only in the page cache because a sync failed, until they are loaded."""
+        """Logs not loaded yet whose bytes may be only in the page cache, because an fsync failed before the restart."""
         self.has_lost_names = False
-        """Whether whole logs may have vanished from this directory with the page cache."""
+        """Whether whole logs may have vanished, because a reboot or a failed fsync lost unsynced directory entries."""
         self.shortened: set[str] = set()
-        """Logs that may have lost their last, unsynced writes with the page cache."""
+        """Logs that may have lost their last, unsynced writes in a reboot or a failed fsync."""
         self.is_synced = False
-        """Whether everything that was here at the start is durable."""
+        """Whether all data that the directory held at startup is known to be synced."""
         self.unchecked_bytes = CHECKED_BYTES
         """How many more bytes below the recovery points may be checked for bit rot."""
         self.recovery_points = OffsetFile(disk, path, RECOVERY_POINTS)
@@ -129,7 +129,7 @@ class LogDirectory:
         """The logs that have grown since their indexes were last written."""
         self.changed_bytes = 0
         self.checkpointed_bytes = 0
-        """The part of `changed_bytes` that the recovery point checkpoint covers already."""
+        """How many of the bytes appended since the last index write are covered by the recovery point checkpoint."""
         self._start_offsets_due_ms: int | None = None
         self._stale_names: set[str] = set()
         """Deleted logs that are still in the checkpoint files."""
@@ -186,7 +186,7 @@ class LogDirectory:
 
     @property
     def has_lost_writes(self) -> bool:
-        """Whether writes that were never synced may have been lost with the page cache."""
+        """Whether unsynced writes may have been lost before this start, in a reboot or a failed fsync."""
         return self.has_lost_names or bool(self.shortened)
 
     def fail(self, error: DiskError) -> None:
@@ -227,9 +227,9 @@ class LogDirectory:
         return self.error is None and not self._writability.hangs
 
     def warm(self, miss: NotCachedError, done: Callable[[], None]) -> None:
-        """Have the worker read a range into the page cache, then call `done`, also if the file is gone or unreadable.
+        """Load the range of a page cache miss in the worker thread, then call `done`, even if that failed.
 
-        The caller then reads with `pread`. That reports an error, and succeeds even if the pages were evicted again.
+        The caller then does a blocking read, which reports any error, and succeeds even if the pages were evicted.
         """
         self.worker.run(warming(self.disk, miss), lambda _: done())
 
@@ -243,16 +243,18 @@ class LogDirectory:
             self._start_offsets_due_ms = 0
 
     def may_drop_files(self, name: str) -> bool:
-        """Whether the log's start offset is checkpointed. Segments deleted earlier would look lost after a crash."""
+        """Whether segments below the log start offset may be deleted: only once that offset is checkpointed.
+
+        Segments deleted earlier would look lost after a crash.
+        """
         return name not in self._moved_starts
 
     def before_truncation(self, name: str, offset: int, end_min: int, *, fully: bool = False) -> None:
-        """Update the checkpoints before a log is truncated at `offset`, to an end not below `end_min`. Raises
-        DiskError.
+        """Update the checkpoint files before a log is truncated at `offset`. Raises DiskError.
 
-        Recovery must check what is appended afterwards. The checkpoints change first, because a log that ends below its
-        recovery point counts as damaged. So does one whose files begin after its log start offset, and a log that is
-        truncated `fully` begins at `offset`.
+        A higher recovery point is lowered to `end_min`, the lowest possible new log end, so that recovery checks later
+        appends. If the log is emptied (`fully`), its log start offset is raised to `offset`. Both come first, because a
+        log that ends below its recovery point, or begins after its start offset, looks as if it had lost data.
         """
         if fully and name in self.names and self.log_start_offsets.get(name, 0) < offset:
             self.log_start_offsets[name] = offset
@@ -363,7 +365,7 @@ class LogDirectory:
         return due
 
     def maintain(self, now_ms: int, budget: int) -> MaintenanceSteps:
-        """Remove up to `budget` deleted files or logs, and checkpoint log starts and deletions. Raises DiskError."""
+        """Remove up to `budget` deleted files or logs, and write outdated checkpoint files. Raises DiskError."""
         # Removals first: where the disk is full, they make the room that the checkpoints need.
         if paths := [path for due_ms, path in self.removals[:budget] if due_ms <= now_ms]:
             del self.removals[: len(paths)]
@@ -382,7 +384,7 @@ class LogDirectory:
             yield from self.write_checkpoints()
 
     def _removing(self, paths: list[str]) -> Steps[None]:
-        """Remove `paths` in the worker, one file a step. A large directory ends the job; the rest stays listed."""
+        """Delete `paths` in the worker thread. Stops early in a large directory, which then stays in the list."""
         while paths:
             path = paths[0]
             if path.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)):
@@ -426,15 +428,12 @@ class LogDirectory:
         return min((int(stem) for stem in stems if stem.isdecimal()), default=0)
 
     def release_lock(self) -> None:
-        """Let other processes have the directory. Idempotent."""
         if self._lock is not None:
             self._lock.release()
             self._lock = None
 
     def stat_log(self, name: str) -> Steps[tuple[int, int]]:
-        """Return when a log's oldest segment was last written (ms) and the log's size, from its files. Raises
-        DiskError.
-        """
+        """Return the mtime (ms) of a log's oldest segment and the log's size, from its files. Raises DiskError."""
         path, found = f"{self.path}/{name}", {}
         with suppress(MissingFileError):
             for file in self.disk.scandir(path) if name in self.names else ():

@@ -1,11 +1,11 @@
 """The log of one partition: appends, reads, truncation and retention, like Kafka's UnifiedLog.
 
 An append validates the batch, checks the producer's sequence, rolls the active segment if it is full, and writes to the
-page cache. The records are durable when `flush_listener` reports a `flushed_offset` beyond them. A failed append
-changes nothing. The node's replica decides who may append and up to where clients read. `LocalLog` has the files.
+page cache. The callback `flush_listener` is called when more records are durable. A failed append changes nothing. The
+node's `Replica` decides who may append and up to where clients read. `LocalLog` manages the files.
 
 Errors are returned as values. A full disk gives KAFKA_STORAGE_ERROR, which is retriable. Any other failed write takes
-the whole log directory offline, and every later call gives that error. A read that finds damage gives CORRUPT_MESSAGE.
+the whole log directory offline, and every later call gives that error. A read of corrupt data gives CORRUPT_MESSAGE.
 
 Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 """
@@ -171,7 +171,7 @@ class PartitionLog:
 
     @property
     def log_start_offset(self) -> int:
-        """The log start offset. Unlike `offsets`, this and the next two properties load the log if necessary."""
+        """The log start offset. Reading it, `log_end_offset` or `flushed_offset` loads the log if necessary."""
         return self.offsets.log_start if self._local or self._found() else 0
 
     @property
@@ -194,7 +194,7 @@ class PartitionLog:
         return finish(self.size_steps())
 
     def size_steps(self) -> Steps[int]:
-        """Compute `size_bytes` in steps."""
+        """Return the size of all segments in bytes, yielding to the event loop after each one."""
         local, sizes = self._local, None
         if local is not None:
             sizes = yield from local.unless_changed(collect(one.size for one in local.segments), None)
@@ -223,7 +223,6 @@ class PartitionLog:
         return self.epochs.cache.end_offset_for(epoch, end) if self._local else EpochEndOffset(-1, -1)
 
     def active_producers(self) -> Iterable[ActiveProducer]:
-        """Return every producer that the log knows, for DescribeProducers."""
         return self.producers.state.active_producers() if self._found() is not None else []
 
     def producer(self, producer_id: int) -> ProducerEntry | None:
@@ -239,7 +238,7 @@ class PartitionLog:
         return self._local if self.log_dir.error is None else None
 
     def load_steps(self, now_ms: int) -> Steps[None]:
-        """Load the log in steps. All callers advance the same load. A small log is loaded without a pause."""
+        """Load the log, yielding to the event loop unless it is small. Concurrent callers share one load."""
         if self._local is not None or self.is_offline:
             return
         self._loading = self._loading or self._load(now_ms)
@@ -279,7 +278,7 @@ class PartitionLog:
         self._schedule_retention(now_ms)
 
     def repair(self) -> bool:
-        """Truncate a damaged log at its first lost record, to fetch the rest from the leader. False if undamaged."""
+        """Truncate the log at its first corrupt or lost record, to fetch the rest again. Returns whether it did."""
         self.log_dir.lost_names.discard(self.name)
         local = self._found()
         if local is None or local.damaged_offset < 0:
@@ -298,7 +297,6 @@ class PartitionLog:
             self.advance_log_start_offset(local.segments[0].base_offset)
 
     def update_config(self, config: LogConfig) -> None:
-        """Apply a changed topic configuration."""
         self._configure(config)
         if self._local is not None:
             if self.offsets.waits_for_sync and self._local.needs_flush:
@@ -307,7 +305,7 @@ class PartitionLog:
 
     @property
     def is_changed(self) -> bool:
-        """Whether `close` has files to write."""
+        """Whether the producer snapshot or the leader epoch checkpoint is outdated, so a clean close must write it."""
         local = self._local
         if local is None or not local.has_directory:
             return False
@@ -315,7 +313,7 @@ class PartitionLog:
 
     @property
     def is_quick_to_recover(self) -> bool:
-        """Whether a few batches are enough to bring indexes, epochs and producer state up to date."""
+        """Whether so little was appended since the last producer snapshot that recovery would be quick."""
         return self._local is not None and self.producers.unsaved_bytes <= _QUICK_BYTES
 
     def checkpoint(self) -> None:
@@ -337,9 +335,8 @@ class PartitionLog:
             log_dir.high_watermarks[name] = self.high_watermark
 
     def close(self, *, submit: bool = True, clean: bool = True) -> None:
-        """Close the files. With `clean`, first write all that spares the next start a recovery. Raises DiskError.
-
-        What it writes is durable after the next sync.
+        """Close the files. With `clean`, first write indexes, producer snapshot and leader epochs, so that the next
+        start needs no recovery. They are durable after the next sync. Raises DiskError.
         """
         local = self._local
         if local is None or self.log_dir.error is not None:
@@ -378,8 +375,8 @@ class PartitionLog:
     ) -> AppendResult:
         """Validate a produced batch, assign its offsets in place (so `records` must be writable), and append it.
 
-        `gaps` is passed to `ProducerState.check`, and `bulk` to `Backlog.add`. `checked` is the result of
-        `validate_steps`, if the caller has run it.
+        `gaps` decides whether skipped sequence numbers get a retriable error. `bulk` identifies a write to many
+        partitions, whose syncs are queued (`backlog`). `checked` is the result of a validation done in advance.
         """
         local = self._local if self._local and self.log_dir.error is None else self.load(now_ms)
         if local is None:
@@ -423,7 +420,7 @@ class PartitionLog:
         now_ms: int,
         bulk: Hashable = None,
     ) -> AppendResult:
-        """Append a commit or abort marker for the producer, if `ProducerState.check_marker` permits it."""
+        """Append a commit or abort marker for the producer, unless its producer or coordinator epoch is fenced."""
         if self.load(now_ms) is None:
             return _UNAVAILABLE
         batch = build_end_txn_marker(
@@ -482,7 +479,7 @@ class PartitionLog:
         return AppendResult(_NONE, first.base_offset, last.last_offset, -1, self.offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> ErrorCode:
-        """Durably set the leader's purge point, under which a follower copies the next records. Waits for the disk."""
+        """Adopt the leader's purge point, the offset up to which compaction removed tombstones. Blocks for a sync."""
         local = self.load()
         if local is None:
             return ErrorCode.KAFKA_STORAGE_ERROR
@@ -591,9 +588,9 @@ class PartitionLog:
         return _NONE
 
     def truncate_step(self, offset: int, *, fully: bool) -> bool:
-        """Remove one of the many segments that a truncation to `offset` would remove. False if few are left.
+        """Remove one of the many segments that a truncation to `offset` would remove. Returns False once few are left.
 
-        The log is consistent after each call, so the caller may pause or give up there.
+        This spreads a large truncation over time. The log is consistent after each call, so the caller may stop there.
         """
         local = self.load()
         if local is None or len(local.segments) <= _FEW_SEGMENTS or local.damaged_offset >= 0:
@@ -652,7 +649,7 @@ class PartitionLog:
             self._schedule(max(now_ms, self.retention_checked_ms) + self.log_dir.retention_check_interval_ms)
 
     def check_retention(self, now_ms: int) -> None:
-        """Load a log that was not used, because retention may have to delete a part of it."""
+        """Load a log that was not used since startup, and schedule an immediate retention check for it."""
         if self.load(now_ms) is not None:
             self.retention_checked_ms = 0
             self._schedule(now_ms)
@@ -721,7 +718,7 @@ class PartitionLog:
 
 
 def _not_appended(verdict: Duplicate | ErrorCode, config: LogConfig, log_start_offset: int) -> AppendResult:
-    """Build the result for a batch that the producer state stops. A duplicate succeeds, with its original offsets."""
+    """Build the result for a batch that fails the sequence or epoch check. A duplicate succeeds with its offsets."""
     if isinstance(verdict, ErrorCode):
         return AppendResult(verdict)
     stamp_ms = verdict.timestamp if config.message_timestamp_type == "LogAppendTime" else -1

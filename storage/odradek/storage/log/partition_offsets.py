@@ -20,7 +20,7 @@ class PartitionOffsets:
     durable_end: int = 0
     """The flushed offset: every record below it is on stable storage. Written by `LocalLog`."""
     high_watermark: int = -1
-    """Every record below it is committed. Written by the node's `Replica`; -1 until there is one."""
+    """Every record below it is committed. Written by the node's `Replica`, and -1 until that exists."""
     first_unstable: int | None = None
     """Where the oldest transaction begins that has no marker below the high watermark. Written by `PartitionLog`."""
     waits_for_sync: bool = True

@@ -70,7 +70,7 @@ def load_producers(
 def _headers_before(
     segments: Sequence[Segment], end: int, log_start_offset: int, limits: StorageLimits
 ) -> Steps[list[BatchHeader]]:
-    """Return the headers of the last batches below `end`, oldest first, within the limits. Raises DiskError."""
+    """Return the last batch headers below `end`, oldest first, as far back as `limits` allow. Raises DiskError."""
     found: list[BatchHeader] = []
     budget = limits.replay_bytes
     earlier = [segment for segment in segments if segment.base_offset < end]

@@ -76,8 +76,9 @@ class StoredProducers:
         self._write_index()
 
     def aborted(self, start: int, end: int) -> list[tuple[int, int, int]] | None:
-        """Return the range's aborted transactions, or None until `rebuild_index` replaces a lost file. Raises
-        DiskError.
+        """Return the aborted transactions that overlap [start, end). Raises DiskError.
+
+        Returns None if an index file is lost or corrupt. The caller then runs `rebuild_index` and tries again.
         """
         try:
             return list(self.aborts.overlapping(start, end))
@@ -89,7 +90,7 @@ class StoredProducers:
             return None
 
     def rebuild_index(self) -> Steps[None]:
-        """Rebuild the index file that `aborted` found lost. All callers advance the same work, and any may give up."""
+        """Rebuild a `.txnindex` file that a lookup found lost. Concurrent callers share the work, and any may stop."""
         for _ in self._rebuilding or ():
             yield
 

@@ -1,12 +1,12 @@
 """The file `purge-point`, which records up to which offset compaction has removed a log's tombstones and markers.
 
 A replica that has a record, and then copies a log that lacks the record's tombstone or marker, would keep a deleted
-key, or never learn how a transaction ended. So a follower may copy the offsets below the leader's purge point only into
-a log that it has filled from its start under that very purge point. Any other log starts over, and takes the leader's
-purge point (`replication/follower/catch_up` in the node). Each purge gives a log a new one.
+key, or never learn how a transaction ended. So a follower may fetch offsets below the leader's purge point only if that
+purge point has not changed since the follower's log was empty. Otherwise the follower empties its log, and adopts the
+leader's purge point (`replication/follower/catch_up` in the node). Each purge gives a log a new one.
 
-A purge point is durable before the purge, and before the records that were copied under it. The file has one line: the
-three fields and their CRC-32C. Without an intact file, a log that may have been compacted counts as purged to its end.
+The file is synced before the purge, and on a follower before the next append. It has one line: offset, time, node id
+and their CRC-32C. Without an intact file, a log that may have been compacted counts as purged to its end.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ OWN: Final = -1
 class PurgePoint(NamedTuple):
     """The offset up to which compaction has removed tombstones and transaction markers from a log.
 
-    Logs with equal purge points, of the same node, lack the same tombstones and markers.
+    Two logs whose purge points agree in offset, time and originating node lack the same tombstones and markers.
     """
 
     offset: int = 0
@@ -32,7 +32,7 @@ class PurgePoint(NamedTuple):
     time_ms: int = 0
     """The time of the last purge."""
     node_id: int = OWN
-    """The node whose log had this purge point first."""
+    """The id of the node on which this purge point originated, or OWN for this node."""
 
     def after_purge(self, end_offset: int, now_ms: int) -> PurgePoint:
         return PurgePoint(max(self.offset, end_offset), max(self.time_ms + 1, now_ms))

@@ -5,10 +5,9 @@ comes from the snapshot at the log end.
 
 After a crash, every segment that reaches past the recovery point is checked from the last index entry before that point
 on: headers, order of offsets, CRC. The first invalid batch ends the log: the file is truncated there, and later
-segments are removed. So does a closed segment that ends before the next one begins: what came after its lost batches
-was never acknowledged, because they would have been synced first. The indexes are rebuilt for the checked part, which
-is then synced and counts as flushed. Nothing is truncated below the recovery point: `damage` has the rules for that
-part.
+segments are removed. The log also ends at a closed segment that stops short of the next one: syncs are in order, so no
+later record was acknowledged. The indexes are rebuilt for the checked part, which is then synced and counts as flushed.
+Nothing is truncated below the recovery point: see `damage`.
 
 An epoch file that is missing, damaged or contradicts the batches is rebuilt from all headers, and a missing snapshot
 from those after the last good one. A snapshot has one batch per producer. Up to four more come from the headers before
@@ -68,13 +67,13 @@ class LoadedLog(NamedTuple):
     aborts: TxnIndex
     log_start_offset: int
     epochs_are_saved: bool
-    """Whether the epoch file says the same as `epochs`."""
+    """Whether the file `leader-epoch-checkpoint` matches the loaded leader epochs."""
     snapshots: list[int]
     """Offsets of the producer snapshots, ascending."""
     is_new: bool
     cut_bytes: int
     names_are_synced: bool = True
-    """False if a killed process may have left directory entries that a power cut would still take."""
+    """False if a killed process may have left unsynced directory entries, which a power cut could still lose."""
     damaged_offset: int = -1
     """The offset of the first record found to be lost or corrupt (see `damage`), or -1."""
     was_clean: bool = False
@@ -82,7 +81,7 @@ class LoadedLog(NamedTuple):
     purge_point: PurgePoint | None = None
     """The content of the file `purge-point`, or None if that is missing or damaged."""
     was_compacted: bool = False
-    """Whether the directory has a file of the cleaner."""
+    """Whether the log's directory has a `cleaner-checkpoint` or a `purge-point` file."""
 
 
 class _Listing(NamedTuple):
@@ -109,7 +108,7 @@ def load_log(
 ) -> Steps[LoadedLog]:
     """Load the log `name` from `log_dir`, or return an empty log if it is not there. Raises DiskError.
 
-    With `is_repairing` the log is truncated at its first loss, which lies at the recovery point.
+    With `is_repairing` the log is truncated at its first corrupt batch, where the caller has put the recovery point.
     """
     path = f"{log_dir.path}/{name}"
     log_dir.synced_names.discard(name)
@@ -192,7 +191,7 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
 
 
 def _complete_swap(disk: Disk, path: str, mark: str, files: list[str]) -> list[str]:
-    """Finish a swap that compaction began (`segment_swap`), and return the files left. Indexes are rebuilt on use."""
+    """Finish replacing segments by their compacted version after a crash, and return the names of the files left."""
     base, end, _ = mark.split(".")
     new, cleaned = f"{base}.log", f"{base}.log.cleaned"
     disk.sync_dir(path)  # a killed process may not have made the mark durable
@@ -292,7 +291,7 @@ class _Loader:
 
     def _find_damage(self, log_start_offset: int) -> Steps[None]:
         first = self._segments[0].base_offset
-        if first > log_start_offset:  # no file goes before the log start offset is on disk
+        if first > log_start_offset:  # segments are deleted only below a checkpointed log start offset
             log.error("%s: the files from offset %d to %d are missing", self._path, log_start_offset, first)
             self._damages.append(log_start_offset)
         self._gaps = yield from find_gaps(self._segments, self._listing.strays)
@@ -340,7 +339,7 @@ class _Loader:
             segment.unload()
 
     def _check_end(self, active: Segment) -> None:
-        """Checks the CRC of a last batch that reaches across the recovery point: its last offset may be wrong."""
+        """Exclude a last batch that spans the recovery point and has a wrong CRC: its last offset may be wrong."""
         if active.base_offset < self._recovery_point < active.next_offset:
             position = active.locate(active.next_offset - 1)
             base_offset = parse_header(active.open().pread(position, HEADER_SIZE)).base_offset
@@ -366,7 +365,10 @@ class _Loader:
         self._segments.append(active)
 
     def _recover(self, segment: Segment) -> Steps[tuple[int, int]]:
-        """Check a segment past the recovery point and cut off an invalid tail. Returns (first position, bytes cut)."""
+        """Check a segment past the recovery point and cut off an invalid tail.
+
+        Returns the position at which the check began, and the number of bytes cut off.
+        """
         position = segment.start_recovery(self._recovery_point)
         end = yield from self._scan(segment, position)
         if end == position and position:  # the index entry is wrong, or its batch is corrupt
@@ -443,10 +445,10 @@ class _Loader:
             self._epochs.assign(header.partition_leader_epoch, header.base_offset)
 
     def _rebuild_epochs(self, file: bytes | None) -> Steps[None]:
-        """Rebuild the leader epochs from the batches, and detect a batch whose epoch is damaged.
+        """Rebuild the leader epochs from the batches, and detect a batch whose epoch, which no CRC covers, is corrupt.
 
-        An outdated `file` differs from the batches up to the log end. So a single batch that differs is damage, which
-        the CRC does not cover. With its epoch, this log would let a former leader keep other records at these offsets.
+        An outdated checkpoint `file` differs from all batches up to the log end, so a single differing batch is
+        corrupt. Trusting its epoch would let a former leader keep divergent records at these offsets.
         """
         stored = LeaderEpochCache() if file is None else decode(file)
         assert isinstance(stored, LeaderEpochCache), stored
@@ -469,9 +471,9 @@ class _Loader:
                 yield
 
     def _epochs_fit(self, end: int) -> Steps[bool]:
-        """Whether each epoch entry begins and ends with batches of its epoch. A file that was cut off may still parse.
+        """Whether the first and last batch of each checkpointed leader epoch, and so all between, have that epoch.
 
-        A clean shutdown has synced the file. What lies between two batches of one epoch has that epoch too.
+        A checkpoint file that was cut off may still parse. After a clean shutdown it was synced, and is not checked.
         """
         entries = [] if self._clean else self._epochs.entries
         first = self._segments[0].base_offset

@@ -1,10 +1,9 @@
-"""A range of batches that a read has found but not copied, and that stays in its file until a socket has room.
+"""A range of batches for a Fetch response that stays in its segment file until the socket has room for it.
 
-A region has no file descriptor, and does not keep its segment from being truncated or deleted. Then its rest is lost.
-
-The order of its batches is checked while they are taken, which needs no extra read. If that check fails, the rest is
-lost too, and the client has to fetch again. In such a segment, and for consumers in a compacted log, a region reads its
-headers first, and ends before a batch that it could not serve.
+A region holds no file descriptor, so the segment may be truncated or deleted meanwhile. The order of the batches is
+checked as they are sent, which needs no extra read. If the segment is gone or the check fails, the rest cannot be sent,
+and the client has to fetch again. In a segment where the check has failed before, and for consumers of a compacted log,
+a region reads its batch headers first, and ends before a batch that it could not serve.
 """
 
 from __future__ import annotations
@@ -25,13 +24,13 @@ _LOOKED_AT_BATCHES_MAX: Final = 256
 
 
 class RegionGoneError(Exception):
-    """The rest of a `Region` cannot be read, because its segment was truncated, deleted or found damaged."""
+    """The rest of a Fetch response's records cannot be read: their segment was truncated, deleted or found corrupt."""
 
 
 class Region:
     """A byte range of a segment that a Fetch response sends piece by piece, like Kafka's FileRecords.
 
-    Its length is the number of bytes that have not been taken yet.
+    Its length is the number of bytes that have not been read yet.
     """
 
     __slots__ = (
@@ -64,7 +63,10 @@ class Region:
         return self._stop - self._position
 
     def shorten(self, may_block: bool, *, has_gaps: bool) -> bool:
-        """Before the first `take`, end the region where one would fail. True if it did. Raises as `Segment.read`."""
+        """End the unread region before the first batch that it could not send, and return whether it got shorter.
+
+        Such a batch is out of order, or empty and meant for a consumer. Raises DiskError or NotCachedError.
+        """
         segment, at = self._segment, self._position
         if not segment.is_irregular and not (self._skips_empty and has_gaps):
             return False

@@ -1,10 +1,10 @@
 """Computes how many of a log's oldest segments retention deletes, and when to check again. It does no I/O.
 
-Rules (Kafka's UnifiedLog.deleteOldSegments): only from the oldest on, without holes, and never a segment with
-records at or above the high watermark. A segment goes when its newest record is older than `retention.ms`,
-when the log without it still has at least `retention.bytes`, or when it ends at or below the log start
-offset. The active segment may go as well (by age or start offset): the log then rolls first. A log that is
-only compacted deletes for the start offset alone.
+Rules (Kafka's UnifiedLog.deleteOldSegments): only from the oldest on, without holes, and never a segment with records
+at or above the high watermark. A segment is deleted when its newest record is older than `retention.ms`, when the log
+without it still has at least `retention.bytes`, or when it ends at or below the log start offset. The active segment
+may be deleted too (by age or start offset): the log then rolls first. With `cleanup.policy=compact` only the rule of
+the log start offset applies.
 """
 
 from __future__ import annotations

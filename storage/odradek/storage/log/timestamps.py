@@ -1,7 +1,7 @@
 """Finds records by timestamp for ListOffsets: the first at or after a time, or the one with the largest timestamp.
 
 A search narrows by segment, by time index, and by the largest timestamp in the batch headers, and decodes only the
-batch that has the answer. A search that meets damage gets CORRUPT_MESSAGE, not a later record.
+batch that has the answer. A search that meets corruption gets CORRUPT_MESSAGE, not a later record.
 
 The first match is the first in offset order, whatever the order of timestamps. Source: KIP-33, KIP-734;
 Kafka's LogSegment.findOffsetByTimestamp and UnifiedLog.fetchOffsetByTimestamp.
@@ -71,7 +71,10 @@ def _find_timestamp(local: LocalLog, timestamp: int, start_offset: int) -> Steps
 
 
 def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
-    """Whether the segment may reach the time. Lost records count as no later than the next segment's first."""
+    """Whether the segment may have a record at or after `timestamp`.
+
+    Its lost or corrupt records are assumed to be no newer than the first record of the next segment.
+    """
     if segment.max_timestamp >= timestamp:
         return True
     if not segment.base_offset <= local.damaged_offset < segment.next_offset:
@@ -82,7 +85,7 @@ def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
 
 
 def _scan(local: LocalLog, segment: Segment, offset: int) -> Iterator[tuple[int, BatchHeader]]:
-    """Yield position and header of each batch from `offset` on, once the next one confirms it. Raises DiskError."""
+    """Yield position and header of each batch from `offset` on, if the next one continues it. Raises DiskError."""
     if offset >= segment.next_offset:
         return
     held = None
@@ -166,7 +169,7 @@ def _find_record(
 
 
 def _records(segment: Segment, position: int, header: BatchHeader) -> Iterator[list[Record]]:
-    """Yield a batch's records in runs, like `record_runs`. Only their offsets and timestamps are valid."""
+    """Yield a batch's records in short lists, so that the caller can pause. Only offsets and timestamps are valid."""
     if not header.last_offset_delta and header.size > _READ_BYTES:
         yield [Record(header.base_offset, header.max_timestamp, None, None)]
         return

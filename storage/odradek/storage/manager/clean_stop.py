@@ -1,8 +1,9 @@
 """Shuts a log directory down cleanly: syncs every record, then the checkpoints, then `.kafka_cleanshutdown`.
 
-A log that is closed cleanly needs up to four small files, which takes many seconds for thousands of logs. So when many
-have changed, only those with the most new bytes get them. The marker file names the others, which are recovered at
-their first use. A second line for each says that it is synced, so that a reboot does not count as a loss of records.
+A clean close writes a log's indexes, producer snapshot and epochs, which takes many seconds for thousands of logs. So
+when many have changed, only those with the most new bytes get these files. The marker file names the others, which are
+recovered at their first use. A second line for each says that it is synced, so that a reboot does not count as a loss
+of records.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _CLEAN_LOGS_MAX: Final = 400
 
 
 def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None:
-    """Close a directory's logs. Raises DiskError. After DiskFullError all are flushed, but the stop is not clean."""
+    """Flush and close a directory's logs. Raises DiskError. A full disk flushes them, but writes no shutdown marker."""
     log_dir.worker.close()
     log_dir.backlog.clear()
     loaded = {log: local for log in logs if log.is_loaded and (local := log.load()) is not None}

@@ -1,7 +1,8 @@
 """Records the deleted topics whose logs are not all renamed yet, so that the next start completes the deletion.
 
-The metadata forgets a deleted topic, and a node keeps logs that the metadata does not know. So each log directory has a
-file with the names and ids of these topics. A start deletes a log only if its `partition.metadata` has such an id.
+The cluster metadata has no record of deleted topics, and a node never deletes a log just because it is unknown. So each
+log directory lists their names and ids in a file. At startup a log is deleted only if its `partition.metadata` has such
+an id.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ class DeletedTopics:
         """The topics that earlier processes recorded as deleted: their ids in hexadecimal, by topic name."""
 
     def read(self, log_dir: LogDirectory) -> None:
-        """Add the topics in a directory's file to `inherited`. Raises DiskError."""
+        """Load the deleted topics that an earlier process recorded in this log directory. Raises DiskError."""
         with suppress(MissingFileError):
             for line in log_dir.disk.read(f"{log_dir.path}/{_FILE}").decode(errors="replace").splitlines():
                 name, _, topic_id = line.partition(" ")

@@ -5,9 +5,9 @@ the active one, again and again as it grows. The flusher of the target directory
 missing, `complete` copies the rest at once, with the indexes, leader epochs and producer snapshot of a clean close, and
 marks the copy as complete. That blocks for about ten small syncs. `LogDirs.finish_move` then swaps the two logs.
 
-Invariants: the copy of a segment is a prefix of it. The next start removes a copy without the mark, and also a marked
+Invariants: a copied segment is a prefix of the original. The next start removes an incomplete copy, and also a complete
 one if the old log still exists. A log that was truncated or compacted is copied anew. Segments that retention has
-deleted go from the copy too.
+deleted are removed from the copy too.
 
 Source: KIP-113; Kafka's ReplicaAlterLogDirsThread copies records instead.
 """
@@ -31,7 +31,7 @@ from odradek.storage.segment.segment import Segment, segment_name
 
 NAME_MAX: Final = 255
 TAIL_BYTES_MAX: Final = 256 * 1024
-"""The most bytes that the copy may lack when `complete` is called."""
+"""The most bytes by which a future log may lag when its final, blocking copy begins."""
 _CHUNK_BYTES: Final = 256 * 1024
 _SEGMENTS_PER_STEP: Final = 4
 _SMALL_FILES: Final = (*SEGMENT_FILES[1:], ".snapshot")
@@ -43,7 +43,6 @@ class SourceGoneError(Exception):
 
 
 def future_name(name: str, unique: str) -> str:
-    """Return the directory name of the future log for the log `name`."""
     return f"{name}.{unique}{FUTURE_SUFFIX}"
 
 
@@ -74,7 +73,7 @@ class FutureLog:
 
     @property
     def size_bytes(self) -> int:
-        """Bytes copied of the segments that are still there."""
+        """The bytes copied so far, without segments that retention has deleted since."""
         return sum(self._sizes.values())
 
     @property
@@ -83,7 +82,7 @@ class FutureLog:
         return self._synced == self._total
 
     def is_ready(self) -> bool:
-        """Whether the copy lacks little and is synced, as `complete` requires. Raises SourceGoneError, DiskError."""
+        """Whether the copy is synced and near enough to the log end to complete. Raises SourceGoneError, DiskError."""
         local = self._local()
         is_current = self.is_synced and local.layout == self._layout
         is_near = len(local.segments) - len(self._whole) <= _SEGMENTS_PER_STEP
@@ -110,7 +109,7 @@ class FutureLog:
     # copying
 
     async def catch_up(self, step_bytes: int, bytes_per_s: Callable[[], float]) -> None:
-        """Copy until it `is_ready`, and return in that turn of the loop. Raises SourceGoneError, DiskError."""
+        """Copy, throttled, until `is_ready` holds, and return without yielding. Raises SourceGoneError, DiskError."""
         while not self.is_ready():
             before = self._total
             try:
@@ -247,7 +246,7 @@ class FutureLog:
     def complete(self) -> None:
         """Copy the rest, sync it, and mark the copy as complete. The copy must be ready (`is_ready`).
 
-        Raises SourceGoneError or DiskError. The old log then stays in use, unless the error is its own.
+        Raises SourceGoneError or DiskError. The old log then stays in use, unless its own directory has failed.
         """
         assert self.is_ready(), f"{self.path}: {self._total - self._synced} bytes may be lost"
         self._is_completing = True

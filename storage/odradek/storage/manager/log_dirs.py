@@ -70,7 +70,7 @@ class LogDirs:
         self._disk = disk
         self._on_log_dir_failure = on_log_dir_failure
         self.find: Callable[[str, int], PartitionLog | None] | None = None
-        """Opens the log of a topic and partition that is on disk, with its id and config; None for an unknown one."""
+        """A callback that opens a log found on disk, with its topic id and config, or returns None if it is unknown."""
         self._logs: dict[tuple[str, int], PartitionLog] = {}
         self._futures: dict[tuple[str, int], FutureLog] = {}
         self.dirs: list[LogDirectory] = []
@@ -168,7 +168,6 @@ class LogDirs:
         return None if log_dir is None else (log_dir.path, True)
 
     def logs_in(self, log_dir: LogDirectory) -> list[PartitionLog]:
-        """Every opened log of a directory."""
         return [entry for entry in self._logs.values() if entry.log_dir is log_dir]
 
     def open(
@@ -204,7 +203,7 @@ class LogDirs:
         return opened
 
     def _log_dir_of(self, name: str) -> LogDirectory | None:
-        """The directory that has the log, None if there is none; of several the online one with the most bytes."""
+        """Return the log directory that has the log, or None. Of several, pick the online one with the most bytes."""
         if self.deleted_topics.inherited:
             self.deleted_topics.discard(name)
         found_in = [log_dir for log_dir in self.dirs if name in log_dir.names]
@@ -241,11 +240,11 @@ class LogDirs:
 
     @property
     def have_lost_writes(self) -> bool:
-        """Whether writes that were never synced may have been lost with the page cache: see `lost_cache`."""
+        """Whether any log directory may have lost unsynced writes before this start, in a reboot or a failed fsync."""
         return any(log_dir.has_lost_writes for log_dir in self.dirs)
 
     def may_lack_records(self, topic: str, partition: int) -> bool:
-        """Whether a log may have lost its last records, or all of them, with the page cache."""
+        """Whether a log may have lost its last records, or all of them, in a reboot or a failed fsync."""
         name = f"{topic}-{partition}"
         found_in = [log_dir for log_dir in self.dirs if name in log_dir.names]
         if found_in:
@@ -253,12 +252,12 @@ class LogDirs:
         return any(log_dir.has_lost_names for log_dir in self.dirs)
 
     def is_lost(self, topic: str, partition: int) -> bool:
-        """Whether the checkpoints knew a log that is nowhere on disk."""
+        """Whether a checkpoint file names the partition's log, but no log directory has it."""
         name = f"{topic}-{partition}"
         return any(name in log_dir.lost_names for log_dir in self.dirs) and self._log_dir_of(name) is None
 
     def on_losses_known(self) -> None:
-        """Record that the cluster knows of the lost writes, so that the next start does not report them."""
+        """Record that the controller was told of the lost unsynced writes, so the next start does not report them."""
         for log_dir in self.dirs:
             if log_dir.has_lost_writes and log_dir.error is None:
                 try:
@@ -329,7 +328,10 @@ class LogDirs:
         return self._futures.get((topic, partition))
 
     def begin_move(self, source: PartitionLog, target: LogDirectory, unique: str) -> FutureLog:
-        """Begin a log's move to another directory. The caller copies until `finish_move`. One move per log at most."""
+        """Create the future log for a move to another log directory. The caller fills it, then calls `finish_move`.
+
+        A log can have only one move at a time.
+        """
         key = (source.topic, source.partition)
         assert key not in self._futures, f"{source.name} is being moved"
         assert target is not source.log_dir, f"{source.name} is in {target.path}"
@@ -365,11 +367,10 @@ class LogDirs:
     def finish_move(self, future: FutureLog, now_ms: int) -> PartitionLog:
         """Swap a log for its future log, and return the new log object. Blocks for about a dozen small syncs.
 
-        A crash leaves one of the two: the old log until its directory is renamed, from then on the copy, which is
-        complete and marked by then. Nothing is appended in between, so they hold the same.
+        After a crash the old log is used if its directory was not renamed yet, and otherwise the copy, which is
+        complete by then. Nothing is appended in between, so both hold the same records.
 
-        Raises SourceGoneError, and DiskError after the directory at fault went offline or, where it is full, the move
-        was given up.
+        Raises SourceGoneError or DiskError. The failed directory is then offline; a full one only cancels the move.
         """
         source, target = future.source, future.target
         key, name, log_dir = (source.topic, source.partition), source.name, source.log_dir

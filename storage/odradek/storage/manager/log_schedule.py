@@ -1,7 +1,7 @@
 """Schedules retention, flushes and checkpoints for a node's logs. The caller owns the timer: see `next_deadline_ms`.
 
-Maintenance touches only logs that are due. Logs that were not used since the node started have no deadline. A cursor
-over the names on disk visits a few of them each second, so that they are deleted and compacted too.
+Maintenance touches only logs that are due. Logs that were not used since the node started have no deadline. A few of
+them are inspected on disk each second, so that retention and compaction apply to them too.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from odradek.storage.log.retention import NEVER
 CHECKPOINT_BYTES: Final = 64 * 1024 * 1024
 """Appended bytes after which a checkpoint also writes indexes. This bounds what a start after `kill -9` scans."""
 MANY_LOGS: Final = 64
-"""With more changed logs than this, checkpoints and a clean stop write no files for those that recover quickly."""
+"""Above this many changed logs, checkpoints and shutdown skip the indexes and snapshots of those quick to recover."""
 _REMOVALS_PER_CALL: Final = 64
 _VISIT_INTERVAL_MS: Final = 1000
 _VISITS_PER_CYCLE: Final = 300
-"""All logs that are not loaded are visited in about this many intervals."""
+"""The number of seconds in which all logs that are not loaded are inspected once for retention and compaction."""
 _MIN_VISITS: Final = 4
 
 
@@ -41,16 +41,16 @@ class LogSchedule:
         self.compacted: dict[PartitionLog, int] = {}
         """The loaded logs that are or were compacted, each with the time before which the cleaner skips it."""
         self.on_compacted: Callable[[], None] | None = None
-        """Called when a log is added to `compacted`."""
+        """Called when a compacted log is first scheduled, so that the log cleaner learns of it."""
         self._due: list[tuple[int, int, PartitionLog]] = []
         self._due_ms: dict[PartitionLog, list[int]] = {}
-        """Times at which a log is in `_due`, the earliest last."""
+        """For each log, the deadlines that it has in the heap `_due`, the earliest last."""
         self._order = itertools.count()
         self._next_visit_ms = NEVER
         self._visits: Iterator[tuple[LogDirectory, str]] = iter(())
 
     def start(self, now_ms: int) -> None:
-        """Begin to visit the logs that are not loaded."""
+        """Start the periodic inspection of logs that are not loaded, for retention and compaction."""
         self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
 
     def clear(self) -> None:

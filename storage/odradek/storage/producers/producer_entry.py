@@ -33,7 +33,7 @@ _UNREPLICATED: Final = struct.Struct(">qq")
 
 
 class CorruptSnapshot(NamedTuple):
-    """The reason why a producer snapshot cannot be used, so that an older one or the log has to serve."""
+    """The reason why a producer snapshot cannot be used. The state is then rebuilt from an older one or the log."""
 
     reason: str
 
@@ -99,7 +99,7 @@ class ProducerEntry:
         self.last_offset = NO_OFFSET
         """The last offset of the producer's newest batch or marker. A snapshot has only that of the batch."""
         self.marker_offset = NO_OFFSET
-        """No marker of this producer lies past this offset. A snapshot has only the last marker of all producers."""
+        """An upper bound for the offset of this producer's last transaction marker. Snapshots store one for all."""
 
     @property
     def last_sequence(self) -> int:

@@ -12,7 +12,7 @@ spread them over partitions. A partition sees only some of the numbers, so a bat
 number or a later epoch. An older batch that is not among the last five is refused, never reported as written.
 
 Expiry: Kafka counts from the newest timestamp in the batches, so a producer of old timestamps would expire while it
-writes. Here `update` may be told the time of the append, and the later of the two counts.
+writes. Here expiry counts from that timestamp or from the time of the append, whichever is later.
 
 Source: KIP-98, KIP-360, KIP-890; ProducerStateManager, ProducerAppendInfo, ProducerStateEntry of Kafka 4.3. A snapshot
 has the last batch of each producer only; `refill` brings back the other four from the headers in the log.
@@ -81,7 +81,7 @@ class ActiveProducer(NamedTuple):
 
 
 class SequenceGapPolicy(Protocol):
-    """Decides whether a batch that skips sequence numbers gets a retriable error. It may remember its answers."""
+    """Decides whether a batch that skips sequence numbers gets a retriable error, not OUT_OF_ORDER_SEQUENCE_NUMBER."""
 
     def ask_again(self, header: BatchHeader, last_offset: int) -> bool:
         """Whether the producer should retry the batch. `last_offset` is that of its last batch here, or -1."""
@@ -110,7 +110,7 @@ class ProducerState:
         """
         self._last_marker_offset = NO_OFFSET
         self._log_start_offset = 0
-        self._oldest_seen_ms: int | None = None  # no entry that may expire has been seen before this
+        self._oldest_seen_ms: int | None = None  # lower bound of `seen_ms` among entries that may expire
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -133,8 +133,9 @@ class ProducerState:
         `first_sequence_is_zero`: the producer follows transactions V2, which start every epoch at sequence 0, so an
         unknown producer may not start elsewhere.
 
-        For a batch that skips sequence numbers, such as an unknown producer's that does not begin at 0, `gaps` may ask
-        for a retry (NOT_LEADER_OR_FOLLOWER). Otherwise it is out of order, or accepted if the producer is unknown.
+        For a batch that skips sequence numbers, such as an unknown producer's that does not begin at 0, the policy
+        `gaps` may choose a retriable NOT_LEADER_OR_FOLLOWER. Else it is out of order, or accepted if the producer is
+        unknown.
         """
         if header.producer_id < 0:
             return None
@@ -265,7 +266,7 @@ class ProducerState:
     def first_unstable_offset(self, high_watermark: int) -> int | None:
         """First offset of the oldest transaction whose marker is missing or not yet below the high watermark.
 
-        Never before the log start offset: what has been deleted is not waited for.
+        It is never below the log start offset, so deleted records do not hold consumers back.
         """
         self._forget_replicated(high_watermark)
         first = self.first_undecided_offset
@@ -297,7 +298,6 @@ class ProducerState:
         return False
 
     def clear(self) -> None:
-        """Forget all producers and transactions."""
         self._entries.clear()
         self._open.clear()
         self._unreplicated.clear()
@@ -312,7 +312,7 @@ class ProducerState:
         return None if oldest is None else oldest + producer_id_expiration_ms
 
     def expire(self, now_ms: int, producer_id_expiration_ms: int) -> int:
-        """Forget the producers that have been idle for so long and have no open transaction. Returns how many."""
+        """Forget the producers without an open transaction that were idle for the expiration time. Returns how many."""
         deadline = self.next_deadline(producer_id_expiration_ms)
         if deadline is None or deadline > now_ms:
             return 0
@@ -376,9 +376,9 @@ class ProducerState:
         return None
 
     def refill(self, headers: Sequence[BatchHeader]) -> None:
-        """Restore each producer's batches before the one in the snapshot, from the log's last `headers`, oldest first.
+        """Restore each producer's last five batches from the log's newest `headers`, since a snapshot stores only one.
 
-        Nothing that the snapshot says changes. For each producer it stops at a gap in the sequence.
+        The headers come oldest first. The snapshot's data stays, and a gap in a producer's sequence ends its search.
         """
         for header in reversed(headers):
             entry = self._entries.get(header.producer_id)

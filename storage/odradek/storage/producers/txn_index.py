@@ -3,10 +3,10 @@
 An entry lies in the file of the segment that holds its marker. It has 34 bytes: version, producer id, first offset,
 offset of the marker, and the last stable offset after the marker.
 
-Kafka's format has no checksum, and a missing file means that nothing was aborted. So no file is trusted. Memory
-holds a *run* for every 256 entries, with their place, CRC and offsets, and each producer snapshot holds the runs as of
-its offset. Entries are read when a Fetch needs them. If they do not match their run, `StaleIndexError` has
-`producer_snapshots` rebuild them from the log. So it does not matter which file a crash leaves behind.
+Kafka's format has no checksum, and a missing file means that nothing was aborted. So no file is trusted. For each *run*
+of 256 entries, the file position, CRC and offset range are kept in memory and in the producer snapshots. Entries are
+read when a Fetch needs them. If their CRC differs, `StaleIndexError` is raised, and `log/producer_snapshots` rebuilds
+them from the log. So a crash may leave these files in any state.
 
 Source: KIP-98; Kafka's TransactionIndex and AbortedTxn.
 """
@@ -84,7 +84,7 @@ class TxnIndex:
         return f"{self._directory}/{segment_name(base_offset)}{SUFFIX}"
 
     def _end_in(self, base_offset: int) -> int:
-        """Bytes that the file of the newest segment should have."""
+        """Return the size that the `.txnindex` file of the newest segment, at `base_offset`, should have."""
         last = self.runs[-1] if self.runs else None
         return last.position + last.size if last and last.base_offset == base_offset else 0
 
@@ -116,7 +116,7 @@ class TxnIndex:
             self._cache(run)
 
     def trim(self, base_offset: int) -> None:
-        """Remove the entries of truncated markers from the file of the newest segment."""
+        """After a log truncation, cut the newest segment's `.txnindex` file down to the entries that remain."""
         size, path = self._end_in(base_offset), self._path(base_offset)
         if not size:
             self._disk.remove(path)
@@ -126,7 +126,7 @@ class TxnIndex:
                     file.truncate(size)
 
     def replace(self, start: int, end: int, rebuilt: TxnIndex | None = None) -> None:
-        """Forget the markers between two segment bounds, and take those that `rebuilt` has there."""
+        """Drop the entries whose abort markers lie in [start, end), whole segments, and insert those from `rebuilt`."""
         place = self._between(start, end)
         for run in self.runs[place]:
             self._unwritten.pop(run, None)

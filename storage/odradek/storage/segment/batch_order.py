@@ -1,8 +1,8 @@
-"""Checks that the batches of a read follow each other, which detects damage to the fields outside the CRC.
+"""Checks that the batches of a read follow each other, which detects corruption of the fields outside the CRC.
 
 The CRC covers neither base offset, length, magic nor leader epoch, and some clients do not check it at all. So a batch
 is served only if the next one begins where it ends, in bytes and in offsets, and has no lower epoch. One changed field
-breaks that order. `damage` then finds out which batch is wrong.
+breaks that order. The module `log/damage` then finds out which batch is wrong.
 """
 
 from __future__ import annotations
@@ -18,13 +18,16 @@ _FIELDS: Final = struct.Struct(">qiiB6xi")
 
 
 class BatchOrder:
-    """Checks that `size` bytes of batches follow each other, piece by piece. `end_offset` is their segment's end."""
+    """Checks that the batches of one read, fed in pieces, are contiguous in bytes and offsets, with no falling epoch.
+
+    `size` is the length of the read, and `end_offset` the offset at which the segment ends.
+    """
 
     __slots__ = ("_at", "_end_offset", "_epoch", "_offset", "empty", "left")
 
     def __init__(self, size: int, end_offset: int) -> None:
         self.left = size
-        """Bytes that were not taken yet."""
+        """The bytes of the read that were not checked yet."""
         self.empty: list[int] = []
         """The positions of the batches without records, each relative to the piece in which it begins."""
         self._end_offset = end_offset
@@ -32,7 +35,7 @@ class BatchOrder:
         self._offset = self._epoch = -1
 
     def take(self, data: Buffer, size: int) -> bool:
-        """Check the next `size` bytes. `data` has them, and `PREFIX_SIZE` more unless the segment ends there."""
+        """Return whether the next `size` bytes are in order. `data` also has the header after them, if there is one."""
         unpack, at, offset, epoch = _FIELDS.unpack_from, self._at, self._offset, self._epoch
         self.left -= size
         try:

@@ -1,7 +1,7 @@
 """Finds the boundaries of batches in a segment's bytes, from four fields of their headers.
 
-An index entry or the batch before leads to a position, and these functions tell whether a batch can begin there. After
-bytes were inserted, lost or overwritten, none can. CRCs are left to the readers.
+These functions also check that a plausible header stands where an index entry or the previous batch points. That
+detects bytes that were inserted, lost or overwritten. They check no CRCs.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Read = Callable[[int, int], Buffer]
 
 
 def scan_bytes(batch_size: int) -> int:
-    """How much a scan reads next after a batch of that size. Of large batches it needs only the headers."""
+    """Return how many bytes a header scan should read next: few after a large batch, whose records it skips."""
     return WALK_BYTES if batch_size > 2 * WALK_BYTES else 64 * WALK_BYTES
 
 
@@ -37,10 +37,10 @@ def measure(data: Buffer, at: int = 0) -> tuple[int, int, int]:
 
 
 def follow(pread: Read, start: int, stop: int, offsets: range, end_offset: int) -> tuple[int, int]:
-    """Walk the whole batches between two positions that lie below `end_offset`. Returns their end and last offset.
+    """Walk the whole batches in the bytes [start, stop) below `end_offset`. Returns their end position and last offset.
 
-    The batches must begin within `offsets`. The last offset is -1 if there is none. Damage ends the walk too, and
-    damage at `start` itself gives (-1, -1).
+    The last offset is -1 if there is no batch. A header that is corrupt, or whose base offset is outside `offsets`,
+    ends the walk. At `start` itself it gives (-1, -1).
     """
     at, last = start, -1
     first, beyond = offsets.start, offsets.stop
@@ -67,7 +67,10 @@ def read_ahead(pread: Read, start: int, stop: int) -> Read:
 
 
 def walk(pread: Read, position: int, size: int, offset: int) -> tuple[int, bool]:
-    """Return the position of the first batch that reaches `offset` (or `size`) and True, or of damage and False."""
+    """Scan headers from `position` for the first batch that ends at or after `offset`.
+
+    Returns (its position, True), or (`size`, True) if there is none, or (position, False) at a corrupt header.
+    """
     while position < size:
         chunk = pread(position, min(WALK_BYTES, size - position))
         at = 0

@@ -1,10 +1,10 @@
 """Builds and removes the empty batches that stand for the offsets which compaction has removed.
 
 Kafka leaves holes between offsets. Here one empty batch spans each hole, so every batch still begins where the one
-before ends. Recovery and `damage` rely on that, because the CRC does not cover a base offset. A gap never spans two
-leader epochs, so a replica that copies a compacted log learns where each epoch began.
+before ends. Corruption checks rely on that, because the CRC does not cover a base offset. A gap never spans two leader
+epochs, so a replica that copies a compacted log learns where each epoch began.
 
-Only followers get them all. Consumers get holes, as from Kafka: kafka-go panics at empty batches in a row.
+Only followers fetch all these batches. Consumers see holes as in Kafka: kafka-go panics at consecutive empty batches.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from odradek.proto.kafka.schema import Buffer
 
 
 def gap_batch(start: int, end: int, leader_epoch: int) -> bytearray:
-    """The batch that stands for the offsets [start, end). It has no timestamp and no producer."""
+    """Build the empty batch, without timestamp or producer, that covers the compacted-away offsets [start, end)."""
     return assemble(
         BatchHeader(start, 0, leader_epoch, MAGIC, 0, 0, end - start - 1, -1, -1, -1, -1, -1, 0), b""
     )
@@ -35,7 +35,7 @@ def emptied(header: BatchHeader) -> bytearray:
 
 
 def from_offset(batches: Buffer, offset: int) -> Buffer:
-    """Shorten a leading gap batch from the leader so that it begins at `offset`, the follower's log end."""
+    """If fetched batches begin with an empty one that spans `offset`, the follower's log end, make it begin there."""
     if len(batches) >= HEADER_SIZE:
         header = parse_header(batches)
         start, end, epoch = header.base_offset, header.last_offset + 1, header.partition_leader_epoch

@@ -44,7 +44,7 @@ class OffsetIndex:
         return self._positions[found] if found >= 0 else 0
 
     def offset_before(self, offset: int) -> int:
-        """Return an offset of the batch at the position that `lookup` gives."""
+        """Return the offset of the last index entry at or below `offset`, or else the segment's base offset."""
         found = bisect_right(self._offsets, offset - self.base_offset) - 1
         return self.base_offset + (self._offsets[found] if found >= 0 else 0)
 
@@ -107,7 +107,7 @@ class OffsetIndex:
 
 
 def ascends(data: bytes, step: bytes, signs: bytes) -> bool:
-    """Whether no field of an index file is negative, and each grows from entry to entry by its value in `step` or more.
+    """Whether all fields of an index file are non-negative and ascend. `step` is an entry of the least increments.
 
     `signs` is an entry with only its sign bits set. A segment of 1 GiB has up to 262,144 entries, so many are compared
     by one subtraction of long integers: a field that grows too little borrows the sign bit that was set before.

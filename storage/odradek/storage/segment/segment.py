@@ -91,7 +91,7 @@ class Segment:
         self.is_just_indexed = True
         """False if the last append is known to have added no index entry."""
         self.is_irregular = False
-        """Whether a `Region` has met empty or disordered batches here, so that later ones check the headers first."""
+        """Whether a large read has met empty or disordered batches here, so that later ones check the headers first."""
         self._offsets: OffsetIndex | None = None
         self._times: TimeIndex | None = None
         self._tail = Tail()
@@ -115,7 +115,6 @@ class Segment:
 
     @property
     def index_paths(self) -> tuple[str, str]:
-        """Files of the offset index and of the time index."""
         return f"{self.path}.index{self.suffix}", f"{self.path}.timeindex{self.suffix}"
 
     @property
@@ -214,7 +213,7 @@ class Segment:
         self._tail.clear()
 
     def look_up_first_timestamp(self) -> int:
-        """Return the largest timestamp of the first batch with records, from which age counts. Raises DiskError."""
+        """Return the max timestamp of the first non-empty batch, from which `segment.ms` counts. Raises DiskError."""
         if self.first_timestamp is None:
             self.first_timestamp = next((h.max_timestamp for _, h in self.scan(0) if h.record_count), None)
         return -1 if self.first_timestamp is None else self.first_timestamp
@@ -256,7 +255,7 @@ class Segment:
         self._size = size
 
     def rewrite(self, position: int) -> None:
-        """Write the bytes from `position` on again, so that the next sync really writes them. Raises DiskError."""
+        """Rewrite the bytes from `position` on, because a failed fsync may have marked them clean. Raises DiskError."""
         file = self.open()
         while position < self.size:
             data = file.pread(position, _SCAN_BYTES)
@@ -297,7 +296,7 @@ class Segment:
             position += header.size
 
     def index_batch(self, position: int, header: BatchHeader, index_interval_bytes: int) -> None:
-        """Add the batch that is in the file at `position` to the indexes and the tail, and advance `next_offset`."""
+        """Add the batch that is in the file at `position` to the indexes, and advance the segment's end offset."""
         first, last = header.base_offset, header.last_offset
         self._index(position, header.size, first, last, header.max_timestamp, index_interval_bytes)
 
@@ -410,8 +409,8 @@ class Segment:
     ) -> Buffer | range:
         """Read whole batches below `end_offset`, from the one that holds `offset` on, in at most `max_bytes`.
 
-        With `min_one_batch` the first batch comes whole even if it is larger. Of more than `copied_max` bytes it
-        returns only the positions, unchecked. Raises DiskError, and unless it `may_block` NotCachedError.
+        With `min_one_batch` the first batch is returned even if it is larger. Above `copied_max` bytes, only the
+        unchecked byte range is returned. Raises DiskError, and without `may_block` NotCachedError on a cache miss.
         """
         file = self.open()
         pread: Read = file.pread if may_block else file.pread_cached
@@ -456,7 +455,7 @@ class Segment:
         return without_empty(data, order.empty) if order.empty and skips_empty else data
 
     def _cut(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
-        """Return where the last whole batch between `position` and `stop` ends, or where damage begins."""
+        """Return where the last whole batch between `position` and `stop` ends, or where corruption begins."""
         if stop - position < PREFIX_SIZE:
             return position
         self._measure_first(pread, offset, position)
@@ -493,5 +492,4 @@ class Segment:
             del hints[next(iter(hints))]
 
     def read_batch(self, position: int, header: BatchHeader) -> bytes:
-        """The whole batch at `position`. Raises DiskError."""
         return self.open().pread(position, header.size)

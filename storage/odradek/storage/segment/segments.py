@@ -32,9 +32,9 @@ def must_roll(
     now_ms: int,
     jitter_ms: int = 0,
 ) -> bool:
-    """Whether `size` bytes that end with `last_offset` and have `max_timestamp` (ms) need a new segment.
+    """Whether the active segment must roll before an append of `size` bytes that ends at `last_offset`.
 
-    A segment's age counts from its first record's timestamp to the new one's. Without timestamps the clock counts.
+    Its age is `max_timestamp` (ms) minus its first batch's timestamp. Without timestamps, wall-clock time counts.
     """
     used = segment.size
     if not used:
@@ -73,7 +73,7 @@ class Segments:
         self._loaded: list[Segment] = []
         self.active = segments[-1]
         self.generation = 0
-        """Grows when `LocalLog` truncates or abandons the log: what was read before may have been replaced since."""
+        """Incremented when the log is truncated or unloaded, so that reads and syncs begun earlier can be discarded."""
 
     def __len__(self) -> int:
         return len(self._list)
@@ -106,7 +106,6 @@ class Segments:
         copied_max: int | None = None,
         skips_empty: bool = False,
     ) -> Buffer | range:
-        """Call `Segment.read` on the segment that holds `offset`."""
         segment = self.active
         if offset < segment.base_offset:
             segment = self._list[self.number_of(offset)]
@@ -154,7 +153,7 @@ class Segments:
         return taken
 
     def replace(self, cleaned: Segment) -> list[Segment]:
-        """Put a compacted segment in the place of those that it covers. Returns them, with their files closed."""
+        """Replace the segments that a compacted segment covers by it. Returns the old ones, with their files closed."""
         place = slice(self.number_of(cleaned.base_offset), self.number_of(cleaned.next_offset))
         taken, self._list[place] = self._list[place], [cleaned]
         self._forget(taken)
@@ -175,7 +174,6 @@ class Segments:
             segment.unload()
 
     def close(self) -> None:
-        """Close the files of all segments."""
         for segment in self._list:
             segment.unload()
         self._loaded.clear()

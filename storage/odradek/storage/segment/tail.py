@@ -11,7 +11,7 @@ from bisect import bisect_right
 from typing import Final
 
 MAX_BATCHES: Final = 128
-"""The most batches that a tail holds, at 12 bytes each. When it is full, the older half is dropped."""
+"""The most batches in the dense index of a segment's end, at 12 bytes each. When full, it drops the older half."""
 
 
 class Tail:
@@ -24,7 +24,6 @@ class Tail:
         self.positions = array("I")
 
     def add(self, base_offset: int, position: int) -> None:
-        """Remember a batch that was appended to the segment."""
         offsets = self.offsets
         if len(offsets) >= MAX_BATCHES:
             del offsets[: MAX_BATCHES // 2], self.positions[: MAX_BATCHES // 2]
@@ -32,7 +31,7 @@ class Tail:
         self.positions.append(position)
 
     def covers(self, offset: int) -> bool:
-        """Whether the batch that holds `offset` would be among the remembered ones."""
+        """Whether `offset` is at or after the oldest batch in this index."""
         return bool(self.offsets) and offset >= self.offsets[0]
 
     def position_of(self, offset: int) -> int:
@@ -40,11 +39,10 @@ class Tail:
         return self.positions[bisect_right(self.offsets, offset) - 1]
 
     def cut(self, position: int) -> int | None:
-        """Return the last batch boundary at or before `position`, or None if that lies before the tail."""
+        """Return the last batch boundary at or before `position`, or None if that precedes all batches held here."""
         if not self.positions or position < self.positions[0]:
             return None
         return self.positions[bisect_right(self.positions, position) - 1]
 
     def clear(self) -> None:
-        """Forget all; the next batch added begins a new tail."""
         del self.offsets[:], self.positions[:]

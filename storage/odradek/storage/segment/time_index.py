@@ -49,7 +49,7 @@ class TimeIndex:
         return self.base_offset + self._offsets[found] if found >= 0 else self.base_offset
 
     def largest_before(self, end_offset: int) -> int:
-        """The largest timestamp that an entry names in a batch which ends before `end_offset`; -2 for none."""
+        """Return the largest indexed timestamp among batches that end before `end_offset`, or -2 if there is none."""
         found = bisect_left(self._offsets, max(0, end_offset - self.base_offset)) - 1
         return self._timestamps[found] if found >= 0 else -2
 

@@ -1,17 +1,17 @@
 """Validates produced and replicated record batches of magic 2, like Kafka's LogValidator.
 
 A produced batch gets its offsets, leader epoch, timestamps and codec here. `producer_state` checks its sequence. There
-is no I/O, and no input raises: the result is `Validated` or `Rejected`. `single_record` is a fast path that must agree.
+is no I/O, and no input raises: the result is `Validated` or `Rejected`. The fast path `single_record` must agree with
+it.
 
 Kafka decodes every record of every batch. In Python that takes 0.7 us a record, more than everything else that a
 Produce costs. So this module checks less:
 
 * Always: the whole header, the CRC, the counts, and the batch's own time range (base and maximum
   timestamp) against the bounds. About 3 us, plus 50 us a MiB for the CRC.
-* Always, of the records: a probe. At most the first 16 KiB are decompressed, and the first
-  `PROBE_RECORDS` record lengths followed; where that reaches the end, count and size have to agree. 1 to 5
-  us without compression. With it, what the codec's first block costs: 2 to 20 us, and up to 80 us for the
-  128 KiB blocks of zstd.
+* Always: a *probe* of the first records. At most 16 KiB are decompressed, and the length fields of the first
+  `PROBE_RECORDS` records are walked. If that reaches the batch's end, count and size must agree. 1 to 5 us without
+  compression. With it, what the codec's first block costs: 2 to 20 us, and up to 80 us for the 128 KiB blocks of zstd.
 * A batch of up to `FULL_SCAN_RECORDS` records that fits in the probe: every field of every record, as Kafka does.
 * One batch in 32, picked by its CRC: all of it decompressed and every record length followed (0.15 us a
   record). That finds a client whose lengths or compression are broken, and nothing inside a record.
@@ -102,7 +102,7 @@ MAX_SCANNED_RECORDS: Final = 1_000_000
 """The most records in a compressed batch that must be scanned. It bounds the work of a decompression bomb."""
 _MAX_LENGTH_SIZE: Final = 5
 LARGE_BYTES: Final = 1280 * 1024
-"""A batch larger than this is checked and written in steps."""
+"""A batch larger than this is validated and written in pieces, so that it does not block the event loop."""
 _LONG_SCAN_BYTES: Final = 32 * 1024
 _LONG_SNAPPY_BYTES: Final = 256 * 1024
 MAX_RECORD_ERRORS: Final = 1000
@@ -182,7 +182,7 @@ def validate(
 
 
 def takes_long(records: Buffer, config: LogConfig, now_ms: int) -> bool:
-    """Whether `validate` and the write may take more than a few milliseconds."""
+    """Whether validating and writing this batch may block the event loop for more than a few milliseconds."""
     size = len(records)
     if not HEADER_SIZE <= size <= LARGE_BYTES:
         return size > LARGE_BYTES
@@ -208,7 +208,7 @@ def validate_steps(
     now_ms: int,
     produce_version: int,
 ) -> Steps[Validated | Rejected]:
-    """`validate` in steps."""
+    """Validate a produced batch like `validate`, but as a generator that yields to the event loop."""
     size = len(records)
     if size < HEADER_SIZE:
         return _misframed(records)
@@ -231,9 +231,9 @@ def validate_steps(
 def validate_follower(records: Buffer, crc: int | None = None) -> ValidatedReplica | Rejected:
     """Check headers and CRCs of batches fetched from the leader. Changes nothing and looks at no record.
 
-    A batch that is cut off at the end is left out (a fetch is cut at its size limit); any other damage is
-    CORRUPT_MESSAGE. Each batch begins where the one before ends (`gaps`).
-    `crc` is that of the first batch, if the caller has computed it.
+    A batch that is cut off at the end is left out (a fetch is cut at its size limit); any other fault is
+    CORRUPT_MESSAGE. Each batch begins where the one before ends (`gaps`). `crc` is that of the first batch, if the
+    caller has computed it.
     """
     headers: list[tuple[int, BatchHeader]] = []
     end = 0
@@ -358,7 +358,7 @@ def _append(
     leader_epoch: int,
     now_ms: int,
 ) -> Steps[Validated | Rejected]:
-    """Check the records as far as the rules need, then assign offsets and times, and recompress if the topic asks."""
+    """Check the records as needed, assign offsets and timestamps, and recompress if `compression.type` requires it."""
     codec = header.attributes & CODEC_MASK
     target = codec if config.compression_type == "producer" else _target_codec(config)
     append_time = config.message_timestamp_type == "LogAppendTime"
@@ -440,7 +440,7 @@ def _has_larger_record(area: memoryview, header: BatchHeader, most: int) -> Step
 def _inspect(
     area: memoryview, header: BatchHeader, must_scan: bool, must_inflate: bool
 ) -> Steps[tuple[bytes, Scan | None]]:
-    """Probe or scan a batch's records. Returns them uncompressed (after a probe, only the start) and any scan result.
+    """Check a batch's first records, or all. Returns the uncompressed bytes read, and the result of any full scan.
 
     Raises CompressionError, RecordError, and DecompressionLimitError for a batch that inflates beyond the limit.
     """
@@ -461,7 +461,7 @@ def _inspect(
 
 
 def _probe(head: bytes, count: int, size: int) -> tuple[bytes, Scan | None]:
-    """Look at the beginning of a records area of at most `size` bytes."""
+    """Check the first records in `head`, the uncompressed start of a batch's records of at most `size` bytes."""
     if count <= FULL_SCAN_RECORDS and len(head) == size:
         return head, scan_records(head, count)
     pos = skip_records(head, count, size, PROBE_RECORDS)
@@ -472,7 +472,7 @@ def _probe(head: bytes, count: int, size: int) -> tuple[bytes, Scan | None]:
 
 
 def _times_need_scan(header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
-    """Whether the batch's own time range is out of bounds or cannot be true."""
+    """Whether the header's timestamps are out of bounds or contradict each other, so each record must be checked."""
     base = header.base_timestamp
     most = header.max_timestamp
     return (
@@ -487,7 +487,7 @@ def _times_need_scan(header: BatchHeader, config: LogConfig, now_ms: int) -> boo
 def _check_scan(
     data: bytes, header: BatchHeader, scan: Scan, config: LogConfig, now_ms: int
 ) -> Steps[Rejected | None]:
-    """Apply the rules for single records. The records are decoded only to name those that break one."""
+    """Reject a batch whose scan found an invalid record. The records are decoded only to name the invalid ones."""
     if not scan.is_sequential:
         return _invalid("The offset deltas of the records are not 0, 1, 2, ...")
     low = header.base_timestamp + scan.min_timestamp_delta
