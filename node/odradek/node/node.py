@@ -1,6 +1,6 @@
 """Constructs the parts of one node and connects them.
 
-Metadata flows from the controller's image to the replicas and the coordinators; nothing flows back but requests.
+Metadata flows from the controller's image to the replicas and the coordinators; they change it only by requests.
 """
 
 from __future__ import annotations
@@ -249,7 +249,7 @@ class Node:
         return self._quorum
 
     async def current(self) -> None:
-        """Return when this node has applied all metadata that was committed before the call."""
+        """Wait until this node has applied all metadata that was committed before the call."""
         await (self.remote_quorum or self.quorum).current()
 
     def _ask(self, node_id: int, frame: bytes, timeout_ms: int) -> Awaitable[bytes]:
@@ -300,12 +300,11 @@ class Node:
         return -1 if broker is None else broker.epoch
 
     def heartbeat_now(self) -> None:
-        """Send the next broker heartbeat without waiting for its interval."""
         if self.lifecycle is not None:
             self.lifecycle.heartbeat_now()
 
     async def alter_partition(self, request: AlterPartitionRequest) -> Any:
-        """Send AlterPartition once: the leader must know when the outcome is unknown. Raises ConnectionError."""
+        """Send AlterPartition once, so that the leader notices an unknown outcome. Raises ConnectionError."""
         return await self.router.attempt(self.router.own, request, after(ALTER_PARTITION_TIMEOUT_S))
 
     def monotonic_ms(self) -> int:
@@ -323,7 +322,7 @@ class Node:
 
     @property
     def node_config(self) -> NodeConfig:
-        """The node's settings with what was changed while running."""
+        """The node's current settings: the static configuration with the dynamic broker configs applied."""
         return self._effective.node(self.controller.image)
 
     def _throttle_rates(self) -> tuple[int, int]:

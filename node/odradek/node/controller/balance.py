@@ -20,14 +20,13 @@ ELECTIONS_PER_ENTRY_MAX: Final = 100
 
 
 def needs_balance(image: MetadataImage) -> bool:
-    """Whether any partition is not led by its preferred replica."""
     return any(leader != replicas[0] for replicas, leader, _ in image.layouts)
 
 
 def balance_leaders(
     image: MetadataImage, percentage: int, rules_of: RulesOf, limit: int = ELECTIONS_PER_ENTRY_MAX
 ) -> Steps[ControllerResult[bool]]:
-    """Elect the preferred leaders of each broker that has lost more than `percentage` percent of its leaderships.
+    """Move leadership back to each broker that does not lead over `percentage` percent of its preferred partitions.
     Changes at most `limit` partitions. The response says whether more are left."""
     eligible_brokers = EligibleBrokers.of(image)
     wanted: Counter[int] = Counter()

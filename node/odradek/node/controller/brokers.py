@@ -3,15 +3,15 @@
 The resulting changes of leaders and ISRs go into the same log entry. `sessions` detects that a broker is gone.
 
 A broker registers fenced. Until it has caught up with the metadata, it leads nothing and is in no ISR that has another
-member. Acknowledged records are on disk, so after a crash a broker, unlike Kafka's, stays in an ISR where no other
-could take over. Topics that set `flush.messages` are the exception after a power cut: the broker names those of which
-it may lack records, and leaves their ISRs and ELRs, even if the other members are not back yet. If all have lost power,
-the last member stays and leads, and what it lacks is lost.
+member. Unlike in Kafka, a crashed broker stays in an ISR where no other could take over, because acknowledged records
+are synced. Topics that set `flush.messages` can lose records in a power cut: the broker lists them when it registers,
+and leaves their ISRs and ELRs, even if the other members are not back yet. If all have lost power, the last member
+stays and leads, and what it lacks is lost.
 
-A new active controller may not have heard from any member of an ISR, because all may be restarting. Removing them one
-by one would leave only the last as a possible leader, though all hold the same records. So an ISR shrinks only while it
-has another member that this controller has heard from, and that has not come back with a new disk.
-`shrink_deferred_isrs` makes up for the removal later.
+A new active controller may have had no heartbeat from any member of an ISR, because all may be restarting. Removing
+them one by one would leave only the last as a possible leader, though all hold the same records. So an ISR shrinks only
+while it has another member that has contacted this controller, and that has not come back with a new disk.
+`shrink_deferred_isrs` removes the inactive members later.
 
 A replica whose log directory is full or hangs leaves the ISR and the leadership if another member can write. If none
 can, nothing changes: reads go on, and writes resume as soon as one member has room.
@@ -58,8 +58,8 @@ class ClusterMismatchError(Exception):
 class Registration:
     """A starting broker's request to register. The epoch and the fencing state in `broker` are ignored.
 
-    `features` has the lowest and highest supported level of each feature, and is not checked if empty.
-    `shortened`: ids of the topics of which it may lack records that it has acknowledged."""
+    `features` has the lowest and highest supported level of each feature, and is not checked if empty. `shortened` has
+    the ids of the topics in which a power cut may have lost records that the broker acknowledged."""
 
     broker: BrokerImage
     cluster_id: str
@@ -69,7 +69,7 @@ class Registration:
 
 @dataclass(frozen=True, slots=True)
 class RegistrationOutcome:
-    """The response to a broker's registration. `coordinator_shards` is the controller's count, 0 if not reported."""
+    """The response to BrokerRegistration. `coordinator_shards` is the cluster's number of shards, 0 if not reported."""
 
     error: ErrorCode = ErrorCode.NONE
     broker_epoch: int = -1
@@ -79,8 +79,8 @@ class RegistrationOutcome:
 
 @dataclass(frozen=True, slots=True)
 class BrokerHeartbeat:
-    """A broker's heartbeat to the controller. `metadata_offset` is the last metadata entry that it has applied. The
-    broker may act on the response for `lease_ms` after it sent the heartbeat."""
+    """A broker's heartbeat to the controller. `metadata_offset` is the last metadata entry that it has applied. A
+    response lets the broker act as partition leader for `lease_ms`, counted from when it sent the heartbeat."""
 
     broker_id: int
     broker_epoch: int
@@ -148,11 +148,10 @@ def register_broker(
     heard: Container[int] = NOBODY,
     is_alone: bool = False,
 ) -> Steps[ControllerResult[RegistrationOutcome]]:
-    """Register a broker. Its epoch becomes the index of the log entry, so the response does not have it yet.
+    """Register a broker. A new broker epoch is not in the response: it will be the index of the log entry.
 
     A repeated registration of the same incarnation keeps its epoch and state. With `is_alone`, the broker is the only
-    node of its cluster: it is unfenced at once, and its partitions stay as they are.
-    """
+    node of its cluster: it is unfenced at once, and its partitions stay as they are."""
     refused = registration_error(image, registration)
     if refused is not None:
         return ControllerResult([], refused)
@@ -214,7 +213,7 @@ def on_heartbeat(
     may_shut_down: bool = True,
     is_alone: bool = False,
 ) -> Steps[ControllerResult[HeartbeatOutcome]]:
-    """Process a heartbeat. `may_shut_down` says that the other brokers know that this one leads nothing."""
+    """Process a broker heartbeat. `may_shut_down`: the other brokers have seen that this one leads no partition."""
     outcome = outcome_if_unchanged(image, heartbeat, may_shut_down=may_shut_down, is_alone=is_alone)
     if outcome is not None:
         return ControllerResult([], outcome)
@@ -233,7 +232,7 @@ def on_heartbeat(
 def outcome_if_unchanged(
     image: MetadataImage, heartbeat: BrokerHeartbeat, *, may_shut_down: bool, is_alone: bool
 ) -> HeartbeatOutcome | None:
-    """Return the response to a heartbeat that changes no metadata, or None if it does. Visits no partition."""
+    """Return the response to a broker heartbeat, or None if the heartbeat would change the metadata."""
     broker = image.brokers.get(heartbeat.broker_id)
     if broker is None or broker.epoch != heartbeat.broker_epoch:
         return HeartbeatOutcome(ErrorCode.STALE_BROKER_EPOCH)
@@ -303,7 +302,7 @@ def _broker_change(before: BrokerImage, after: BrokerImage) -> Record:
 def _partition_changes(
     image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf, heard: Container[int]
 ) -> Steps[list[Record]]:
-    """The changes of partitions that a broker's new state brings."""
+    """Return the records of the leader and ISR changes caused by a broker's change from `before` to `after`."""
     if before.is_active and not after.is_active:
         return (yield from _leave_isrs(image, after, rules_of, heard))
     if after.is_active and not before.is_active:
@@ -339,7 +338,7 @@ def _leave_isrs(
 def _leave_shortened(
     image: MetadataImage, back: BrokerImage, rules_of: RulesOf, shortened: Container[bytes]
 ) -> Steps[list[Record]]:
-    """Remove the restarted broker `back` from the ISRs and ELRs of topics of which it may lack committed records."""
+    """Remove a restarted broker from the ISRs and ELRs of the topics in which it may have lost committed records."""
     eligible_brokers = EligibleBrokers.of(image, back)
     broker_id = back.broker_id
 
@@ -378,7 +377,7 @@ def _elect_where_leaderless(
 def _leave_directories(
     image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf
 ) -> Steps[list[Record]]:
-    """Replicas in directories that `after` has lost leave their ISRs."""
+    """Remove a broker from the ISRs of the replicas whose log directory has just failed."""
     eligible_brokers = EligibleBrokers.of(image, after)
     lost = set(before.directories).difference(after.directories)
     broker_id = after.broker_id

@@ -73,7 +73,7 @@ def replace_configs(
 
 
 def resource_error(image: MetadataImage, resource_type: int, name: str) -> tuple[ErrorCode, str] | None:
-    """Why a resource cannot have configs, or None where it can."""
+    """Return the error code and message if the resource does not exist or cannot have configs, or else None."""
     if resource_type == ResourceType.TOPIC:
         if not name:
             return ErrorCode.INVALID_REQUEST, "a topic resource needs a name"

@@ -52,11 +52,10 @@ log = logging.getLogger(__name__)
 
 
 class Controller:
-    """Gives every node the metadata image, and on the active controller also changes it.
+    """Holds the metadata image on every node, and on the active controller also serves the requests that change it.
 
-    Open the metadata Raft group with `machine`, and pass it to `attach`. Every coroutine raises `ControllerError` if
-    the change was not made or its outcome is unknown. A controller that is not active gives NOT_CONTROLLER.
-    """
+    The server opens the metadata Raft group with the state machine `self.machine`, and passes the group to `attach`.
+    Coroutines raise `ControllerError` if a change failed or has an unknown outcome; NOT_CONTROLLER if not active."""
 
     def __init__(
         self,
@@ -100,12 +99,12 @@ class Controller:
 
     @property
     def is_active(self) -> bool:
-        """Whether this node leads the metadata group and has applied everything that was committed before."""
+        """Whether this node is the active controller: it leads the metadata log and has applied earlier commits."""
         return self._operations.is_active
 
     @property
     def active_controller_id(self) -> int | None:
-        """The node that leads the metadata group as far as known here, None for nobody."""
+        """The id of the active controller as far as this node knows, or None if it knows of none."""
         if self._log is None:
             return self.reported_leader_id
         return self.node_id if self.is_active else self._operations.leader_id
@@ -119,7 +118,7 @@ class Controller:
         return lambda topic: self._policy.topic_rules(image, topic)
 
     def subscribe(self, listener: ImageListener) -> None:
-        """Call `listener(delta, image)` with the current metadata and then on every change, but not before `open`."""
+        """Call `listener(delta, image)` with the current metadata and on every change, once this node has caught up."""
         self._publisher.subscribe(listener)
 
     # -- lifecycle
@@ -198,7 +197,7 @@ class Controller:
     async def alter_configs(
         self, alterations: Sequence[configs.ConfigAlteration], *, validate_only: bool = False
     ) -> list[configs.ConfigOutcome]:
-        """Replaces all configs of the resources."""
+        """Serve AlterConfigs, which replaces all dynamic configs of each resource."""
         return await self._run_or_try(
             lambda image: self._with_rules(image, configs.replace_configs(image, alterations, self._policy)),
             validate_only,
@@ -230,7 +229,7 @@ class Controller:
         return await self._membership.unregister(broker_id)
 
     def on_broker_lost(self, broker_id: int) -> None:
-        """Check on a broker whose connection broke. Does nothing unless this node is the active controller."""
+        """Have the active controller check whether a broker whose connection broke is down, and fence it if so."""
         if self.is_active:
             self._membership.on_broker_lost(broker_id)
 
@@ -298,7 +297,7 @@ class Controller:
     # -- running operations, and balancing leaders
 
     async def run(self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS) -> R:
-        """Run an operation and return its response once its records are committed (`OperationQueue.run`)."""
+        """Run a function from metadata image to records and response. Return the response once the records commit."""
         return await self._operations.run(operation, timeout_ms)
 
     async def _run_or_try(

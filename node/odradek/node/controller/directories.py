@@ -2,11 +2,11 @@
 
 A replica that is assigned to a directory which has failed in the meantime leaves the ISR.
 
-A broker assigns a replica to LOST when it has none of its data, such as after a disk was replaced. The replica leaves
-the ISR and the ELR until it has caught up, and the broker may name its new directory only once it has left them.
-Without the ELR feature an ISR cannot be empty: its last member stays, LOST and unable to lead, until another replica
-leads. The only replica of a partition goes on empty, because no other has more. A damaged replica that still has data
-is not accepted as LOST while it is the last one in the ISR and the ELR.
+A broker assigns a replica to the directory id LOST when it has none of its data, such as after a disk was replaced. The
+replica leaves the ISR and the ELR until it has caught up, and the broker may name its new directory only once it has
+left them. Without the ELR feature an ISR cannot be empty: its last member stays, LOST and unable to lead, until another
+replica leads. A partition's only replica continues with an empty log, because no copy exists. A corrupt replica that
+still has data is not accepted as LOST while it is the last one in the ISR and the ELR.
 
 Source: KIP-858.
 """
@@ -51,7 +51,7 @@ class AssignReplicas:
     broker_epoch: int
     assignments: Sequence[DirectoryAssignment]
     are_damaged: bool = False
-    """Whether the replicas are damaged, so that they still hold a part of their logs."""
+    """Whether the replicas are reported as LOST because of corruption, and so still hold a part of their logs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class AssignReplicasOutcome:
 def assign_replicas(
     image: MetadataImage, request: AssignReplicas, rules_of: RulesOf
 ) -> Steps[ControllerResult[AssignReplicasOutcome]]:
-    """Apply the assignments, with outcomes sorted by topic id and partition. The last one for a replica counts."""
+    """Serve AssignReplicasToDirs. Outcomes are sorted by topic id and partition; a replica's last assignment wins."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
         return ControllerResult([], AssignReplicasOutcome(ErrorCode.STALE_BROKER_EPOCH))
     eligible_brokers = EligibleBrokers.of(image)

@@ -46,7 +46,7 @@ class EffectiveConfigs:
     def __init__(self, static: NodeConfig) -> None:
         self._static = static
         self._current = self._previous = _ResolvedConfigs(None, None, static, {})
-        """Two results are cached, because long work keeps its old image while requests use the new one."""
+        """Two results are cached, because a long-running task keeps an old image while requests use the new one."""
         self._last_configs: object = None
 
     def node(self, image: MetadataImage) -> NodeConfig:
@@ -76,7 +76,6 @@ class EffectiveConfigs:
             return self._static
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
-        """Return the effective log configuration of a topic."""
         node = self.node(image)
         overrides = image.configs.get((ResourceType.TOPIC, topic))
         if overrides is None:
@@ -96,7 +95,7 @@ class EffectiveConfigs:
             self._current.log_configs[key] = config
         return config
 
-    # -- what the controller asks
+    # -- defaults and validation for the controller
 
     def topic_defaults(self, image: MetadataImage) -> TopicDefaults:
         node = self.node(image)
@@ -114,7 +113,6 @@ class EffectiveConfigs:
         return None
 
     def definition(self, resource_type: int, name: str) -> ConfigDefinition | None:
-        """The definition of a config of that kind of resource, None for an unknown name."""
         if resource_type == ResourceType.TOPIC:
             return topic_definitions().get(name)
         if resource_type == ResourceType.BROKER:
@@ -134,7 +132,7 @@ class EffectiveConfigs:
         configs: Mapping[str, str],
         changed: Iterable[str],
     ) -> str | None:
-        """Validate a resource's new configs and return the error message, or None. `changed`: those in the request."""
+        """Validate a resource's new configs; return the error message or None. `changed` names those in the request."""
         resource_type, name = resource
         try:
             if resource_type == ResourceType.TOPIC:

@@ -4,8 +4,8 @@
 
 The current leader stays if it may lead. Otherwise the first replica in assignment order is chosen from the ISR, then
 from the ELR; if both are empty, the last known leader; and last, only in an unclean election, any replica. A broker may
-lead if it is neither fenced nor shutting down and its replica's log directory is usable. Replicas whose directory takes
-no writes (a full disk) come after all others of the ISR and the ELR, even the current leader.
+lead if it is neither fenced nor shutting down and its replica's log directory is usable. A replica on a full or hanging
+disk, even the current leader, is chosen only if no other of the ISR and the ELR can lead.
 
 Members that leave an ISR which is then below `min.insync.replicas` become eligible leader replicas: they hold every
 committed record, because the high watermark does not move below that size. Without that feature (KIP-966) the last
@@ -64,7 +64,7 @@ class TopicRules(NamedTuple):
 
 
 RulesOf = Callable[[str], TopicRules]
-"""The rules of a topic by its name."""
+"""A function that returns a topic's election settings (minimum ISR size, unclean elections), given its name."""
 
 
 class PartitionTarget(NamedTuple):
@@ -83,7 +83,8 @@ _NO_TARGET: Final = PartitionTarget()
 
 
 class EligibleBrokers:
-    """Tells which brokers may lead or write, given the brokers and feature levels as they will be after a change."""
+    """Determines which brokers may become partition leaders, and whose log directories accept writes. The controller
+    builds it from the broker registrations and feature levels as they will be after the change that it is making."""
 
     def __init__(self, brokers: Mapping[int, BrokerImage], features: Mapping[str, int]) -> None:
         self._brokers = brokers
@@ -105,7 +106,7 @@ class EligibleBrokers:
         return broker_id in self._active and has_directory(self._brokers[broker_id], directory)
 
     def may_lead_partition(self, broker_id: int, partition: PartitionImage) -> bool:
-        """Whether the broker, which must be a replica of the partition, may lead it."""
+        """Whether the broker may lead the partition: it is not fenced or shutting down, and its replica is online."""
         if not partition.directories:
             return self.is_active(broker_id)
         return self.may_lead(broker_id, partition.directories[partition.replicas.index(broker_id)])
@@ -129,7 +130,7 @@ class EligibleBrokers:
 
 
 def has_directory(broker: BrokerImage, directory: bytes) -> bool:
-    """Whether a replica in this directory can be used."""
+    """Whether a replica in this log directory of the broker is online: the directory has not failed or been lost."""
     if directory in broker.directories or directory == UNASSIGNED_DIRECTORY:
         return True
     if directory == LOST_DIRECTORY:
@@ -145,7 +146,7 @@ def next_state(
     target: PartitionTarget = _NO_TARGET,
     election: ElectionType = ElectionType.CLEAN,
 ) -> PartitionImage:
-    """Move a partition to `target`, with an election if needed. Returns `before` itself if nothing changes."""
+    """Return a partition's state after the requested change and any election, or `before` itself if nothing changes."""
     replicas = before.replicas if target.replicas is None else target.replicas
     isr = before.isr if target.isr is None else target.isr
     adding = before.adding_replicas if target.adding is None else target.adding
@@ -157,7 +158,7 @@ def next_state(
             replicas, adding, removing = wanted, (), ()
             isr = tuple(broker for broker in isr if broker in wanted)
     if not isr and not eligible_brokers.uses_elr:
-        last = before.isr or before.eligible_leader_replicas  # the ELR: the feature is being switched off
+        last = before.isr or before.eligible_leader_replicas  # the ELR, if that feature is being disabled
         isr = tuple(broker for broker in last if broker in replicas)
     directories = before.directories
     if replicas != before.replicas or target.directories:
@@ -245,7 +246,7 @@ def change_partitions(
 def find_partitions(
     image: MetadataImage, is_wanted: Callable[[Ids, int, bool], bool]
 ) -> Steps[list[tuple[str, list[int]]]]:
-    """Return (topic, partition numbers) for the partitions whose `Layout` passes `is_wanted`, sorted by topic."""
+    """Return (topic, partition numbers), sorted by topic, where `is_wanted(replicas, leader, is_reassigning)`."""
     wanted = {layout for layout in image.layouts if is_wanted(*layout)}
     found: dict[str, list[int]] = {}
     for topic in image.topics_by_id.values() if wanted else ():

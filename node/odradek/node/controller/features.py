@@ -2,8 +2,8 @@
 
 A request succeeds or fails as a whole. Features that are not implemented (new group protocols) are unknown.
 
-A level also guarantees that every node can read what is written at it: new records and fields depend on one
-(CONTRIBUTING.md). So a level is raised only while all nodes answer and support it.
+New record types and fields are written only from a certain feature level on (CONTRIBUTING.md). Every node must be able
+to read them, so a level is raised only while all nodes are reachable and support it.
 
 Source: KIP-584, KIP-1022; Kafka 4.3 FeatureControlManager, for the outcomes; the levels are those of 4.3.
 """
@@ -35,10 +35,10 @@ KRAFT_VERSION: Final = "kraft.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 """From level 2 on, clients that can do so follow KIP-890's second protocol. Lower levels permit transactions too."""
 DATA_VERSION: Final = "odradek.data.version"
-"""The data format that nodes may write (`cluster/data_format`). Level 3 has transactions and compacted logs, level 4
-`metadata/tables`. Format 5 needs no level."""
+"""The feature whose level is the data format that nodes may write (`cluster/data_format`). Level 3 adds transactions
+and compacted logs, level 4 ACLs, users, tokens and quotas (`metadata/tables`). Format 5 does not depend on a level."""
 ACL_CHANGES_LEVEL: Final = 6
-"""From this level of the data format on, a record has only the ACLs that change, not all of their resource."""
+"""From this level of `odradek.data.version` on, a record lists only the changed ACLs of a resource, not all of them."""
 
 
 class FeatureRange(NamedTuple):
@@ -62,7 +62,6 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
 BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
     {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 6}
 )
-"""The feature levels of a new cluster."""
 
 
 def check_levels(levels: Mapping[str, int]) -> None:

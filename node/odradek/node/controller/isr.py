@@ -1,12 +1,12 @@
 """Validates and applies the ISR changes that partition leaders propose with AlterPartition.
 
-Epochs newer than the controller's mean that the controller is behind; older ones, that the leader is. A replica may be
-in the ISR only while its broker is registered with the epoch that the leader saw, and is neither fenced nor shutting
-down (KIP-841, KIP-903). It joins only if its log directory is usable, because it could not lead otherwise (KIP-858).
-While that directory takes no writes, it joins only an ISR in which no member can write. An ISR that has all target
-replicas of a reassignment completes the reassignment in the same entry.
+A proposal with newer epochs than the controller's gets NOT_CONTROLLER, and one with older epochs is stale. A replica
+may be in the ISR only while its broker is registered with the epoch that the leader saw, and is neither fenced nor
+shutting down (KIP-841, KIP-903). It joins only if its log directory is usable, because it could not lead otherwise
+(KIP-858). While that directory is full or hangs, it joins only an ISR in which no member can write. An ISR that has all
+target replicas of a reassignment completes the reassignment in the same entry.
 
-Source: protocol notes 4.3; Kafka 4.3 ReplicationControlManager.alterPartition, for the order of the checks.
+Source: Kafka 4.3 ReplicationControlManager.alterPartition, for the order of the checks.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def alter_partitions(
         target = PartitionTarget(isr=before.isr if set(isr) == set(before.isr) else isr)
         after = next_state(before, eligible_brokers, rules_of(topic.name), target)
         changes.add(*key, before, after)
-        # The proposal completed a reassignment that removed replicas: the epoch is new, and perhaps the leader.
+        # The proposal completed a reassignment that removed replicas, which bumps the leader epoch.
         if after.leader_epoch != before.leader_epoch:
             outcomes.append(IsrChangeOutcome(*key, ErrorCode.NEW_LEADER_ELECTED))
         else:
@@ -151,7 +151,7 @@ def _error(
         return ErrorCode.INVALID_REQUEST
     if partition.leader not in members:
         return ErrorCode.INVALID_REQUEST
-    if proposal.leader_recovery_state == RECOVERING:  # no partition here is ever recovering
+    if proposal.leader_recovery_state == RECOVERING:  # this controller never sets that state
         return ErrorCode.INVALID_REQUEST
     if not all(_is_eligible(image, partition, member) for member in proposal.new_isr):
         return ErrorCode.INELIGIBLE_REPLICA

@@ -1,8 +1,8 @@
 """Handles broker registrations and heartbeats on the active controller, and fences brokers that are gone.
 
-A heartbeat that changes nothing is answered from the image, and all others are urgent operations. ISR changes that a
-heartbeat only triggers run in tasks, because the broker's lease waits for the response. No response renews a lease
-while an operation that fences the broker is queued, being evaluated or in flight.
+A heartbeat that changes nothing is answered from the image; others are written ahead of ordinary metadata changes. The
+response renews the broker's lease (its time-limited right to act as partition leader), so follow-up ISR changes run in
+background tasks. No response renews a lease while a change that fences the broker is queued or being written.
 
 A broker is fenced when its session expires, when its connection breaks and its listener refuses a new one (a probe), or
 when its connection ends after a controlled shutdown. A new active controller probes all brokers once, because it cannot
@@ -50,7 +50,7 @@ class _PendingTakeover(NamedTuple):
 
 
 class BrokerMembership:
-    """Owns the broker sessions, their timer, and the tasks that probe and fence. `brokers` makes the records."""
+    """Tracks on the active controller which brokers are alive, by their heartbeat sessions, and fences the others."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class BrokerMembership:
     # -- leadership
 
     def begin(self) -> None:
-        """Give every unfenced broker a fresh session and probe it, because this controller has become active."""
+        """On becoming the active controller, give every unfenced broker a fresh session and test its listener."""
         self.end()
         if self.settings.is_alone:
             return
@@ -105,7 +105,7 @@ class BrokerMembership:
             if not takeover.over.done():
                 takeover.over.set_exception(not_controller())
 
-    # -- what brokers ask
+    # -- requests from brokers
 
     async def register(self, registration: Registration) -> RegistrationOutcome:
         """Register a broker and open its session. Raises `ControllerError`."""
@@ -174,7 +174,7 @@ class BrokerMembership:
         if heartbeat.want_shut_down and broker.is_active:
             if broker_id not in self._leaving or self._leaving[broker_id].done():
                 self._leaving[broker_id] = self._start(self._shut_down(broker, heartbeat, session))
-            # The entry may take longer than a lease, and the broker leads until it is applied.
+            # Committing the shutdown may take longer than the broker's lease, and it leads until then.
             await asyncio.wait([self._leaving[broker_id]], timeout=self.settings.heartbeat_interval_ms / 1000)
             heartbeat = replace(heartbeat, want_shut_down=False, want_fence=False)
         while True:
@@ -202,7 +202,7 @@ class BrokerMembership:
         knows_of_fence = session.fence_index is not None and heartbeat.metadata_offset >= session.fence_index
 
         def asked(image: MetadataImage) -> BrokerHeartbeat:
-            """Keep a broker fenced until it has applied its fence, because until then it believes that it leads."""
+            """Keep a broker fenced until it has seen that in the metadata: until then it thinks that it leads."""
             is_early = image.brokers.get(broker_id, broker).fenced and not knows_of_fence
             return replace(heartbeat, want_fence=True) if is_early else heartbeat
 
@@ -221,7 +221,7 @@ class BrokerMembership:
     async def _shut_down(
         self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: BrokerSession
     ) -> None:
-        with suppress(ControllerError):  # the next heartbeat asks again
+        with suppress(ControllerError):  # the next heartbeat retries the shutdown
             await self._outcome(broker, heartbeat, session)
 
     def _warn_of_shared_addresses(self, broker: BrokerImage) -> None:
@@ -248,7 +248,7 @@ class BrokerMembership:
         return outcome
 
     def on_broker_lost(self, broker_id: int) -> None:
-        """Probe a broker whose connection broke, or fence it at once if it was allowed to shut down."""
+        """Fence a broker whose connection broke, if it was allowed to shut down or refuses a new connection."""
         session = self._sessions.get(broker_id)
         broker = self._state.image.brokers.get(broker_id)
         if session is None or broker is None or session.epoch != broker.epoch:
@@ -265,7 +265,7 @@ class BrokerMembership:
     # -- helpers
 
     def _note_state(self, broker_id: int, session: BrokerSession) -> None:
-        """Note the log indexes that must be applied before this broker may shut down or be unfenced."""
+        """Record the log index at which the broker began to shut down or was fenced, to check later who has seen it."""
         image = self._state.image
         broker = image.brokers.get(broker_id)
         if broker is None:
@@ -310,7 +310,7 @@ class BrokerMembership:
             now_ms = await over  # the timer's time, which may be a little ahead of the clock
 
     def _resume_takeovers(self, broker_id: int | None, now_ms: int | None = None) -> None:
-        """Wake the registrations that wait for news of `broker_id`, and those whose wait has ended by `now_ms`."""
+        """Wake the registrations that wait to take over `broker_id`, and all whose wait has ended by `now_ms`."""
         waiting: list[_PendingTakeover] = []
         for takeover in self._takeovers:
             is_over = takeover.broker_id == broker_id or (now_ms is not None and takeover.until_ms <= now_ms)
@@ -321,7 +321,7 @@ class BrokerMembership:
         self._takeovers = waiting
 
     def _note_unheard(self, image: MetadataImage) -> None:
-        """Note that ISR shrinks may be deferred, if this controller has not heard from every active broker yet."""
+        """Remember to shrink ISRs later, if some active broker has not contacted this controller yet."""
         heard = self._sessions.heard()
         if any(broker.broker_id not in heard for broker in image.brokers.values() if broker.is_active):
             self._has_deferred_shrinks = True
@@ -364,8 +364,8 @@ class BrokerMembership:
             if broker is not None and broker.epoch == epoch and not broker.fenced:
                 self._start(self._fence(broker_id, epoch, None))
             else:
-                # Keep watching, because an entry in flight may unfence the broker. An urgent operation at each expiry
-                # would starve long ordinary ones.
+                # Keep the session, because an entry in flight may unfence the broker. Queuing a fence at each expiry
+                # would interrupt long metadata changes so often that they never finish.
                 self._sessions.watch(broker_id, now_ms)
         deadlines = [takeover.until_ms for takeover in self._takeovers]
         session_ms = self._sessions.next_deadline_ms()

@@ -1,12 +1,13 @@
 """Serializes the controller's operations, and writes their records to the metadata log one entry at a time.
 
-Operations that arrive while an entry is in flight wait. Then each is evaluated against the image that the earlier ones
-will produce, so no two can create the same topic, and their records share one entry and one fsync. A response leaves
-only after the entry is committed and applied here, so its receiver finds the change in the image.
+An operation is a function from the metadata image to records. Those that arrive during a write wait. Then each is
+evaluated against the image that the earlier ones will produce, so no two can create the same topic, and their records
+share one entry and one fsync. A response leaves only after the entry is committed and applied here, so its receiver
+finds the change in the image.
 
-A long operation is evaluated in steps, while no entry is in flight and the image stays the same. Urgent operations (a
-broker comes or goes) run first, and share no entry with ordinary ones. They interrupt an ordinary operation, which is
-pure and starts again on the next image.
+A long operation yields to the event loop, but the image stays the same meanwhile. Urgent operations (broker
+registration, heartbeat, fencing) run first, in entries of their own. They interrupt an ordinary operation, which has no
+side effects and starts again on the next image.
 """
 
 from __future__ import annotations
@@ -30,11 +31,11 @@ from odradek.raft.ports import ProposalQueueFullError, ProposalTooLargeError, Ra
 R = TypeVar("R")
 
 ENTRY_BYTES_ENOUGH: Final = 1024 * 1024
-"""An entry of this size takes no further operation. One operation is never split."""
+"""No further operation is added to a log entry of this size. One operation is never split across entries."""
 ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 """An entry of several operations has at most so many bytes."""
 _FREED_AT_ONCE_BYTES: Final = 32 * 1024
-"""The records of a larger entry are freed in steps."""
+"""The record objects of a larger log entry are freed a few at a time, so as not to block the event loop."""
 WAITING_OPERATIONS_MAX: Final = 10_000
 TIMEOUT_MS: Final = 60_000
 
@@ -93,7 +94,6 @@ class OperationQueue:
         return None if self._log is None else self._log.leader_id
 
     def require_active(self) -> None:
-        """Raises `ControllerError` where this node does not lead."""
         if not self.is_active:
             raise not_controller()
 
@@ -153,7 +153,7 @@ class OperationQueue:
         _fail(failed, not_controller())
 
     def _drain(self) -> None:
-        """Starts the next entry unless one is being made or in flight."""
+        """Start to build the next log entry from the queued operations, unless one is being built or committed."""
         if not self._in_flight and (self._building is None or self._building.done()):
             self._building = slices.spawn(self._propose_next())
         if self._urgent and self._building is not None:
@@ -213,7 +213,7 @@ class OperationQueue:
     def _evaluate(
         self, operation: Operation[R], image: MetadataImage, unseen: Sequence[Record]
     ) -> Steps[tuple[MetadataImage, ControllerResult[R], bytearray]]:
-        """Run an operation on `image` plus the `unseen` records. Return that image, the result, and its bytes."""
+        """Run an operation on `image` with the uncommitted records `unseen`. Return that image, result and encoding."""
         if unseen:
             image = yield from self._machine.preview(image, unseen)
         result = operation(image)

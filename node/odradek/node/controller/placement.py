@@ -5,7 +5,7 @@ go to the broker with less load in the whole cluster, so that many small topics 
 racks as possible. A broker that is fenced or shutting down is chosen only when there are too few active ones, and never
 as the preferred leader.
 
-Brokers without a rack share one rack. Equal placements share one tuple.
+Brokers without a rack share one rack. Partitions with equal replica lists share one tuple, to save memory.
 Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
 """
 
@@ -26,9 +26,8 @@ class PlacementError(Exception):
 
 _STEPS_MIN: Final = 100
 _STEPS_MAX: Final = 500
-"""Bounds on how many partitions of a new topic are placed one by one before the pattern repeats. The minimum gives
-variety, and the maximum is for racks that never come out even.
-"""
+"""Bounds on how many partitions of a new topic are placed one by one; the remaining ones repeat that pattern. The
+minimum gives varied replica lists, and the maximum ends the search where unequal racks allow no even spread."""
 
 
 class BrokerLoad:
@@ -133,7 +132,7 @@ class _ReplicaPlacer:
         rack, number = broker.rack, broker.broker_id
         size = self._sizes.get(rack, 1)
         led, led_in_cluster = self._led(broker)
-        # A broker that leads little is put together with others that lead much, so that it will lead.
+        # Pick the broker with the fewest leaderships first, then those with the most, so that the first one leads.
         sign = -1 if chosen else 1
         return (
             not broker.is_active,

@@ -18,7 +18,7 @@ _PRODUCER_ID_MAX: Final = 2**63 - 1
 
 
 def allocate_block(image: MetadataImage, broker_id: int, count: int) -> ControllerResult[int]:
-    """Gives `count` ids to the broker; the response is the first of them."""
+    """Allocate the next `count` producer ids to the broker. The response is the first of them."""
     first = image.next_producer_id
     assert count > 0 and first <= _PRODUCER_ID_MAX - count, (first, count)
     return ControllerResult([ProducerIdsRecord(broker_id=broker_id, next_producer_id=first + count)], first)
@@ -36,7 +36,7 @@ class ProducerIdBlock:
 def allocate_for(
     image: MetadataImage, broker_id: int, broker_epoch: int
 ) -> ControllerResult[ProducerIdBlock]:
-    """Gives a block to a broker, which must be registered with this epoch. A controller asks as broker -1."""
+    """Serve AllocateProducerIds, after checking the broker epoch. A controller-only node sends broker id -1."""
     if broker_id >= 0 and broker_epoch_error(image, broker_id, broker_epoch) is not None:
         return ControllerResult([], ProducerIdBlock(ErrorCode.STALE_BROKER_EPOCH))
     given = allocate_block(image, broker_id, PRODUCER_IDS_PER_BLOCK)

@@ -71,7 +71,7 @@ def alter_reassignments(
     *,
     allow_replication_factor_change: bool = True,
 ) -> Steps[ControllerResult[list[ReassignmentOutcome]]]:
-    """Start or cancel each reassignment. Outcomes are by topic as requested, then by partition; duplicates fail."""
+    """Serve AlterPartitionReassignments. Outcomes are sorted by partition within each topic; duplicates fail."""
     eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     outcomes: list[ReassignmentOutcome] = []
@@ -154,7 +154,7 @@ def _check_wanted(
 
 
 def _original(partition: PartitionImage) -> Ids:
-    """The replicas before the reassignment that is under way, if any."""
+    """Return the replicas that the partition had before its ongoing reassignment, if it has one."""
     return tuple(broker for broker in partition.replicas if broker not in partition.adding_replicas)
 
 

@@ -1,12 +1,12 @@
-"""Tracks the heartbeat sessions of brokers in the memory of the active controller. Time is an argument.
+"""Tracks the heartbeat sessions of brokers in the memory of the active controller. The caller passes the time in.
 
 After a confirmed heartbeat, a broker may act as a leader for the length of its lease, which it chooses and reports in
 each heartbeat. Its session lasts for this controller's timeout, and at least as long as that lease. So no other broker
 is elected while this one may still acknowledge writes, whatever the settings of the two nodes are.
 
-A new active controller gives every broker a fresh session. That also covers a lease that the previous controller has
-just renewed: it did so only while a quorum still followed it, so before this election, and only after the lease's
-length was committed to the metadata. A broker of a release that reports no lease gets this controller's timeout.
+A new active controller gives every broker a fresh session. That session outlasts any lease from the previous
+controller, which renewed leases only before this election (a quorum confirmed each), and only for a length that is
+stored in the metadata. An older broker that reports no lease gets this controller's timeout.
 
 A new process with a registered broker id takes over at once if the old one's session has expired, it was allowed to
 shut down, this controller has not heard from it, or its connection is gone. Otherwise the new process waits two
@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final
 
 TAKEOVER_HEARTBEATS: Final = 2
-"""A broker counts as dead after so many silent heartbeat intervals while another process asks for its id."""
+"""A new process may take over a broker id after the registered one has missed this many heartbeats."""
 GRACE_HEARTBEATS: Final = 2
 """After the controller's process was paused, brokers have so many heartbeat intervals before a session expires."""
 
@@ -42,7 +42,7 @@ class BrokerSession:
     fence_index: int | None = None
     """While the broker is fenced: a log index at or after the entry that fenced it."""
     unwritable_checked_at: tuple[int, frozenset[int]] | None = None
-    """The log index and the brokers heard from, when its unwritable replicas were last checked for a replacement."""
+    """The log index and the set of live brokers at the last attempt to remove its unwritable replicas from ISRs."""
     is_shutdown_granted: bool = False
     is_being_fenced: bool = False
     takeover: tuple[bytes, int] | None = None
@@ -55,7 +55,7 @@ class BrokerSession:
 
 @dataclass(frozen=True, slots=True)
 class TakeoverDecision:
-    """Says whether a new process may take over a broker id. With `retry_ms`, ask again then or after a heartbeat."""
+    """Says whether a new process may take over a broker id. If `retry_ms` is set, that is undecided until then."""
 
     is_granted: bool
     retry_ms: int | None = None
@@ -68,7 +68,7 @@ class BrokerSessions:
         self._timeout_ms = timeout_ms
         self._heartbeat_ms = heartbeat_ms
         self._by_broker: dict[int, BrokerSession] = {}
-        self._heap: list[tuple[int, int]] = []  # (deadline, broker); may be out of date, then it is put back
+        self._heap: list[tuple[int, int]] = []  # (deadline, broker); a stale entry is pushed again
 
     def __len__(self) -> int:
         return len(self._by_broker)
@@ -87,7 +87,7 @@ class BrokerSessions:
         self._heap.clear()
 
     def open(self, broker_id: int, epoch: int, now_ms: int) -> None:
-        """Start the session of a newly registered broker. It counts as heard from, is fenced, and has no lease."""
+        """Start the session of a newly registered broker. The registration counts as its first contact."""
         session = BrokerSession(epoch, now_ms + self._timeout_ms, heard_ms=now_ms)
         self._put(broker_id, session)
 
@@ -109,7 +109,7 @@ class BrokerSessions:
         return session
 
     def heard(self) -> frozenset[int]:
-        """Return the brokers that this controller has heard from, and whose connection has not broken since."""
+        """Return the brokers that have contacted this controller, and whose connection has not broken since."""
         return frozenset(
             broker_id
             for broker_id, session in self._by_broker.items()
@@ -117,7 +117,7 @@ class BrokerSessions:
         )
 
     def next_deadline_ms(self) -> int | None:
-        """When the next session lapses, if nothing more is heard."""
+        """Return when the next broker session expires unless a heartbeat arrives, or None without sessions."""
         while self._heap:
             deadline_ms, broker_id = self._heap[0]
             session = self._by_broker.get(broker_id)

@@ -12,7 +12,7 @@ HEARTBEATS_PER_SESSION: Final = 3
 
 
 def heartbeat_interval_ms(config: NodeConfig) -> int:
-    """`broker.heartbeat.interval.ms`, or less where that is too long for `broker.session.timeout.ms`."""
+    """Return `broker.heartbeat.interval.ms`, capped at a third of `broker.session.timeout.ms`."""
     longest_ms = max(1, config.broker_session_timeout_ms // HEARTBEATS_PER_SESSION)
     return min(config.broker_heartbeat_interval_ms, longest_ms)
 

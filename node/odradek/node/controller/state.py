@@ -2,9 +2,9 @@
 
 Every node runs this state machine. A snapshot consists of the records that rebuild the image.
 
-Invariants: entries are applied in index order, each once; the image after a snapshot and the entries behind
-it equals the image of those who applied every entry; a snapshot of the same image has the same bytes; a level of a
-feature that this release does not support stops the node, before it meets what the other nodes write at that level.
+Invariants: entries are applied in index order, each once; a snapshot plus the later entries gives the same image as the
+whole log; equal images give equal snapshot bytes; a feature level that this release does not support stops the node,
+before it reads any record that needs that level.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from odradek.node.metadata.records import (
 from odradek.node.metadata.tables import NO_SCRAM_USER, TABLES
 
 _PARTITIONS_PER_RECORD: Final = 2_000
-"""Limits a topic's records in a snapshot, because a node of an earlier release replays a record without a pause."""
+"""A snapshot splits larger topics into several records: older releases block the event loop while they replay one."""
 
 # The cost of replaying the log at a start is counted in bytes of entries. Such a byte takes about 0.4 µs.
 _COST_OF_ENTRY: Final = 100
@@ -61,7 +61,7 @@ class MetadataState:
 
     @property
     def is_snapshot_due(self) -> bool:
-        """Whether replaying the entries since the last snapshot would slow a start. Raft counts only their bytes."""
+        """Whether replaying the entries since the last snapshot would slow a start; Raft's own limit is only bytes."""
         return self._replay_cost > max(
             _REPLAY_COST_MAX, _REPLAY_COST_PER_PARTITION * self.image.partition_count
         )
@@ -75,7 +75,7 @@ class MetadataState:
         return (yield from delta.build(image.applied_index))
 
     def apply(self, index: int, data: bytes) -> Steps[None]:
-        """Apply a committed entry in steps. The image changes only in the last step."""
+        """Apply a committed log entry, yielding to the event loop. The image is replaced only at the end."""
         assert index > self.image.applied_index, f"entry {index} applied after {self.image.applied_index}"
         delta = MetadataDelta(self.image, self._interned)
         yield from read_records(data, lambda record: delta.replay(record, index))
@@ -87,12 +87,12 @@ class MetadataState:
         self._publish(delta, self.image)
 
     def snapshot(self) -> Iterator[bytes]:
-        """The records of the present image as one frame, in pieces."""
+        """Encode the current metadata image as a snapshot, and return its bytes in chunks."""
         self._replay_cost = 0
         return snapshot_of(self.image)
 
     def restore(self, data: bytes) -> Steps[None]:
-        """Load a snapshot in steps. Its image replaces the current one in the last step."""
+        """Load a snapshot, yielding to the event loop. Its image replaces the current one only at the end."""
         loaded = MetadataDelta(EMPTY_IMAGE, self._interned)
         yield from read_records(data, lambda record: loaded.replay(record, loaded.snapshot_index))
         assert loaded.snapshot_index >= 0, "a metadata snapshot lacks its SnapshotRecord"
@@ -108,7 +108,7 @@ class MetadataState:
 
 
 def snapshot_of(image: MetadataImage) -> Iterator[bytes]:
-    """Encode an image as a snapshot. Yields the bytes of each step, which may be empty."""
+    """Encode an image as a snapshot, in chunks. A chunk may be empty, which only lets the event loop run."""
     frame = bytearray(EMPTY_FRAME)
     for _ in _append_image(frame, image):
         yield bytes(frame)
@@ -117,7 +117,7 @@ def snapshot_of(image: MetadataImage) -> Iterator[bytes]:
 
 
 def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
-    """The records that build `image` from nothing, in an order that depends on the image alone."""
+    """Append the records that rebuild `image` to the snapshot buffer `frame`, in a deterministic order."""
     head: list[Record] = [SnapshotRecord(applied_index=image.applied_index)]
     if image.cluster_id:
         head.append(ClusterRecord(cluster_id=image.cluster_id))

@@ -41,7 +41,7 @@ from odradek.proto.kafka.errors import ErrorCode
 PARTITIONS_PER_REQUEST_MAX: Final = 10_000
 
 Assignments = Sequence[tuple[int, Sequence[int]]]
-"""(partition index, broker ids) pairs in the order of the request."""
+"""A manual replica assignment: (partition index, broker ids) pairs in the order of the request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,10 +131,8 @@ def create_topics(
 def delete_topics(
     image: MetadataImage, names: Sequence[str], topic_ids: Sequence[bytes]
 ) -> Steps[ControllerResult[list[TopicOutcome]]]:
-    """Deletes by name and by id; one outcome per distinct name and id, in the order names, ids.
-
-    A topic that is named twice, by whatever means, is not deleted.
-    """
+    """Serve DeleteTopics, with one outcome per distinct name and then one per distinct id. A topic that the request
+    lists twice, by name or by id, is not deleted."""
     found: list[tuple[str | None, bytes, TopicImage | None]] = []
     for name in dict.fromkeys(names):
         yield
@@ -172,7 +170,7 @@ def delete_topics(
 def create_partitions(
     image: MetadataImage, topics: Sequence[NewPartitions], random: Random
 ) -> Steps[ControllerResult[list[TopicOutcome]]]:
-    """Grows topics; one outcome per distinct name, in the order of the request."""
+    """Serve CreatePartitions, with one outcome per distinct topic name, in the order of the request."""
     repeated = yield from _repeated(topic.name for topic in topics)
     records: list[Record] = []
     outcomes: list[TopicOutcome] = []
@@ -196,7 +194,7 @@ def create_partitions(
 
 
 def new_topic_id(random: Random) -> bytes:
-    """A random (version 4) id. Its text form never starts with '-', which tools would read as an option."""
+    """Return a random topic id. Its base64 form never starts with '-', which tools would read as an option."""
     while True:
         raw = bytearray(random.randbytes(16))
         raw[6] = raw[6] & 0x0F | 0x40
@@ -413,7 +411,7 @@ def _runs(image: MetadataImage, placements: Sequence[tuple[int, ...]]) -> Steps[
 
 
 def _directory(image: MetadataImage, broker_id: int) -> bytes:
-    """Return a broker's only log directory, or the zero id, which lets a broker with several choose."""
+    """Return the id of a broker's only log directory, or the zero id (unassigned), so that the broker chooses one."""
     directories = image.brokers[broker_id].directories
     return directories[0] if len(directories) == 1 else bytes(16)
 

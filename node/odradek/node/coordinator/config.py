@@ -26,7 +26,7 @@ _FIELDS: Final = {
 
 
 class CoordinatorConfig:
-    """The coordinator settings that all shards of a node share. Call `follow` to fill them before the first use."""
+    """The coordinator settings that all shards of a node share. They are unset until the first call of `follow`."""
 
     min_session_timeout_ms: int
     max_session_timeout_ms: int

@@ -1,4 +1,4 @@
-"""Chooses when the coordinator shards of a starting node load their state. They vote and replicate before that.
+"""Chooses when the coordinator shards of a starting node load their state. Their Raft groups run before that.
 
 Small shards load at once, so the first client finds its coordinator ready. Large ones wait until the node serves its
 partitions. The entries and snapshots that a restarted node receives from the leaders count towards the size.
@@ -14,14 +14,14 @@ from odradek.raft.core.messages import AppendRequest, Message, SnapshotChunk
 from odradek.raft.group import RaftGroup
 
 WAIT_S_MAX: Final = 10.0
-"""Shards load after this time even if the node cannot join: until then they take no snapshots and change no voters."""
+"""Shards load after this time even if the node cannot join its cluster, because snapshots and voter changes need it."""
 
 
 class ShardLoading:
     """Defers loading the coordinator shards at a node's start if together they hold more than `small_bytes`."""
 
     def __init__(self, shards: Sequence[RaftGroup], small_bytes: int) -> None:
-        """Raises ApplyError or LaterReleaseError if a small shard rejects its snapshot."""
+        """Load the shards at once if they are small. Raises ApplyError or LaterReleaseError for a bad snapshot."""
         self._shards = {group.group_id: group for group in shards}
         self._left_bytes = small_bytes - sum(map(_stored_bytes, shards))
         self._is_starting = True

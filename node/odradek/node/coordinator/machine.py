@@ -3,10 +3,9 @@
 A machine has two kinds of state. The *replicated state* results from its committed records, and is equal on every
 replica. The *leader state* exists only on the leader: parked requests, deadlines, and changes not yet committed.
 
-A command is a further method, `name(command, token, now) -> Result`: see `CoordinatorRuntime.write`. A result may
-hold records of other machines of the shard. They commit in one entry, and the other machine sees its own in `apply`.
-A large command is a generator that returns its result. Other commands run between its steps, so it changes the leader
-state only in the last one.
+Each kind of request has a command method, `name(command, token, now)`, which returns records and responses. It may
+include records for other state machines of the shard, which commit in the same entry. A large command is a generator
+that yields to the event loop. Other commands run meanwhile, so it changes the leader state only after its last yield.
 """
 
 from __future__ import annotations
@@ -23,34 +22,33 @@ from odradek.proto.kafka.schema import Message
 
 
 class Machine(ABC):
-    """A state machine in a coordinator shard. The runtime calls the `on_` methods only between `lead` and `resign`."""
+    """A state machine in a coordinator shard. Its `on_` methods are called only while this node leads the shard."""
 
     RECORD_TYPES: ClassVar[Sequence[type[Message]]]
-    """The records that this machine applies. The `key` of each is stored, and unique among all machines."""
+    """The record classes that this state machine applies. Their type numbers (`key`) are unique in the shard."""
 
     @abstractmethod
     def apply(self, record: Message) -> Steps[None] | None:
         """Apply a committed record. The replicated state must depend on nothing else, not even the metadata image.
 
-        Long work is returned as steps. Commands run between them, and must not see a part of the record."""
+        For a large record, return a generator. Commands run between its yields and must not see it half applied."""
 
     @abstractmethod
     def snapshot(self) -> Iterator[bytes]:
-        """Return the records that rebuild the replicated state as it is at this call, whatever is applied later.
-
-        The pieces are made by `records.encode_pieces`. The event loop may run between two of them."""
+        """Return the encoded records that rebuild the replicated state as it is at this call, in chunks. Further
+        records may be applied while the caller iterates, and must not change the chunks."""
 
     def discard(self) -> Steps[None]:
-        """Free the replicated state, after a snapshot has replaced this machine."""
+        """Free the replicated state bit by bit, after this state machine was replaced by one loaded from a snapshot."""
         yield from ()
 
     @abstractmethod
     def lead(self, clock: Callable[[], MachineContext]) -> Steps[Result[None]]:
-        """Build the leader state. Everything that earlier leaders committed is applied."""
+        """Build the leader-only state when this node starts to lead the shard. All earlier commits are applied."""
 
     @abstractmethod
     def resign(self) -> Iterable[None]:
-        """Drop the leader state at once, and return the steps that free it. The runtime answers parked requests."""
+        """Drop the leader-only state, and return a generator that frees it. The runtime answers parked requests."""
 
     @property
     @abstractmethod
@@ -59,21 +57,19 @@ class Machine(ABC):
 
     @abstractmethod
     def on_deadline(self, now: MachineContext) -> Result[None]:
-        """Do one step of the work that is due. The runtime calls again while `next_deadline_ms` is in the past."""
+        """Handle a part of the expired timers. The runtime calls again while `next_deadline_ms` is in the past."""
 
     def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
-        """The metadata has changed. `now.image` is the image after `delta`."""
+        """React to a change of the cluster's metadata. `now.image` already includes `delta`."""
         return Result()
 
     def on_committed(self, stored: object, now: MachineContext) -> Result[None]:
-        """Take one value of `Result.then`, after the records of that result are committed and applied."""
+        """Continue a command once its records are committed and applied. `stored` is what it put in `Result.then`."""
         raise AssertionError(f"{type(self).__name__} does not expect {stored!r}")
 
     def on_refused(
         self, result: Result[object], error: ErrorCode, now: MachineContext
     ) -> Result[None] | None:
-        """Undo a result whose records the log rejected. The runtime answers its replies with `error`.
-
-        None: it cannot be undone, so all machines of the shard resign and lead again.
-        """
+        """Undo a command whose records the Raft log rejected. The runtime answers its requests with `error`. Return
+        None if that is impossible: the shard then rebuilds its leader-only state from the committed records."""
         return None

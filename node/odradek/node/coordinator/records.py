@@ -4,10 +4,10 @@ An entry is a sequence of records that take effect together:
 
     int8 layout (0), then per record: int16 type, int16 version, int32 size, body
 
-The type is the `key` of the record's class. The body is written by the same codec as Kafka's messages, so a field
-that comes later is a new version, or a tagged field of this one. A new type or version is written only at a level of
-a feature that every node supports (`controller/features`). Types 5 to 8 need level 3 of `odradek.data.version`: the
-first of them follows an InitProducerId, which checks the level.
+The type is the `key` of the record's class. The body is written by the same codec as Kafka's messages, so a new field
+needs a new version or a tag. A new type or version is written only at a level of a feature that every node supports
+(`controller/features`). The records of transactions (types 5 to 8) need level 3 of `odradek.data.version`, which
+InitProducerId checks before any is written.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
 
 
 def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
-    """Encode records for a snapshot, one piece each, without the layout byte. Large ones yield empty pieces too."""
+    """Encode records for a snapshot, one chunk each, without a header. Empty chunks let the event loop run."""
     for record in records:
         steps = encode_entry_steps((record,))
         try:
@@ -73,7 +73,7 @@ def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
 def replay_entry(
     data: bytes, types: RecordTypes, apply: Callable[[Message], Steps[None] | None]
 ) -> Steps[None]:
-    """Give each record to `apply`. Raises LaterReleaseError, CorruptEntryError, or the codec's DecodeError."""
+    """Decode a log entry and `apply` each record. Raises LaterReleaseError, CorruptEntryError or DecodeError."""
     if not data:
         raise CorruptEntryError("entry without a byte")
     if data[0] != LAYOUT:

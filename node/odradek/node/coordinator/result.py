@@ -1,7 +1,7 @@
 """Defines what a coordinator's state machine receives with a command, and what it returns.
 
-A request that has to wait, such as a JoinGroup during a rebalance, is a `Token` that the machine keeps. Its response
-appears in the `replies` of the command or deadline that ends the wait.
+A request that has to wait, such as a JoinGroup during a rebalance, is identified by a token, which the state machine
+keeps. The later command or timer that ends the wait returns the response with that token.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ class MachineContext(NamedTuple):
     image: MetadataImage
     """The metadata. It is empty until a starting node has caught up with the log, and a shard may lead before that."""
     deleted_topics: Mapping[bytes, str] = MappingProxyType({})
-    """Names by id of the latest topics that this node saw deleted. Unlike `image`, it stays current during a pause.
-    A topic that is merely missing in `image` may be newer than the image."""
+    """The recently deleted topics, as names by id. A topic that is merely missing in `image` may instead be newer than
+    that image. Unlike `image`, this map also shows deletions that happen while a command yields to the event loop."""
 
 
 class TokenReply(NamedTuple):

@@ -5,11 +5,11 @@ leader that has not applied all earlier commits answers COORDINATOR_LOAD_IN_PROG
 
 Invariants:
 1. A response leaves only after the records made with it are committed and applied here.
-2. Every `Deferred` is resolved exactly once, with NOT_COORDINATOR when leadership is lost. Its records may still
+2. Every request is answered exactly once, with NOT_COORDINATOR when leadership is lost. Its records may still
     commit, so the client's retry must be harmless.
 3. If the log fails, the leader state is dropped and rebuilt from the committed records. An entry that the log merely
     refuses fails only the requests that wait for it.
-4. Entries are proposed in the order in which their results were made, even if one is encoded in slices.
+4. Entries are proposed in the order in which their results were made, even if encoding one yields to the event loop.
 
 Source: Kafka's `CoordinatorRuntime`, for the idea.
 """
@@ -50,10 +50,10 @@ Operation = Callable[[M, C, Token, MachineContext], Result[R] | Steps[Result[R]]
 
 _CACHED_KEY_LENGTH_MAX: Final = 255
 _ANSWERS_AT_ONCE: Final = 8
-"""A larger number of responses is sent in slices, because each is encoded and written to a socket."""
+"""More responses than this are sent with yields to the event loop, because each is encoded and written to a socket."""
 _READS_AFTER_RESIGNING_MS: Final = 1_000
-"""A former leader confirms reads for so long. librdkafka does not repeat the OffsetFetch for a new assignment after
-NOT_COORDINATOR, and then never reads these partitions (confluentinc/librdkafka#5586)."""
+"""A former leader still serves reads for this long. librdkafka does not repeat the OffsetFetch for a new assignment
+after NOT_COORDINATOR, and then never reads these partitions (confluentinc/librdkafka#5586)."""
 _READ_RETRY_S: Final = 0.02
 _DELETED_TOPICS_KEPT: Final = 20_000
 """How many deleted topics are remembered, besides those of the latest deletion. They take about 4 MB."""
@@ -79,14 +79,14 @@ def shard_of(key: str, shards: int) -> int:
 
 
 def _replayer(machines: Sequence[Machine]) -> Callable[[bytes], Steps[None]]:
-    """A function that gives each record of an entry to the machine that declares its type."""
+    """Return a function that passes each record of a log entry to the state machine that handles its type."""
     types = record_types(cls for machine in machines for cls in machine.RECORD_TYPES)
     owners = {cls: machine for machine in machines for cls in machine.RECORD_TYPES}
     return partial(replay_entry, types=types, apply=lambda record: owners[type(record)].apply(record))
 
 
 class Shard:
-    """One coordinator shard: the Raft state machine that holds one `Machine` of each kind, and its pending requests."""
+    """One coordinator shard: applies a Raft log to the group and transaction state machines, and runs commands."""
 
     def __init__(self, index: int, runtime: CoordinatorRuntime) -> None:
         self.index = index
@@ -103,7 +103,7 @@ class Shard:
         self._reads_until_ms = 0
 
     def machine(self, kind: type[M]) -> M:
-        """Return the machine of this kind, also on a follower. Do not keep it: a snapshot replaces the machines."""
+        """Return the state machine of this class, also on a follower. Do not keep it: a snapshot replaces it."""
         for machine in self._machines:
             if isinstance(machine, kind):
                 return machine
@@ -115,7 +115,7 @@ class Shard:
         return self._replay(data)
 
     def snapshot(self) -> Iterator[bytes]:
-        # All machines begin here, so that the snapshot has either all records of an entry or none.
+        # Start all snapshots now, not lazily, so that together they have either all records of an entry or none.
         snapshots = [machine.snapshot() for machine in self._machines]
         return chain([encode_entry(())], *snapshots)
 
@@ -133,7 +133,7 @@ class Shard:
             if self.is_leading:
                 self._reads_until_ms = self._runtime.monotonic_ms() + _READS_AFTER_RESIGNING_MS
             self._drop()
-        elif self.log is not None and not self._runtime.is_stopped:  # without a log, `attach` leads
+        elif self.log is not None and not self._runtime.is_stopped:  # else `attach` starts leading
             self._lead()
 
     @property
@@ -191,10 +191,8 @@ class Shard:
                 self._execute(machine, machine.on_image(delta, self._runtime.now()))
 
     async def confirm(self) -> ErrorCode:
-        """Confirm a read: return NONE if the replicated state has every acknowledged write, or else the shard's error.
-
-        A paused node may have been replaced without knowing it, so even the leader asks a quorum.
-        """
+        """Check that a read from this shard is not stale: return NONE if it has every acknowledged write, or an error.
+        A paused node may have been replaced without knowing it, so even the leader confirms with a Raft quorum."""
         while self.is_leading or self._runtime.monotonic_ms() < self._reads_until_ms:
             assert self.log is not None
             was_leading, epoch = self.is_leading, self._load_epoch
@@ -229,7 +227,7 @@ class Shard:
         self._drop()
 
     def _begin(self, steps: Steps[None]) -> None:
-        """Run steps until they end or the leader state is dropped. Most work has one step, and needs no future."""
+        """Run a generator to its first yield, and the rest in the background unless the leader state is dropped."""
         epoch = self._load_epoch
         for _ in steps:
             spawn(self._while_loaded(steps, epoch))
@@ -303,7 +301,7 @@ class Shard:
 
     def _undo_refused(self, machine: Machine, result: Result[object], error: BaseException) -> bool:
         """Fail only the requests of an entry that the log refused, because it was too large or the queue was full.
-        Returns False if the machine cannot undo the result."""
+        Returns False if the state machine cannot undo the command."""
         code = ErrorCode.COORDINATOR_NOT_AVAILABLE
         if isinstance(error, ProposalTooLargeError):
             code = ErrorCode.UNKNOWN_SERVER_ERROR
@@ -360,9 +358,8 @@ class Shard:
 class CoordinatorRuntime:
     """Owns all coordinator shards of this node and their shared timer, and routes each command to its shard.
 
-    `new_machines` creates the empty machines of one shard. The server opens one Raft group per shard with
-    `state_machines()[i]`, and then calls `attach(i, log)`.
-    """
+    `new_machines` creates the empty state machines of one shard. The server opens one Raft group per shard with
+    `state_machines()[i]`, and then calls `attach(i, log)`."""
 
     def __init__(
         self,
@@ -409,7 +406,7 @@ class CoordinatorRuntime:
         return self.shard(key).write(kind, operation, command)
 
     def read(self, kind: type[M], key: str) -> M | ErrorCode:
-        """Return the machine that owns the key, to be read at once and not kept, or the shard's error."""
+        """Return the state machine of the key's shard, to be read at once and not kept, or the shard's error."""
         shard = self._shards[shard_of(key, len(self._shards))]
         return shard.machine(kind) if shard.is_leading else shard.error
 
@@ -417,16 +414,15 @@ class CoordinatorRuntime:
         return self._shards[shard_of(key, len(self._shards))]
 
     def read_all(self, kind: type[M]) -> Iterator[M | ErrorCode]:
-        """The machine of every shard, as `read` gives it."""
+        """Yield the state machine of each shard, or the shard's error code if this node does not serve it."""
         for shard in self._shards:
             yield shard.read(kind)
 
     def leader_of(self, key: str) -> int | None:
-        """The node that coordinates a key, None while its shard has no known leader."""
         return self.shard(key).leader_id
 
     def leaders(self) -> list[int | None]:
-        """The node that leads each shard, None where nobody is known to."""
+        """Return the id of each shard's leader, or None where none is known."""
         return [shard.leader_id for shard in self._shards]
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:

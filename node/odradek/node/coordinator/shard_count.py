@@ -30,9 +30,9 @@ def check_shard_count(disk: Disk, folder: str, count: int) -> None:
 
 
 def note_shard_count(disk: Disk, folder: str, count: int) -> None:
-    """Store the count if none is stored, once another node has confirmed it or there is no other. Raises DiskError."""
+    """Store the shard count unless one is stored. The caller has checked it with the cluster. Raises DiskError."""
     if not _read(disk, folder):
-        with contextlib.suppress(DiskFullError):  # the next start notes it
+        with contextlib.suppress(DiskFullError):  # the next start tries again
             replace_file(disk, f"{folder}/{FILE_NAME}", str(count).encode("ascii"))
 
 

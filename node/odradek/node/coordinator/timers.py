@@ -48,7 +48,7 @@ class Timers(Generic[K]):
         self._deadline_of.pop(key, None)
 
     def release(self) -> Steps[None]:
-        """Free all deadlines. The object must not be used meanwhile."""
+        """Free all deadlines, yielding to the event loop. The object must not be used meanwhile."""
         for by_key in (self._deadline_of, self._slot_of):
             while by_key:
                 by_key.popitem()
@@ -68,9 +68,8 @@ class Timers(Generic[K]):
         return heap[0][0] if heap else None
 
     def pop_due(self, now_ms: int) -> K | None:
-        """Remove and return the earliest key whose deadline is at or before `now_ms`; None when there is
-        none, or after many entries that were cancelled or moved. `next_deadline_ms` tells whether to ask again.
-        """
+        """Remove and return the earliest key whose deadline is at or before `now_ms`, or None. It may also return None
+        after skipping many stale heap entries, so call it again while `next_deadline_ms` is due."""
         heap = self._heap
         for _ in range(_STALE_MAX):
             if not heap or heap[0][0] > now_ms:

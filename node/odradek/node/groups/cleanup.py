@@ -1,7 +1,8 @@
 """Removes committed offsets that have expired, and all offsets whose topic was deleted.
 
-The work grows with the offsets of the shard, so `step` does a part of it. Groups change between two steps. Each
-tombstone is therefore decided in the step that returns it, and a later commit follows it in the log.
+A shard may have many offsets, so each call of `step` does only a part of the work, and groups change in between. A
+tombstone is therefore returned by the same call that checks its offsets, so that any later commit follows it in the
+log.
 
 Source: KIP-211 (retention); Kafka 4.3's `OffsetMetadataManager`.
 """
@@ -31,7 +32,7 @@ _Job = Iterator[int]
 
 
 class OffsetCleanup:
-    """Queues the jobs that expire a shard's offsets and delete those of deleted topics, and runs them in steps."""
+    """Removes a shard's expired offsets and those of deleted topics, a few at a time so as not to block requests."""
 
     # Set only during `step`.
     _now: MachineContext
@@ -77,7 +78,7 @@ class OffsetCleanup:
         del self._now, self._out  # an old metadata image is large
 
     def release(self) -> Steps[None]:
-        """Free the jobs, which refer to this object."""
+        """Drop the queued jobs one by one, to break their reference cycle with this object."""
         while self.jobs:
             self.jobs.pop()
             yield
@@ -104,7 +105,7 @@ class OffsetCleanup:
             yield 1
 
     def _delete_pending(self, group: ClassicGroup, ids: Mapping[str, set[bytes]]) -> _Job:
-        """Deletes pending offsets of deleted topics, and the committed ones of their partitions, which are older."""
+        """Delete the pending transactional offsets of deleted topics, and those partitions' committed offsets."""
         pending, group_id = self._stored.pending, group.group_id
         keys = list(pending.partitions(group_id))
         for start in range(0, len(keys), STEP_ITEMS):
@@ -127,7 +128,7 @@ class OffsetCleanup:
     def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> _Job:
         offsets_of, group_id = self._stored.offsets_of, group.group_id
         partitions = list(offsets_of(group_id).get(topic, ()))
-        is_whole = group.commits_in_flight > 0  # such a commit may have further partitions
+        is_whole = group.commits_in_flight > 0  # a commit in flight may add partitions
         for start in range(0, len(partitions) or 1, STEP_ITEMS):
             has_successor = self._now.image.topic(topic) is not None
             if group.is_in(DEAD) or (has_successor and group.commits_in_flight):

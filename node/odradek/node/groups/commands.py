@@ -171,8 +171,8 @@ class OffsetToCommit(NamedTuple):
 
 
 class CommitOffsets(NamedTuple):
-    """An OffsetCommit request, or a TxnOffsetCommit if `transaction` has the producer id and transaction number. A
-    `retention_ms` of -1 means the broker's retention."""
+    """An OffsetCommit request, or a TxnOffsetCommit if `transaction` is set: the producer id, and the counter that
+    tells this transaction from the producer's earlier ones. A `retention_ms` of -1 means the broker's retention."""
 
     group_id: str
     generation: int

@@ -1,13 +1,12 @@
 """Validates offset commits and deletions for the groups of one shard, and makes their records.
 
-A large command builds its record in steps, and checks the group in the last one. Reads see only committed offsets
-(`stored`). A proposed commit is only counted on its group, which keeps the group and its offsets from expiring
-meanwhile. `api/kafka/handlers/offsets` checks that the topics exist, and `cleanup` expires offsets.
+A large request yields to the event loop while its record is built, so the group is checked only afterwards. Reads see
+only committed offsets (`stored`). While a commit is in flight, neither its group nor the group's offsets expire.
+`api/kafka/handlers/offsets` checks that the topics exist, and `cleanup` expires offsets.
 
 Invariant: only a later record (a commit or a tombstone) replaces an offset, so an older commit never wins.
 
-Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); Kafka 4.3's
-`OffsetMetadataManager`.
+Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); Kafka 4.3's `OffsetMetadataManager`.
 """
 
 from __future__ import annotations
@@ -82,7 +81,7 @@ class GroupOffsets:
             self._rebalances.note_activity(group, group.members[command.member_id], now.monotonic_ms)
         record = prepared.record
         if deleted := now.deleted_topics:
-            # A deletion may have overtaken this commit, which must not replace the offsets of the topic's successor.
+            # Skip topics that were deleted meanwhile, so as not to replace the offsets of a new topic of the same name.
             record.topics = [topic for topic in record.topics if topic.topic_id not in deleted]
         if record.topics:
             if group is None:
@@ -123,8 +122,8 @@ class GroupOffsets:
             return error
         if command.generation != group.generation:
             return ErrorCode.ILLEGAL_GENERATION
-        # The member knows the new generation but not its assignment, so its offsets are of the old one. A transactional
-        # producer does not expect that error, and the partitions' next owner waits for its offsets.
+        # In CompletingRebalance the member has no assignment yet, so its offsets are of the old one. Transactional
+        # commits pass: producers do not expect that error, and the partitions' next owner waits for their offsets.
         is_early = group.is_in(COMPLETING) and command.transaction is None
         return ErrorCode.REBALANCE_IN_PROGRESS if is_early else ErrorCode.NONE
 
@@ -137,7 +136,7 @@ class GroupOffsets:
     def delete(
         self, command: DeleteOffsets, pending: PendingOffsets, now: MachineContext, out: Result[object]
     ) -> Steps[DeleteOffsetsResult]:
-        """Serve OffsetDelete. Begins again if the group's subscriptions change between two steps."""
+        """Serve OffsetDelete. Starts over if the group's subscriptions change while it yields to the event loop."""
         while (group := self._groups.get(command.group_id)) is not None:
             yield from group.read_subscriptions()
             before = group.protocol_type, group.subscribed_topics

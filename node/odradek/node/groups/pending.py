@@ -1,8 +1,8 @@
 """Keeps the offsets of TxnOffsetCommit pending until their transaction ends. They are replicated state of the shard.
 
 The shard takes part in a transaction as a partition does. It gets a marker, and recognizes late markers and late
-offsets by the transaction's number (`transactions/states`). Of two commits for one partition, the later one in the log
-wins, whichever transaction ends first.
+offsets by the transaction's number, a counter of the producer's transactions (`transactions/states`). Of two commits
+for one partition, the later one in the log wins, whichever transaction ends first.
 """
 
 from __future__ import annotations
@@ -23,17 +23,16 @@ from odradek.node.groups.records import (
 )
 
 Key = tuple[str, int]
-"""Topic and partition."""
 
 ENDED_MAX: Final = 10_000
-"""The shard remembers the last marker of so many producers. This is part of the format: all replicas must agree."""
+"""For how many producers the shard remembers the last marker. All replicas must use the same value."""
 _STEP_ITEMS: Final = 250
 _NO_TOPIC_ID: Final = b"\xff" * 16
 """A topic id that matches no topic. The zero id would match any topic of the same name."""
 
 
 class _Pending(NamedTuple):
-    """One partition's offset in an open transaction, with its producer id and transaction number."""
+    """One partition's offset in an open transaction. `number` tells that transaction from the producer's others."""
 
     producer_id: int
     number: int
@@ -53,7 +52,7 @@ class PendingOffsets:
         return self._by_group.get(group_id, ())
 
     def topic_ids(self, group_id: str, key: Key) -> set[bytes]:
-        """The ids of the topics that the pending offsets of a partition were sent for."""
+        """Return the topic ids in a partition's pending offsets. They differ if the topic was deleted and recreated."""
         return {pending.offset.topic_id for pending in self._by_group.get(group_id, {}).get(key, ())}
 
     def all_groups(self) -> list[str]:
@@ -67,7 +66,7 @@ class PendingOffsets:
         return is_followed or number <= self._ended.get(producer_id, -1)
 
     def add(self, record: PendingOffsetsRecord) -> Steps[None]:
-        """Add pending offsets in steps. A reader may see only some, which is safe: the producer has no response yet."""
+        """Add a TxnOffsetCommit's offsets. Readers may see only some meanwhile, which is safe before the response."""
         producer_id, number = record.producer_id, record.number
         if self.has_ended(producer_id, number):
             return
@@ -95,7 +94,7 @@ class PendingOffsets:
         return found
 
     def end(self, marker: OffsetMarkerRecord) -> Steps[None]:
-        """Drop the offsets of the transaction, and after a commit the older ones that they have replaced."""
+        """Drop an ended transaction's pending offsets and, on commit, older pending ones of the same partitions."""
         producer_id = marker.producer_id
         for group_id, keys in self._by_producer.get(producer_id, (0, {}))[1].items():
             for count, key in enumerate(keys, 1):
@@ -140,11 +139,10 @@ class PendingOffsets:
 
 
 def clearing_record(tombstone: OffsetTombstone) -> Steps[OffsetCommitRecord]:
-    """Build the record that must precede `tombstone` in its entry to remove pending offsets too.
+    """Build the record that must precede `tombstone` in its log entry to delete pending transactional offsets too.
 
-    A tombstone alone keeps pending offsets, as expiry requires, but a commit replaces them. This commit has offset -1
-    and an id of no topic, so that a reader between the two records already finds the offsets deleted.
-    """
+    A tombstone keeps pending offsets, as expiry requires, but an offset commit replaces them. So this is a commit, with
+    offset -1 and an id of no topic, so that a reader between the two records already finds the offsets deleted."""
     record = OffsetCommitRecord(group_id=tombstone.group_id)
     for topic in tombstone.topics:
         partitions = yield from collect(

@@ -79,7 +79,7 @@ class OffsetTombstone(Message, key=4, versions="0", flexible="0+"):
 
 
 class PendingOffsetsRecord(Message, key=7, versions="0", flexible="0+"):
-    """Stores the offsets of a TxnOffsetCommit, which take effect if the transaction with this number commits."""
+    """Stores the offsets of a TxnOffsetCommit, which take effect only if the producer's transaction commits."""
 
     group_id: str = string("0+")
     producer_id: int = int64("0+")

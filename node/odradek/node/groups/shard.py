@@ -1,7 +1,7 @@
 """Implements the group coordinator of one shard, as a pure state machine that the coordinator runtime drives.
 
-`lead` builds the leader state from the replicated state, and `resign` drops it. Members keep their ids and generation
-when the coordinator moves, and start with a full session, so that none has to rejoin.
+A new shard leader rebuilds its groups and timers from the committed records. Members keep their ids and generation when
+the coordinator moves, and start with a full session, so that none has to rejoin.
 """
 
 from __future__ import annotations
@@ -54,15 +54,14 @@ CLASSIC = "classic"
 
 
 def member_ids(random: Random) -> Callable[[str], str]:
-    """Member ids as Kafka makes them: the client's or instance's name, then a random UUID."""
+    """Return a function that makes member ids as Kafka does: the client id or instance id, then a random UUID."""
     return lambda prefix: f"{prefix}-{UUID(int=random.getrandbits(128), version=4)}"
 
 
 class GroupShard(Machine):
-    """Owns the groups of one shard, and passes commands and deadlines to the classic protocol, offsets and cleanup.
+    """The group coordinator of one shard: holds its groups, and serves their membership and offset requests.
 
-    Only a leading shard may call the methods below `lead`. `new_member_id(prefix)` must never repeat an id.
-    """
+    A follower only applies records and takes snapshots. `new_member_id(prefix)` must never repeat an id."""
 
     RECORD_TYPES = (
         GroupMetadataRecord,
@@ -115,7 +114,7 @@ class GroupShard(Machine):
             if group_id not in self.groups:
                 self._rebalances.create_group(group_id, now)
             yield
-        # Sessions begin last, because no heartbeat counts while the shard loads.
+        # Start the session timeouts last, because the shard accepts no heartbeats while it loads.
         for group in with_members:
             now = clock()
             for member in group.members.values():
@@ -166,7 +165,7 @@ class GroupShard(Machine):
         match stored:
             case OffsetsStored():
                 self._offsets.on_stored(stored)
-                # The cleanup has not seen pending offsets that were on their way when their topic was deleted.
+                # The cleanup missed pending offsets that were in flight when their topic was deleted.
                 if gone := {
                     one.topic: one.topic_id for one in stored.pending if one.topic_id in now.deleted_topics
                 }:
@@ -221,7 +220,7 @@ class GroupShard(Machine):
         prepared = yield from prepare_commit(command, self._config, now.wall_ms)
         is_overtaken = command.admit is not None and not command.admit()
         if is_overtaken or (command.transaction and self.stored.pending.has_ended(*command.transaction)):
-            # A request or the marker has overtaken the offsets, or a replaced coordinator has verified them.
+            # A later request or the transaction's marker overtook this commit, or a stale coordinator verified it.
             out.reply(token, CommitResult((ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,) * len(command.offsets)))
         else:
             self._offsets.commit(command, prepared, token, now, out)
@@ -232,7 +231,7 @@ class GroupShard(Machine):
     ) -> Result[ErrorCode]:
         out: Result[ErrorCode] = Result()
         pending = self.stored.pending
-        # A repetition must not wait for a record of its own: the log may be slower than its request.
+        # Answer a repeated marker at once: if each retry waited for a slow log, all of them could time out.
         if not pending.has_ended(marker.producer_id, marker.number):
             self._offsets.end_transaction(marker, pending.groups(marker.producer_id), now, out)
         out.reply(token, ErrorCode.NONE)
@@ -282,7 +281,7 @@ class GroupShard(Machine):
         return group.describe()
 
     def list_groups(self) -> Iterator[GroupListing]:
-        """List the groups of the shard. The caller may pause between two groups."""
+        """List the groups of the shard. The caller may yield to the event loop while it iterates."""
         return (
             GroupListing(group.group_id, group.protocol_type or "", group.state.value, CLASSIC)
             for group in list(self.groups.values())

@@ -35,16 +35,16 @@ TopicOffsets = dict[str, dict[int, CommittedOffset]]
 """Committed offsets by topic, then partition."""
 
 STEP_ITEMS: Final = 250
-"""How many offsets long work handles between two yields."""
+"""How many offsets a loop handles before it yields to the event loop."""
 _UNPAUSED_OFFSETS_MAX: Final = 1_000
-"""Up to this size a record is applied in one step, because a pause costs a copy of the group's topics."""
+"""A record with up to this many offsets is applied without yielding, which would need a copy of the group's topics."""
 _FROZEN: Final = -1
 
 
 @dataclass(slots=True)
 class StoredGroup:
     """The committed metadata and offsets of one group, which are copied on write while a snapshot may read them.
-    `snapshots` is how many snapshots had begun when this object was made, or `_FROZEN` if another reader holds it."""
+    `snapshots` is the shard's snapshot count when this copy was made; -1 forces a copy at the next write."""
 
     metadata: GroupMetadataRecord | None = None
     offsets: TopicOffsets = field(default_factory=dict)
@@ -70,14 +70,14 @@ class StoredGroups:
         self._snapshots = 0
 
     def apply(self, record: Record) -> Steps[None] | None:
-        """Apply a committed record. For a large one, return the steps that apply it."""
+        """Apply a committed record, or return a generator that applies it without blocking the event loop."""
         match record:
             case OffsetCommitRecord() | OffsetTombstone():
                 items = 0
                 for topic in record.topics:
                     items += len(topic.partitions) or 1
                     if items > _UNPAUSED_OFFSETS_MAX:
-                        self.frozen_offsets(record.group_id)  # readers see none of it before the last step
+                        self.frozen_offsets(record.group_id)  # readers see the record only when fully applied
                         return self._change_offsets(record)
                 for _ in self._change_offsets(record):
                     pass
@@ -103,7 +103,7 @@ class StoredGroups:
         return group.offsets if group is not None else {}
 
     def frozen_offsets(self, group_id: str) -> TopicOffsets:
-        """Return a group's committed offsets for a reader that pauses: later records do not change the result."""
+        """Return a group's committed offsets as a view that later records do not change (copy on write)."""
         if (group := self.groups.get(group_id)) is not None:
             group.snapshots = _FROZEN
         return self.offsets_of(group_id)
@@ -125,7 +125,7 @@ class StoredGroups:
         if group is None:
             return StoredGroup(snapshots=self._snapshots)
         if group.snapshots != self._snapshots:
-            # Topics are copied only when they change: a group may have millions of offsets, too many for one step.
+            # Copy a topic's offsets only when they change: copying millions at once would block the event loop.
             return StoredGroup(group.metadata, group.offsets.copy(), self._snapshots, set(group.offsets))
         return group
 
@@ -143,7 +143,7 @@ class StoredGroups:
         yield  # the old offsets and the record are freed in different steps
 
     def _end_transaction(self, marker: OffsetMarkerRecord) -> Steps[None]:
-        """Apply a marker. A group's offsets become visible in one step, and count as pending until after it."""
+        """Apply a transaction marker. A group's offsets are committed atomically, and only then stop pending."""
         for group_id in self.pending.groups(marker.producer_id) if marker.is_commit else ():
             if offsets := (yield from self.pending.offsets(marker.producer_id, group_id)):
                 group = self.groups[group_id] = self._to_change(group_id)
@@ -153,7 +153,7 @@ class StoredGroups:
 
 
 def _free(topics: list[dict[int, CommittedOffset]]) -> Steps[None]:
-    """Free offsets in steps. A reader may still use the dictionaries, so lists take over their values instead."""
+    """Free offsets bit by bit. Readers may still use the dicts, so the values are freed from lists of them."""
     while topics:
         values, parts = iter(topics.pop().values()), []
         while part := list(islice(values, STEP_ITEMS)):
@@ -187,7 +187,7 @@ def _delete(group: StoredGroup, record: OffsetTombstone) -> Steps[None]:
 
 
 def _records(group_id: str, group: StoredGroup) -> Iterator[Record]:
-    """Yield the snapshot records of one group, each short enough for one step."""
+    """Yield the snapshot records of one group, each small enough to encode without blocking the event loop."""
     if group.metadata is not None:
         yield group.metadata
     for some in _sliced(group.offsets):
@@ -275,7 +275,7 @@ def group_record(group: ClassicGroup, assignments: dict[str, bytes] | None = Non
 
 
 def load_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[ClassicGroup]:
-    """Build the leader's group from its last record: Stable with its members, or Empty. The caller starts sessions."""
+    """Rebuild a group from its last record, as Stable or Empty. The caller starts the members' session timeouts."""
     group = ClassicGroup(group_id, now_wall_ms)
     record = stored.metadata
     if record is None:

@@ -53,7 +53,7 @@ class AclEdits:
 
 
 def record_of(pattern: AclPattern, action: AclAction, acls: Iterable[tuple[str, Rule]]) -> Steps[AclsRecord]:
-    """Build the record that applies `action` to `acls`, which are pairs of principal and rule."""
+    """Build the metadata record that adds, removes or replaces the given ACLs of one resource pattern."""
     entries = yield from collect(
         AclsRecord.Entry(principal=principal, host=host, operation=operation, permission_type=permission_type)
         for principal, (host, operation, permission_type) in acls

@@ -1,7 +1,7 @@
 """Replays metadata records into a delta, and builds the next metadata image from it.
 
 The records are already committed, so one that does not fit the image is a broken invariant and stops the node. The size
-of a delta depends on the change, not on the cluster. Equal partitions become one object.
+of a delta depends on the change, not on the cluster. Partitions with equal state share one object.
 
 Source: KIP-500 and Kafka's MetadataDelta, for the idea.
 """
@@ -82,7 +82,7 @@ class MetadataDelta:
         self.changed_brokers: dict[int, BrokerImage | None] = {}
         self.changed_features: dict[str, int] = {}
         self._changed_rows: dict[str, dict[Any, Row | None]] = {}
-        """Changed rows by table name. This is private: listeners compare the tables of two images instead."""
+        """Changed SCRAM users, tokens, quotas and controllers. Listeners find these by comparing two images."""
         self._acls = AclEdits(before.acls)
         self.cluster_id = before.cluster_id
         self.next_producer_id = before.next_producer_id
@@ -91,11 +91,11 @@ class MetadataDelta:
         self._interned: Interned = {} if interned is None else interned
         self._layouts = defaultdict(int, before.layouts)
         self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
-        """Caches the image and layout of each partition run by its `id()`. Holding the run keeps that id unique."""
+        """Caches the state of each run of equal partitions by the run's `id()`. Holding the run keeps the id unique."""
 
     @cached_property
     def deleted_ids(self) -> dict[str, bytes]:
-        """The ids of the deleted topics by name. Read it only after the replay: it is cached for all shards."""
+        """The ids of the deleted topics by name. It is cached, so read it only after all records are replayed."""
         return {topic.name: topic_id for topic_id, topic in self.deleted_topics.items()}
 
     def replay(self, record: Record, index: int) -> Steps[None]:
@@ -128,7 +128,7 @@ class MetadataDelta:
         )
 
     def _build_names(self) -> Steps[tuple[dict[str, TopicImage | None], dict[str, tuple[str, ...] | None]]]:
-        """The changes of `topics_by_name` and of `collisions`."""
+        """Return the changes to the image's two indexes of topics: by name, and by name with '.' replaced by '_'."""
         by_name: dict[str, TopicImage | None] = {}
         collisions: dict[str, tuple[str, ...] | None] = {}
         for count, topic in enumerate(chain(self.deleted_topics.values(), self.changed_topics.values())):
@@ -316,7 +316,7 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None
 
 
 def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[MetadataDelta]:
-    """Compare two whole images, after a snapshot was loaded or for a listener that subscribes late."""
+    """Compute the delta between two images, after a snapshot was loaded or for a listener that subscribes late."""
     delta = MetadataDelta(before)
     delta._layouts = defaultdict(int, after.layouts)
     delta.cluster_id = after.cluster_id

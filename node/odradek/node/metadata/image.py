@@ -25,7 +25,7 @@ NO_LEADER: Final = -1
 UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 PARTITIONS_PER_STEP: Final = 512
-"""Partitions between two yields, in loops that spend less than a microsecond on most partitions."""
+"""How many partitions a cheap loop (under a microsecond each) visits before it yields to the event loop."""
 
 
 class ResourceType(IntEnum):
@@ -145,8 +145,8 @@ class MetadataImage:
     """All committed metadata of the cluster, as of the entry `applied_index` of the metadata log.
 
     `next_producer_id` is the first id no broker has been given. `partition_count` is the number of partitions of all
-    topics. `layouts` counts them by layout, so that the controller knows the load of each broker without a scan.
-    A table (`tables`) stays the same object until one of its rows changes. `has_had_scram_users` stays true when the
+    topics. `layouts` counts them by replica list and leader, which gives each broker's load without a scan. The maps of
+    ACLs, users, tokens and quotas stay the same object until they change. `has_had_scram_users` stays true when the
     last user is deleted."""
 
     applied_index: int = 0
@@ -171,7 +171,6 @@ class MetadataImage:
         return self.topics_by_name.get(name)
 
     def partition(self, topic: str, partition: int) -> PartitionImage | None:
-        """The partition, or None where the topic or the partition does not exist."""
         image = self.topics_by_name.get(topic)
         if image is None or not 0 <= partition < len(image.partitions):
             return None
@@ -183,7 +182,7 @@ class MetadataImage:
 
     @property
     def live_brokers(self) -> list[BrokerImage]:
-        """The brokers that serve clients, by id."""
+        """The unfenced brokers, sorted by id."""
         return [broker for _, broker in sorted(self.brokers.items()) if not broker.fenced]
 
 

@@ -1,9 +1,9 @@
 """Encodes changes of partitions as compact metadata records, and decodes and applies them.
 
-Partitions that change in the same way share one group, so a failover is a few groups. Epochs are not written: they grow
-by one. A set of partition numbers is written as its gaps, one byte each while they are small.
+Each distinct change is written once, with the partitions that it applies to, so a failover needs few bytes. Epochs are
+not written: they grow by one. Partition numbers are delta-encoded, one byte each for small gaps.
 
-Invariants: `apply_change(before, change_between(before, after)) == after` for every change that the operations make;
+Invariants: `apply_change(before, change_between(before, after)) == after` for every change that the controller makes;
 the leader epoch grows exactly when the leader changes or a replica is removed.
 """
 
@@ -18,7 +18,7 @@ from odradek.node.metadata.records import PartitionChangesRecord, Record
 
 SAME_LEADER: Final = -2
 _TOPICS_PER_RECORD: Final = 250
-"""Limits the size of a record, because the event loop frees one without a pause."""
+"""Limits the topics in one record, because freeing a large record object blocks the event loop."""
 _WIDE: Final = 0xFF
 """Marks a gap between partition numbers that is written in the next four bytes."""
 
@@ -68,7 +68,7 @@ def apply_change(before: PartitionImage, change: PartitionChange) -> PartitionIm
 
 
 class _Group:
-    """Collects the partitions with one change. `code` has the encoded numbers of `topic_id`, `last` the highest."""
+    """Collects the partitions that get the same change. Their numbers are delta-encoded, one topic at a time."""
 
     __slots__ = ("code", "coded", "last", "topic_id")
 
@@ -99,7 +99,7 @@ class PartitionChanges:
             self._topic_id, self._topics = topic_id, self._topics + 1
         known = self._known.get(id(before))
         if known is None or (known[1] is not after and known[1] != after):
-            # `before` is kept, because its id is unique only as long as it lives.
+            # The cache holds `before`, because `id(before)` is unique only while that object lives.
             known = self._known[id(before)] = (before, after, self._group(change_between(before, after)))
         group = known[2]
         if topic_id != group.topic_id:
@@ -125,7 +125,6 @@ class PartitionChanges:
 
 
 def decoded(change: PartitionChangesRecord.Change) -> PartitionChange:
-    """The change that a record carries."""
     return PartitionChange(
         change.leader,
         _ids(change.isr),

@@ -1,7 +1,7 @@
 """Implements an immutable mapping whose updated copies share all unchanged parts.
 
 It is a trie over a stable hash of the key, with small dicts as leaves. A change copies one leaf and the few branches
-above it. Iteration order depends only on the keys, so that a simulated run repeats; sort what a client sees. It is not
+above it. Iteration order depends only on the keys, so that simulations are repeatable, but it is not sorted. It is not
 for keys that an attacker can make collide without limit: a full collision degrades to one dict.
 """
 
@@ -96,7 +96,7 @@ class PersistentMap(Mapping[K, V], Generic[K, V]):
         return finish(self.updated_in_steps(changes))
 
     def updated_in_steps(self, changes: Mapping[K, V | None]) -> Steps[PersistentMap[K, V]]:
-        """Like `updated`, but yields after each subtree. A leaf is copied once however many changes fall into it."""
+        """Return a copy with `changes` applied (None removes a key), yielding to the event loop after each subtree."""
         if not changes:
             return self
         edited: PersistentMap[K, V] = PersistentMap.__new__(PersistentMap)
@@ -138,7 +138,7 @@ def _filled(entries: Mapping[K, V | None]) -> Steps[tuple[Node, int]]:
 
 
 def _edit(node: Node, changes: list[tuple[int, K, V | None]], depth: int) -> tuple[Node, int]:
-    """The edited copy of `node` and by how many entries it grew."""
+    """Return a copy of the trie node with `changes` applied, and the number of entries by which it grew."""
     if type(node) is tuple:
         by_child: dict[int, list[tuple[int, K, V | None]]] = {}
         shift = depth * _BITS

@@ -115,7 +115,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
         )
 
     def image(self, index: int) -> BrokerImage:
-        """The broker as registered by the entry `index`."""
+        """Return the broker's registration. Unless the record has a broker epoch, that is `index`, the log index."""
         return BrokerImage(
             broker_id=self.broker_id,
             epoch=index if self.broker_epoch == -1 else self.broker_epoch,
@@ -330,7 +330,7 @@ _TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
 @dataclass(frozen=True, slots=True)
 class ControllerResult(Generic[R]):
     """The result of a controller operation: the records to commit, and the response to send once they are committed.
-    The operation itself changes nothing. Without records, its response rests on what was committed before it."""
+    The operation itself changes nothing. Even without records, the response waits for earlier operations to commit."""
 
     records: Sequence[Record]
     response: R
@@ -341,7 +341,7 @@ class BadEntryError(ValueError):
 
 
 def append_records(frame: bytearray, records: Iterable[Record]) -> Steps[None]:
-    """Adds records to a frame, which starts as `EMPTY_FRAME`."""
+    """Encode records and append them to the bytes of a log entry or snapshot, which begin with `EMPTY_FRAME`."""
     for record in records:
         body = b"".join((yield from encode_steps(record, RECORD_VERSION)))
         _write_varint(frame, _TYPES[type(record)])
@@ -352,7 +352,8 @@ def append_records(frame: bytearray, records: Iterable[Record]) -> Steps[None]:
 
 
 def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[None]:
-    """Gives each record to `take`. Raises `LaterReleaseError`, `BadEntryError`, or `DecodeError` for a damaged body."""
+    """Decode a log entry or snapshot and call `take` with each record. Raises `LaterReleaseError` for an unknown format
+    or record type, and `BadEntryError` or `DecodeError` for corrupt bytes."""
     if not frame:
         raise BadEntryError("metadata frame without a byte")
     if frame[0] != FRAME_FORMAT:
@@ -382,7 +383,7 @@ def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[N
 
 
 class _RunReader:
-    """Decodes topic records and caches equal partition runs. With several brokers, runs take most of a start's time."""
+    """Decodes topic records, with a cache for repeated partition states, whose decoding would dominate a start."""
 
     def __init__(self) -> None:
         self._known: dict[bytes, PartitionRun] = {}

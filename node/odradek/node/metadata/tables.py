@@ -1,8 +1,8 @@
 """Defines the metadata records of ACLs, SCRAM credentials, delegation tokens, client quotas and controllers.
 
-Each record is a whole row of a table in the image. It replaces the row with its key, or removes it if `is_removed`. The
-image holds the records themselves, so they must not be changed. They need data format 4 (`cluster/data_format`). Only
-ACL records can change a part of a row, because one resource may have thousands of ACLs (`acl_table`).
+The image has a table (a map) for each kind. A record replaces the row with its key, or removes it if `is_removed`. The
+image holds the records themselves, so they must not be changed. They need level 4 of `odradek.data.version`. Only ACL
+records can change a part of a row, because one resource may have thousands of ACLs (`acl_table`).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ QuotaEntity = tuple[tuple[str, str | None], ...]
 
 
 class AclAction(IntEnum):
-    """What an `AclsRecord` does with its entries. ADD and REMOVE need `features.ACL_CHANGES_LEVEL`."""
+    """Whether an ACL record replaces, adds or removes ACLs. The last two need level 6 of `odradek.data.version`."""
 
     REPLACE = 0
     ADD = 1
@@ -81,7 +81,7 @@ class ScramRecord(Message, versions="0", flexible="0+"):
 
 
 NO_SCRAM_USER: Final = ScramRecord(user="")
-"""Removes a user who cannot exist. In a snapshot, it preserves the fact that the cluster has had SCRAM users."""
+"""A record that deletes no real user. A snapshot has it to preserve the fact that the cluster once had SCRAM users."""
 
 
 class TokenRecord(Message, versions="0", flexible="0+"):
@@ -143,7 +143,6 @@ class ControllerRecord(Message, versions="0", flexible="0+"):
 
     @property
     def addresses(self) -> dict[str, tuple[str, int]]:
-        """The host and port of each listener, by listener name."""
         return {one.name: (one.host, one.port) for one in self.listeners}
 
 

@@ -1,4 +1,4 @@
-"""The path of every request: the row of its API, its context, and routing to the node that owns it.
+"""Routes each request to the node that must handle it, and defines the API table's entries and the request context.
 
-It imports no handler and no security. Start with `api`, then `router`.
+It imports neither the handlers nor `security`. Start with `api`, then `router`.
 """

@@ -1,4 +1,4 @@
-"""The type of a row in the API table (`api/kafka/table`), and the forms in which a handler may answer."""
+"""Defines the entry that describes one Kafka API in `api/kafka/table`, and the types that a handler may return."""
 
 from __future__ import annotations
 
@@ -58,10 +58,10 @@ class Resource(IntEnum):
     DELEGATION_TOKEN = 6
     USER = 7
     NAMED = 1
-    """The request names the type."""
+    """Stands for a resource type that the request itself specifies, as DescribeConfigs does."""
 
     def authorized_operations(self, is_asked: bool) -> int:
-        """All operations on this type, as the bit field of a response. Authorization clears the denied ones."""
+        """Return `authorized_operations` with all operations of this type set. Authorization clears denied ones."""
         return _OPERATIONS[self] if is_asked else NOT_ASKED
 
 
@@ -83,23 +83,23 @@ class Api(NamedTuple):
     min_version: int
     max_version: int
     handler: Callable[[Any, RequestContext, Any, int], Any]
-    """`handler(node, context, request, version)` returns an `Answer`, or is a generator of steps that does.
-    The controller's handlers are coroutines."""
+    """`handler(node, context, request, version)` returns the response or an awaitable of it. It may be a generator that
+    yields to the event loop. The controller's handlers are coroutines."""
     owner: Owner
     resource: Resource | None = None
     operation: Operation | None = None
-    """The permission that the request needs. `security/authorization/rules` says where it names its resources."""
+    """The ACL operation that the request needs. `security/authorization/rules` finds the resource names in it."""
     owner_key: Callable[[Any], Any] | None = None
-    """For a coordinator or a leader: the function of `owner_keys` that reads its key from a request."""
+    """Reads from a request the group id, transactional id or partition that selects its coordinator or leader."""
     once: bool = False
-    """The request is not sent again when its outcome is unknown: a second DeleteTopics could delete a new topic."""
+    """Forbids a retry when the outcome is unknown. For example, a second DeleteTopics could delete a new topic."""
     own_version: int | None = None
-    """The version of this node's own requests, if that is not the newest."""
+    """The API version that a node uses for its own requests, if that is not the newest."""
     fast_path: Callable[[Any, Any], Any] | None = None
-    """`fast_path(node, route)` makes a function that serves common frames without the router (`api/kafka/replies`)."""
+    """`fast_path(node, route)` returns a function that serves common requests from their bytes, without the router."""
     precheck: Callable[[Any, RequestContext, Any], Any] | None = None
-    """`await precheck(node, context, request)` runs on the node that the client asked, and on the one that it meant
-    (`received_by`). It returns a refusal or None."""
+    """A coroutine that returns an error response, or None to let the request proceed. It runs on the node that got the
+    request, and on the broker that the request is addressed to (`RequestContext.received_by`)."""
 
     @property
     def is_inter_broker(self) -> bool:
@@ -113,13 +113,13 @@ class Api(NamedTuple):
 
 
 class Route(NamedTuple):
-    """An API as a Kafka connection calls it: `call(context, request, version)` returns an `Answer`."""
+    """Binds a Kafka API to the function that a client connection calls for its requests, and to its latency metrics."""
 
     api: Api
     call: Callable[[RequestContext, Any, int], Any]
     durations: Durations
     fast_path: Callable[[Any], Any] | None = None
-    """`odradek.testing` drops the fast path when it replaces `call`, because it would bypass injected faults."""
+    """Serves common requests without `call`. `odradek.testing` removes it, because it would bypass injected faults."""
 
 
 class CloseConnection(Exception):
@@ -127,20 +127,20 @@ class CloseConnection(Exception):
 
 
 class EncodedResponse(NamedTuple):
-    """A response as the active controller has encoded it, from its header on."""
+    """A response that is relayed to the client as the active controller encoded it, including its header."""
 
     data: Buffer
 
 
 Outcome = Message | CloseConnection | EncodedResponse | None
-"""What a request ends in; None is no response at all (acks=0)."""
+"""The final result of a request: a response, closing the connection, or None for no response at all (acks=0)."""
 
 Answer = Message | Deferred[Outcome] | Awaitable[Outcome]
-"""A response at once, an outcome later without a task, or a coroutine."""
+"""What a handler returns: the response itself, a callback-based future of it (`Deferred`), or a coroutine."""
 
 
 async def settled(answer: Answer) -> Any:
-    """Wait for the outcome of an answer of any form. A caller that is cancelled abandons a parked request."""
+    """Wait for a handler's response, in whichever form it was returned. Cancelling abandons a parked request."""
     if answer is None or isinstance(answer, (Message, CloseConnection)):
         return answer
     if not isinstance(answer, Deferred):
@@ -152,7 +152,7 @@ async def settled(answer: Answer) -> Any:
 
 
 def answer_of(steps: slices.Steps[Any]) -> Any:
-    """The `Answer` that long work returns: at once if the work needs no pause."""
+    """Run a generator handler. Return its response directly if it finishes without a pause, or else a coroutine."""
     work = slices.run(steps)
     return work.result() if work.done() else _after(work)
 

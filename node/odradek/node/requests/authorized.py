@@ -16,21 +16,21 @@ class AuthorizedRequest:
 
     def __init__(self, request: Any) -> None:
         self.request = request
-        """What is left for the handler. The caller's own message is never changed."""
+        """The authorized part of the request, for the handler. The original message is never changed."""
         self.response: Any = None
-        """Set when nothing is left for the handler."""
+        """The complete response, set if no part of the request is left for the handler."""
         self.is_refused = False
         """Whether the request was denied, in whole or in part."""
         self.amendments: list[Callable[[Any], Steps[None]]] = []
         """Functions that change the response, such as by adding the errors of denied topics. The last runs first."""
 
     def amended(self, answer: Any) -> Steps[Any]:
-        """Apply the amendments to an `Answer`, now or when it is ready."""
+        """Apply the changes that authorization requires to the handler's response, now or when it is ready."""
         if not self.amendments and not self.is_refused:
             return answer
         if not (answer is None or isinstance(answer, (Message, CloseConnection))):
             return self._amended_later(answer)
-        amendments, self.amendments = self.amendments, []  # they refer to this object
+        amendments, self.amendments = self.amendments, []  # breaks a reference cycle
         if getattr(self.request, "acks", None) == 0:
             return CloseConnection("it is not authorized, and a producer with acks=0 gets no response")
         for amend in reversed(amendments) if isinstance(answer, Message) else ():
@@ -42,4 +42,4 @@ class AuthorizedRequest:
 
 
 Authorize = Callable[[Api, RequestContext, Message, int], Steps[AuthorizedRequest] | None]
-"""Takes a row, a context, a request and its version. Returns None if the request needs no check."""
+"""Authorizes a request, given its API, context, message and version. Returns None if it needs no check."""

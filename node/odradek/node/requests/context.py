@@ -1,4 +1,4 @@
-"""Who sent a request, and on which connection. Every handler gets this beside the request."""
+"""Defines the context that every handler gets with a request: who sent it, and on which connection."""
 
 from __future__ import annotations
 
@@ -11,28 +11,26 @@ from odradek.node.net.peer import CLIENT_ID
 
 
 class Stamp(NamedTuple):
-    """A time at which a client still waited for its response. `request_order` refuses late requests by it."""
+    """A time at which a request's client was still connected. `request_order` uses it to refuse overtaken requests."""
 
     node_id: int
-    """The node that has the client."""
+    """The node to which the client is connected."""
     node_us: int
-    """By the clock of that node."""
+    """The time in microseconds, by the clock of the node to which the client is connected."""
     owner_us: int
-    """By the clock of the request's owner. It may be too early, but never too late."""
+    """The same time by the clock of the node that handles the request. This estimate may be early, but never late."""
 
 
 @dataclass(frozen=True, slots=True)
 class RequestContext:
     """The client of a request: its principal, client id, listener and addresses.
 
-    `local_host` and `local_port` are the address that this client dialled: a node without
-    `advertised.listeners` answers Metadata and FindCoordinator with it. `received_by` is the node whose connection
-    it is, where another node passed the request on; None where it is this node's. `connected_ms` is
-    when a Kafka connection was accepted, by the event loop's clock. `is_token_login`: the client has logged in with a
-    delegation token. `is_node`: the request needs no permission, because a node makes it for itself or has checked it
-    (`requests/coordinator_proxy`). `liveness` is that of a client of this node, and `stamp` has come with a request
-    that another node passed on.
-    """
+    `local_host` and `local_port` are the address that the client connected to; Metadata and FindCoordinator return it
+    if `advertised.listeners` is unset. `connected_ms` is the event loop's time when a Kafka connection was accepted.
+    `is_token_login` means a login with a delegation token. `is_node` skips authorization, because a node made the
+    request or has already authorized it. `liveness` tells whether a client of this node is still connected. Only a
+    forwarded request has `received_by`, the node that the client is connected to, and `stamp`, a time at which the
+    client was still connected."""
 
     client_id: str | None
     principal: str
@@ -50,16 +48,16 @@ class RequestContext:
     stamp: Stamp | None = None
 
     def is_waiting(self) -> bool:
-        """Whether this node may repeat the request. One with a stamp is repeated by the node that has the client."""
+        """Whether this node may retry the request: it was not forwarded here, and its client is still connected."""
         return self.stamp is None and (self.liveness is None or self.liveness.is_connected())
 
     def is_of_broker(self, image: MetadataImage) -> bool:
-        """Whether the connection began with the handshake id of a registered broker."""
+        """Whether the connection comes from a registered broker, as shown by the client id that it began with."""
         return self.handshake_id is not None and any(
             self.handshake_id == handshake_id_of(broker.incarnation_id) for broker in image.brokers.values()
         )
 
 
 def handshake_id_of(incarnation_id: bytes) -> str:
-    """The client id with which a broker begins its connections. Clients cannot learn an incarnation id."""
+    """Return the client id by which a broker proves its identity to others. Clients cannot learn an incarnation id."""
     return f"{CLIENT_ID} {incarnation_id.hex()}"

@@ -23,23 +23,23 @@ from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 
 LISTINGS: Final = {ApiKey.LIST_GROUPS: "groups", ApiKey.LIST_TRANSACTIONS: "transaction_states"}
-"""Requests that list all groups or transactions, each with the list in its response."""
+"""The APIs that list all groups or transactions, each with the name of the list field in its response."""
 BATCHES: Final = {
     ApiKey.DESCRIBE_GROUPS: ("groups", "groups"),
     ApiKey.DELETE_GROUPS: ("groups_names", "results"),
     ApiKey.OFFSET_FETCH: ("groups", "groups"),
     ApiKey.DESCRIBE_TRANSACTIONS: ("transactional_ids", "transaction_states"),
 }
-"""Requests that may name keys of several shards: the list in the request, and that in the response."""
+"""The APIs whose requests may span several shards, with the names of the list fields in request and response."""
 _TIMEOUT_S: Final = 20.0
-"""Less than the request timeout of clients."""
+"""How long the proxy waits for a coordinator. It is less than the request timeout of clients."""
 _LIST_TIMEOUT_S: Final = 3.0
 _SYNC_TIMEOUT_S: Final = 3600.0
-"""SyncGroup does not name the rebalance timeout for which the coordinator may park it."""
+"""The proxy's timeout for SyncGroup, which may wait for a whole rebalance timeout that the request does not carry."""
 
 
 def proxy_of(image: MetadataImage, leader_id: int | None) -> int | None:
-    """The broker that clients take for the coordinator of the shards that a voter leads."""
+    """Return the broker that FindCoordinator names for a shard's leader: the leader itself if a broker, or a proxy."""
     if leader_id is None or leader_id in image.brokers:
         return leader_id
     active = [broker.broker_id for broker in image.live_brokers if broker.is_active]
@@ -63,7 +63,7 @@ class CoordinatorProxy:
         return any(told is not None if one is None else one not in brokers for one in leaders)
 
     async def pass_on(self, context: RequestContext, request: Any, version: int) -> Any:
-        """The response of the coordinators that own the keys of the request."""
+        """Forward a request to its coordinator, or split it among several and merge their responses."""
         context, key = replace(context, is_node=True), request.INFO.key
         if key in LISTINGS:
             return await self._list(context, request, version)

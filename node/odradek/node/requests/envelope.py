@@ -1,9 +1,9 @@
-"""Wraps a request and its client's identity in an Envelope, to forward it to the node that owns it.
+"""Wraps a request and its client's identity in an Envelope, to forward it to the node that must handle it.
 
 The identity is Kafka's `DefaultPrincipalData`, with the rest of the `RequestContext` in tagged fields.
 
-A long response travels deflated. That of a CreateTopics repeats the configs of each topic: 12 MB for 10,000 topics. The
-transport would copy it several times, each time in one turn, and Raft's heartbeats share its connection.
+Large responses are compressed with zlib: CreateTopics returns 12 MB for 10,000 topics. Otherwise the transport's copies
+of them would block the event loop, and delay the Raft heartbeats that share the connection.
 
 Source: KIP-590; Kafka's `EnvelopeRequest.json`, `DefaultPrincipalData.json`.
 """
@@ -61,7 +61,7 @@ def wrap(
     now_ms: int,
     stamp: Stamp | None = None,
 ) -> Steps[EnvelopeRequest]:
-    """An envelope for a request that `node_id` received. `now_ms` is by the event loop's clock."""
+    """Wrap a request that the node `node_id` received in an Envelope request. `now_ms` is the event loop's time."""
     kind, _, name = context.principal.partition(":")
     identity = ForwardedIdentity(
         type=kind,
@@ -90,10 +90,8 @@ def wrap(
 
 
 def unwrap(envelope: EnvelopeRequest, carrier: RequestContext, now_ms: int) -> RequestContext:
-    """The context of the request inside, without its client id. `carrier` is that of the connection on which it came.
-
-    Raises DecodeError for an address that cannot be read, IdentityError.
-    """
+    """Return the context of a forwarded request, without its client id. Missing fields come from `carrier`, the context
+    of the Envelope itself. Raises IdentityError or DecodeError for a malformed identity or client address."""
     identity = _identity(envelope.request_principal)
     stamp = Stamp(identity.stamp_node_id, identity.stamp_node_us, identity.stamp_owner_us)
     return RequestContext(
@@ -123,7 +121,7 @@ def wrap_response(envelope: EnvelopeRequest, data: Buffer) -> Steps[EnvelopeResp
 
 
 def unwrap_response(response: EnvelopeResponse) -> Steps[Buffer]:
-    """The response inside, from its header on. Raises ConnectionError."""
+    """Return the bytes of the response inside an Envelope response, decompressed. Raises ConnectionError if corrupt."""
     rest = response.response_data or b""
     if not response.inflated_bytes:
         return rest
@@ -151,7 +149,7 @@ def _identity(data: bytes | None) -> ForwardedIdentity:
 
 
 def _packed(host: str) -> bytes:
-    """The address of a client in 4 or 16 bytes; nothing where it has none (a socket without addresses)."""
+    """Encode a client's IP address in 4 or 16 bytes, or as empty bytes if `host` is not an IP address."""
     try:
         return ip_address(host).packed
     except ValueError:

@@ -1,7 +1,7 @@
-"""Functions for the column `Api.owner_key`: each reads from a request the key by which the router finds its owner.
+"""Reads from each kind of request the key by which the router finds the coordinator or leader that must handle it.
 
-The key of a coordinator is a group id or a transactional id, and that of a leader a topic name and a partition.
-A request with several keys goes to the owner of the first.
+For a coordinator the key is a group id or a transactional id, and for a leader a topic name and a partition. A request
+with several keys is routed by the first.
 """
 
 from typing import Any
@@ -20,17 +20,17 @@ def deleted_group(request: Any) -> str:
 
 
 def fetched_group(request: Any) -> str:
-    """OffsetFetch has a list of groups from version 8 on."""
+    """Return the group id of an OffsetFetch, or the first of its groups from version 8 on."""
     return group_id(request.groups[0] if request.groups else request)
 
 
 def transactional_id(request: Any) -> Any:
-    """None for an InitProducerId of a producer without transactions, which any node answers."""
+    """Return the transactional id, or None for an idempotent producer's InitProducerId, which any node serves."""
     return request.transactional_id
 
 
 def added_transaction(request: Any) -> Any:
-    """AddPartitionsToTxn has a list of transactions from version 4 on."""
+    """Return the transactional id of an AddPartitionsToTxn, or the first of its transactions from version 4 on."""
     listed = request.transactions
     return listed[0].transactional_id if listed else request.v3_and_below_transactional_id
 

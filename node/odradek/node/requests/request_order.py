@@ -1,13 +1,15 @@
 """Refuses a delayed request that its client has given up, so that it cannot undo the client's later one.
 
 A client that waits too long closes its connection and goes on with another one, and a node that passes requests on does
-the same. The first request may still lie in a socket or a queue, and reach its owner after the second.
+the same. The first request may still lie in a socket or a queue, and reach its *owner* (the coordinator or controller)
+after the second.
 
-So a change has a `Stamp`: a time at which its client was still waiting for it. The owner keeps the last change of each
-subject, such as a group member or a transactional id, and refuses a request with an earlier stamp. The node that has
-the client sends a refused request again with a new stamp, if the client is still there.
+So each such request has a *stamp*: a time at which its client was still connected. The owner keeps the time of the last
+change of each *subject* (what is changed: a group member, a transactional id), and refuses requests with earlier
+stamps. The client's node sends a refused request again with a new stamp, if the client is still there.
 
-The clocks of nodes are never compared. The response to an Envelope has the owner's clock, and stamps go back from it.
+The clocks of nodes are never compared. Each Envelope response carries the owner's time, from which the forwarding node
+derives its next stamps.
 """
 
 from __future__ import annotations
@@ -25,9 +27,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import EnvelopeResponse
 
 MAY_BE_LATE: Final = ErrorCode.OPERATION_NOT_ATTEMPTED
-"""The error of an Envelope whose stamp is older than the last change of its subject."""
+"""The Envelope error for a forwarded request that a later request of its client may have overtaken."""
 SUBJECTS_MAX: Final = 20_000
-"""A subject that was forgotten counts as changed when the last one was forgotten. They take about 5 MB."""
+"""How many last-change times are kept (about 5 MB). A subject without one gets the time of the last evicted entry."""
 _REFUSALS_BEFORE_PRECEDENCE: Final = 2
 _PRECEDENCE_S_MAX: Final = 1.0
 _FIRST_TXN_OFFSET_COMMIT_OF_V2: Final = 5
@@ -41,7 +43,7 @@ _OF_TRANSACTIONS: Final = frozenset(
 
 
 def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -> tuple[Hashable, ...]:
-    """What the request has in common with later ones of its client. Empty if it may be late without harm."""
+    """Return keys for what the request changes, such as a group member. Empty if a late arrival does no harm."""
     key = api.key
     if key in _OF_GROUPS:
         group_id = next(iter(request.groups_names), "") if key == ApiKey.DELETE_GROUPS else request.group_id
@@ -51,7 +53,7 @@ def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -
     if key == ApiKey.TXN_OFFSET_COMMIT and version < _FIRST_TXN_OFFSET_COMMIT_OF_V2:
         return request.transactional_id, request.producer_id  # see `RequestOrder.on_marker`
     if key in _OF_TRANSACTIONS or key == ApiKey.ADD_PARTITIONS_TO_TXN:
-        # The AddPartitionsToTxn of a partition leader has no such field. The transaction's number guards that one.
+        # A partition leader's AddPartitionsToTxn lacks this field. `transactions/verification` handles a late one.
         name = request.transactional_id if key in _OF_TRANSACTIONS else request.v3_and_below_transactional_id
         return (name,) if name else ()
     if api.owner is Owner.CONTROLLER and api.is_change:
@@ -60,20 +62,20 @@ def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -
 
 
 class RequestOrder:
-    """Stamps the requests that this node passes on, and refuses the late ones among those that it owns."""
+    """Timestamps the requests that this node forwards, and refuses those that a later one may have overtaken here."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
         self._now_us = 0
         self._changes: OrderedDict[int, Stamp] = OrderedDict()
-        """By the hash of the subject, the oldest first. `owner_us` is when the change was admitted."""
+        """The stamp of each subject's last admitted request, by the subject's hash, the oldest first."""
         self._forgotten = Stamp(_NOBODY, 0, self.now_us())
         self._clocks: dict[int, tuple[int, int]] = {}
-        """By node: its clock in its last response, and this node's when that arrived."""
+        """For each other node: the time in its last Envelope response, and this node's time when that arrived."""
         self._precedence: dict[tuple[Hashable, ...], set[asyncio.Future[None]]] = {}
 
     def now_us(self) -> int:
-        """The event loop's time, but never the same twice: its clock stands still for a turn."""
+        """Return the event loop's time in microseconds, adjusted so that no two calls get the same value."""
         self._now_us = max(self._now_us + 1, loop_us())
         return self._now_us
 
@@ -87,11 +89,10 @@ class RequestOrder:
         deadline: float,
         ask: Callable[[Stamp], Awaitable[EnvelopeResponse]],
     ) -> EnvelopeResponse:
-        """Ask until the owner admits the request, or its client has left.
+        """Forward a request, and resend it with a new timestamp while it is refused as late and its client still waits.
 
-        Small requests of other clients with the same subject could overtake a large one for ever. So they wait for one
-        that is refused again and again.
-        """
+        Small requests that change the same thing could overtake a large one for ever. So after a request was refused
+        twice, new requests with the same `subjects` wait for it, for at most a second."""
         loop, refusals, is_last = asyncio.get_running_loop(), 0, False
         if subjects in self._precedence:
             await asyncio.wait(self._precedence[subjects], timeout=_PRECEDENCE_S_MAX)
@@ -102,7 +103,7 @@ class RequestOrder:
                 self.on_response(owner_id, response.clock_us)
                 if response.error_code != MAY_BE_LATE or is_last or loop.time() >= deadline:
                     return response
-                # Without its client the time of the stamp stays, but the owner's clock is known better now.
+                # If the client has left, try once more: the stamp can now be converted to the owner's clock better.
                 is_last = not context.is_waiting()
                 if (refusals := refusals + 1) == _REFUSALS_BEFORE_PRECEDENCE:
                     self._precedence.setdefault(subjects, set()).add(ended)
@@ -124,7 +125,7 @@ class RequestOrder:
     # -- the owner
 
     def admit(self, context: RequestContext, subjects: tuple[Hashable, ...]) -> bool:
-        """Whether the request may be carried out now. It then counts as the last change of its subjects."""
+        """Return False if a later request may have overtaken this one. Otherwise record it as the latest change."""
         if not subjects:
             return True
         stamp = self._own_stamp(context)
@@ -138,19 +139,19 @@ class RequestOrder:
         now_us = self.now_us()
         for subject in subjects:
             last = self._changes.get(hash(subject), self._forgotten)
-            # Many requests of one node are under way at once. That node knows their order.
+            # Stamps from the same node are compared by that node's clock, which gives their exact order.
             is_next = stamp.node_id == last.node_id and stamp.node_us >= last.node_us
-            # A stamp from the future is by the clock before a restart of the machine.
+            # A stamp in the future was taken from this host's clock before a reboot.
             if not is_next and not last.owner_us < stamp.owner_us < now_us:
                 return True
         return False
 
     def on_marker(self, producer_id: int) -> None:
-        """Makes the offsets late that were sent before this marker. In protocol V1 they would join the next one."""
+        """Refuse TxnOffsetCommits sent before this marker: without KIP-890 they would join the next transaction."""
         self._note(producer_id, Stamp(_NOBODY, 0, self.now_us()))
 
     def on_leadership_change(self) -> None:
-        """Counts all subjects as changed now, because the previous leader may have changed any."""
+        """Treat all requests sent before now as possibly late: the previous leader may have served later ones."""
         self._changes.clear()
         self._forgotten = Stamp(_NOBODY, 0, self.now_us())
 
@@ -161,7 +162,7 @@ class RequestOrder:
             self._forgotten = Stamp(_NOBODY, 0, self._changes.popitem(last=False)[1].owner_us)
 
     def _own_stamp(self, context: RequestContext) -> Stamp:
-        """The stamp by this node's clock. A gRPC call needs no liveness: it is cancelled when its client leaves."""
+        """Return when the client was last known to be connected. For gRPC that is now: lost calls are cancelled."""
         if context.stamp is not None:
             return context.stamp
         now_us = self.now_us()

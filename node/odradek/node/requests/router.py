@@ -1,8 +1,8 @@
-"""Routes every request to the node that owns it: runs the handler here, or sends the request there and retries.
+"""Routes every request to its *owner*: the active controller, coordinator or partition leader that must handle it.
 
-Kafka connections, the gRPC services, the gateway and the node's own requests all use the router. The row of the API
-table says who owns a request and whether it may be repeated. None is repeated after its client has left, and
-`request_order` stops those that were under way. A deadline is a time of the event loop, in seconds.
+Kafka connections, the gRPC services, the gateway and the node's own requests all use the router. The API table says
+which node owns a request and whether it may be retried. Retries end when the client disconnects, and `request_order`
+refuses requests that arrive late. A deadline is a time of the event loop, in seconds.
 
 Source: KIP-590; Kafka's ForwardingManager and NodeToControllerRequestThread, observed.
 """
@@ -48,16 +48,16 @@ from odradek.proto.kafka.primitives import EncodeError
 from odradek.proto.kafka.schema import Message
 
 WAIT_MS_MIN: Final = 1_000
-"""The least time for a forwarded request, longer than the election of a controller."""
+"""The shortest timeout of a forwarded request. It is longer than the election of a controller."""
 WAIT_MS_MAX: Final = 30_000
 PAUSE_MS_MIN: Final = 20
 PAUSE_MS_MAX: Final = 200
 CATCH_UP_S: Final = 1.0
-"""How long a response waits at most until this node has applied the change."""
+"""How long a node holds back the controller's response, at most, until its own metadata shows the change."""
 WATCH_S: Final = 0.2
-"""How often a request under way checks whether another node has replaced its owner."""
+"""How often a node that awaits a response checks whether the target is still the leader, coordinator or controller."""
 _ALL_TAKE_ENVELOPES_LEVEL: Final = 4
-"""A level of the data format. Below it, some nodes may take an Envelope only as the active controller."""
+"""Below this level of `odradek.data.version`, some nodes may accept an Envelope only as the active controller."""
 
 _MOVED: Final = {
     Owner.CONTROLLER: (ErrorCode.NOT_CONTROLLER,),
@@ -70,9 +70,9 @@ _MOVED: Final = {
     Owner.BROKER: (ErrorCode.BROKER_NOT_AVAILABLE,),
     Owner.ANY: (ErrorCode.BROKER_NOT_AVAILABLE,),
 }
-"""The errors while leadership moves. The first one is that of a request which has reached no owner."""
+"""The retriable errors while leadership moves, by kind of owner. The first is returned if no owner was reached."""
 _RESIGNED: Final = (ErrorCode.NOT_COORDINATOR, ErrorCode.NOT_LEADER_OR_FOLLOWER)
-"""An owner that resigns gives these errors also for writes that its successor may still commit."""
+"""A leader that resigns returns these errors even for writes that its successor may still commit."""
 _WITHOUT_CONTROLLER: Final = {
     ErrorCode.NOT_CONTROLLER: "no active controller was found in time: a majority of the voters must be running",
     ErrorCode.REQUEST_TIMED_OUT: "the active controller did not answer in time: check whether the change was made",
@@ -94,15 +94,14 @@ class RejectedError(NoAnswerError):
 
 
 def after(seconds: float) -> float:
-    """The deadline that is `seconds` from now."""
+    """Return the event loop's time `seconds` from now, for use as a deadline."""
     return asyncio.get_running_loop().time() + seconds
 
 
 class Router:
-    """Gets each request to its handler: `send` from any node, `handle_locally` on the node that owns it.
+    """Runs each request's handler on this node, or sends the request to the node that must handle it.
 
-    Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before.
-    """
+    `node` is passed to the handlers. `catch_up` waits until this node has applied all metadata committed so far."""
 
     def __init__(
         self,
@@ -144,7 +143,7 @@ class Router:
         """The context of requests that a node makes for itself."""
 
     def routes(self) -> dict[int, Route]:
-        """The APIs as Kafka connections call them. Clients find leaders and coordinators, but not the controller."""
+        """Return what client connections call for each API key. Only requests for the controller are forwarded."""
         return {
             int(api.key): Route(
                 api,
@@ -158,7 +157,7 @@ class Router:
     # -- on the node that owns the request
 
     def handle_locally(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
-        """Authorize a request and run its handler on this node. Returns an `Answer`."""
+        """Authorize a request and run its handler on this node. Returns the response, or an awaitable of it."""
         api = self.apis[request.INFO.key]
         version = _version(api, version)
         authorizing = self._authorize(api, context, request, version)
@@ -174,7 +173,7 @@ class Router:
         return (yield from allowed.amended(answer))
 
     def _run_handler(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
-        # After the access check, or a client without permission could get the requests of others refused.
+        # Admit only after authorization, or an unauthorized client could get the requests of others refused as late.
         if not self.admit(context, request, version):
             reason = "the connection was closed, and a later request has been carried out"
             return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
@@ -193,12 +192,12 @@ class Router:
                 raise not_controller()
             return await api.handler(self._node, context, request, version)
         except ControllerError as failure:
-            # NOT_CONTROLLER would have the request sent again.
+            # NOT_CONTROLLER would cause a retry, which is unsafe for this API if the change may have been made.
             error = ErrorCode.REQUEST_TIMED_OUT if failure.is_undecided and api.once else failure.error
             return await run(error_response_steps(request, error, str(failure)))
 
     def admit(self, context: RequestContext, request: Message, version: int) -> bool:
-        """False if a later request may have overtaken this one. A handler that waits before its change asks again."""
+        """Return False if a later request may have overtaken this one. A handler that waits must check again."""
         return self.order.admit(context, subjects_of(self.apis[request.INFO.key], context, request, version))
 
     def _needs_proxy(self, api: Api, request: Message) -> bool:
@@ -207,7 +206,7 @@ class Router:
         is_of_many_shards = api.key in LISTINGS or api.key in BATCHES
         return is_of_many_shards or self.owner(request) not in self._controller.image.brokers
 
-    # -- on the node that has the client
+    # -- on the node that the client is connected to
 
     def _forward(self, context: RequestContext, request: Message, version: int) -> Any:
         if self._controller.is_active and not self.apis[request.INFO.key].precheck:
@@ -225,16 +224,16 @@ class Router:
         version: int | None = None,
         encoded: bool = False,
     ) -> Any:
-        """Send a request to its owner, with retries. Returns the response, or one with an error in every slot.
+        """Send a request to the node that must handle it, with retries. A failure is returned as an error response.
 
-        `to` names a broker, which is asked once. With `encoded` the result is any `Outcome`.
-        """
+        With `to`, send it to that broker, without retries. With `encoded`, the result may also be the undecoded
+        response, or an order to close the client's connection."""
         api = self.apis[request.INFO.key]
         if api.precheck and (refusal := await api.precheck(self._node, context, request)):
             return refusal
         moved, pause_s, was_unknown = _MOVED[api.owner], PAUSE_MS_MIN / 1000, False
         is_of_kafka = context.connected_ms is not None
-        # A repeated commit may be fenced although the first has succeeded. `gateway/transactions` must know that.
+        # A retried EndTxn may be fenced although the first succeeded, so gRPC callers get the unknown outcome instead.
         once = api.once or (api.key == ApiKey.END_TXN and not is_of_kafka)
         while True:
             try:
@@ -261,7 +260,7 @@ class Router:
                 break
             pause_s = min(2 * pause_s, PAUSE_MS_MAX / 1000)
         if was_unknown and api.owner is Owner.COORDINATOR and is_of_kafka:
-            # Kafka's coordinators answer so when a write times out. Some clients end at REQUEST_TIMED_OUT.
+            # As Kafka's coordinators do when a write times out. Some clients treat REQUEST_TIMED_OUT as fatal.
             return await run(error_response_steps(request, ErrorCode.COORDINATOR_NOT_AVAILABLE))
         if was_unknown and bool(await run(with_errors(response, moved))):
             reason = f"the {api.owner.value} did not answer in time: check whether the change was made"
@@ -278,7 +277,7 @@ class Router:
         version: int | None = None,
         encoded: bool = False,
     ) -> Any:
-        """One attempt of `send`, for callers whose next request depends on their state. Raises NoAnswerError."""
+        """Send a request once, for callers that retry by themselves. Raises NoAnswerError if no response arrives."""
         api = self.apis[request.INFO.key]
         version = _version(api, version)
         target = self.owner(request) if to is None else to
@@ -324,10 +323,9 @@ class Router:
         return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
 
     def _needs_client(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
-        """Whether another broker must learn who asks. Without an Envelope it takes the request for this node's.
-
-        The ACLs need that, and so do the audit log, the host of a group member and `requests/request_order`.
-        """
+        """Whether a request to another broker needs an Envelope, so that the broker sees the original client's
+        identity. ACLs need that, and so do the audit log, a group member's client host, and the detection of late
+        requests."""
         if context is self.own:
             return False
         return self._has_authorizer or (
@@ -340,7 +338,7 @@ class Router:
         )
 
     def owner(self, request: Message) -> int | None:
-        """The node that has to carry a request out; None while it is unknown."""
+        """Return the id of the node that must handle the request, or None while that is unknown."""
         api = self.apis[request.INFO.key]
         if api.owner is Owner.CONTROLLER:
             return self._controller.active_controller_id
@@ -370,7 +368,7 @@ class Router:
         is_direct: bool,
         is_wrapped: bool,
     ) -> Any:
-        """Send to `target`: if `is_direct` at its inter-broker listener, and if `is_wrapped` in an Envelope."""
+        """Send a request to `target`: at its broker listener if `is_direct`, and in an Envelope if `is_wrapped`."""
 
         def ask(message: Message, version: int) -> Awaitable[Any]:
             timeout_ms = max(int((deadline - after(0)) * 1000), 1)
@@ -389,7 +387,7 @@ class Router:
         return await self.order.pass_on(context, subjects, target, deadline, ask_in_envelope)
 
     async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
-        """Await a request, but give it up when another owner is known: a frozen owner breaks no connection."""
+        """Await a response, but time out once `target` is replaced as leader: a frozen node's connection stays open."""
         loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
 
@@ -418,7 +416,7 @@ def _version(api: Api, version: int | None) -> int:
 
 
 def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
-    """The exception for the error code of an Envelope."""
+    """Return the exception to raise for the error code of an Envelope response."""
     if api.owner is not Owner.CONTROLLER or error is MAY_BE_LATE:
         return NoAnswerError(
             _MOVED[api.owner][0], f"the {api.owner.value} rejected the request: {error.name}"

@@ -47,8 +47,9 @@ class _Queued(NamedTuple):
 
 
 class MarkerSender:
-    """Runs a task for each prepared transaction while this node coordinates it. The next coordinator starts again.
-    `catch_up` returns when this node has applied all metadata that was committed before."""
+    """Sends the markers of each prepared transaction while this node coordinates it; a new coordinator resends all.
+
+    `catch_up` waits until this node has applied all metadata that was committed before the call."""
 
     def __init__(
         self, router: Router, coordinators: CoordinatorRuntime, catch_up: Callable[[], Awaitable[None]]
@@ -156,8 +157,8 @@ class MarkerSender:
         return [set() for _ in taken]
 
     async def _not_deleted(self, keys: list[Key]) -> list[Key]:
-        """Return the partitions that still exist. Catches up first: a missing one may be newer than the image."""
-        # The shard may lead, and the metadata log be applied, before a node that starts has its first image.
+        """Return the partitions that were not deleted. If one is missing, refresh the metadata first: it may be new."""
+        # A starting node may lead a shard before its coordinators have received the first metadata image.
         if self._coordinators.now().image is EMPTY_IMAGE or all(map(self._exists, keys)):
             return keys
         try:

@@ -21,7 +21,7 @@ class ProducerIdAllocator:
         self._refill: asyncio.Task[bool] | None = None
 
     async def take(self) -> int | None:
-        """Return a new producer id, or None if the controller gives no block. All callers share one request."""
+        """Return a new producer id, or None if no block could be allocated. Waiting callers share one request."""
         while (producer_id := next(self._ids, None)) is None:
             if self._refill is None or self._refill.done():
                 self._refill = asyncio.create_task(self._allocate())

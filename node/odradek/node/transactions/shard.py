@@ -1,14 +1,15 @@
-"""Implements the transaction coordinator of one shard: it schedules the transitions of `states`, and writes them.
+"""Implements the transaction coordinator of one shard: it decides requests by the table in `states`, and logs the
+result.
 
 A transactional id has at most one record in flight. Requests that arrive meanwhile are parked, and then share one
 record. A request that must wait for markers is parked too, where Kafka answers CONCURRENT_TRANSACTIONS.
 
-A transaction's completion is not written at once, because the producer's next request would wait for that record. A new
-leader that finds the transaction prepared sends its markers again, and the partitions ignore them.
+CompleteCommit or CompleteAbort is not written at once, because the producer's next request would wait for that record.
+A new leader that finds the transaction prepared sends its markers again, and the partitions ignore them.
 
 A parked AddPartitionsToTxn reserves its partitions for the next transaction, which then begins without another record.
-A reservation lasts while its request waits: a refusal is sent only with the record that removes it. A new leader keeps
-the reservations that it finds, because the earlier leader may have completed the markers and answered.
+If the request is refused, the response waits for the record that removes the reservation. A new leader keeps the
+reservations that it finds, because the earlier leader may have completed the markers and answered.
 """
 
 from __future__ import annotations
@@ -49,10 +50,10 @@ from odradek.proto.kafka.schema import Message
 PARKED_MS_MAX: Final = 1_000
 """A request that has waited this long for markers gets CONCURRENT_TRANSACTIONS. It blocks its connection meanwhile."""
 COMPLETE_MS: Final = 100
-"""A transaction's completion gets a record of its own if no other record of its id follows within this time."""
+"""CompleteCommit or CompleteAbort is written after this delay, unless the id's next record has included it by then."""
 _REFUSED_MS: Final = 100
 
-# The kinds of timers. The deadlines of one kind and id only move forward, which `Timers` does without a new entry.
+# The kinds of timers. Separate kinds keep each deadline moving only forward, which is the cheap case in `Timers`.
 _MARKERS, _PARKED, _TIMEOUT, _COMPLETE, _EXPIRY = range(5)
 
 
@@ -76,7 +77,7 @@ class _Parked(NamedTuple):
 
 @dataclass(slots=True)
 class _Open:
-    """The shard leader's own state for an ongoing transaction. Times are monotonic."""
+    """What the shard leader keeps in memory about an ongoing transaction: its timeout and client connections."""
 
     number: int
     since_ms: int
@@ -90,8 +91,7 @@ class _Open:
 class TransactionShard(Machine):
     """The pure state machine that holds the transactional ids of one shard, their parked requests and timeouts.
 
-    It calls `send_markers` for each prepared transaction, again after a change of leader, and expects `complete` back.
-    """
+    It calls `send_markers` for each prepared transaction, again after a failover. The sender then calls `complete`."""
 
     RECORD_TYPES = (TransactionRecord, TransactionTombstone)
 
@@ -106,8 +106,8 @@ class TransactionShard(Machine):
         self._writing: set[str] = set()
         self._parked: dict[str, list[_Parked]] = {}
         self._open: dict[str, _Open] = {}
-        self._marked: dict[str, tuple[TxnMetadata, int]] = {}  # stored as prepared; when its markers ended
-        self._inherited: dict[str, Partitions] = {}  # what earlier leaders have reserved
+        self._marked: dict[str, tuple[TxnMetadata, int]] = {}  # markers written (and when), not yet logged
+        self._inherited: dict[str, Partitions] = {}  # partitions reserved under earlier leaders
 
     # The replicated state
 
@@ -155,7 +155,7 @@ class TransactionShard(Machine):
         if kind == _MARKERS and transaction.is_prepared:
             self._send_markers(transactional_id, transaction)
         elif transactional_id in self._writing:
-            pass  # the end of the write sets the other timers again
+            pass  # the timers are set again when the write ends
         elif kind == _PARKED:
             self._advance(transactional_id, now, out)
         elif kind == _TIMEOUT and transaction.state is TxnState.ONGOING:
@@ -167,7 +167,7 @@ class TransactionShard(Machine):
         return out
 
     def _schedule(self, transactional_id: str, now: MachineContext, not_before_ms: int = 0) -> None:
-        """Set the timer of the id's state. A wall clock that is behind cannot lengthen a limit."""
+        """Set the id's timeout, completion or expiry timer. A wall clock that was set back cannot extend a timeout."""
         transaction, now_ms = self.describe(transactional_id), now.monotonic_ms
         self._timers.cancel((_EXPIRY, transactional_id))
         if transactional_id in self._marked:
@@ -211,11 +211,11 @@ class TransactionShard(Machine):
         return stored
 
     def _advance(self, transactional_id: str, now: MachineContext, out: Result[object]) -> None:
-        """Decide the parked requests in their order."""
+        """Process the parked requests of a transactional id in their order, unless one of its records is in flight."""
         if transactional_id in self._writing or transactional_id not in self._parked:
             return
         before = transaction = self.describe(transactional_id)
-        if before.next_partitions:  # the requests that still wait reserve theirs again
+        if before.next_partitions:  # requests that still wait will reserve their partitions again
             transaction = before._replace(
                 next_partitions=self._inherited.get(transactional_id, NO_PARTITIONS)
             )
@@ -242,11 +242,11 @@ class TransactionShard(Machine):
             self._timers.set((_PARKED, transactional_id), waiting[0].until_ms)
 
     def _may_be_late(self, before: TxnMetadata, request: TxnRequest, now: MachineContext) -> bool:
-        """Whether an EndTxn of protocol V1, which names no transaction, may be meant for an earlier one (KAFKA-17754).
+        """Whether an EndTxn without KIP-890's epoch bump may be a delayed one for an earlier transaction (KAFKA-17754).
 
-        A client closes a connection whose request has timed out, and repeats the request on a new one. So a late
-        EndTxn is the last request of a connection that is older than the open transaction and has had no part in it.
-        It is refused once. A client that still uses that connection asks again."""
+        A client closes a connection whose request has timed out, and retries on a new one. So an EndTxn is suspect if
+        its connection is older than the open transaction and did not add its latest partitions. It is refused once: a
+        client that still uses that connection retries, and is then served."""
         if (
             request.event not in (TxnEvent.COMMIT_V1, TxnEvent.ABORT_V1)
             or before.state is not TxnState.ONGOING
@@ -293,7 +293,7 @@ class TransactionShard(Machine):
         return out
 
     def on_refused(self, result: Result[object], error: ErrorCode, now: MachineContext) -> Result[None]:
-        """Retry after a pause when the log refuses a record, because a parked request would repeat it at once."""
+        """Handle a record that the log rejected. Parked requests are retried after a pause, to avoid a busy loop."""
         stored: Any = result.then[0]
         transactional_id, again_ms = stored[0], now.monotonic_ms + _REFUSED_MS
         self._writing.remove(transactional_id)

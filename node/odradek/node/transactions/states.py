@@ -1,12 +1,12 @@
 """Defines the state transitions of one transactional id: `TABLE` says what each request does in each state.
 
-In protocol V1 a producer keeps its epoch over many transactions. In V2 each EndTxn bumps it, so a request names its
-transaction. Both fence a producer by an abort with a bumped epoch.
+In protocol V1 (before KIP-890) a producer keeps its epoch over many transactions. In V2 each EndTxn bumps it, so the
+epoch identifies the transaction. Both fence a producer by an abort with a bumped epoch.
 
-Each transaction of a producer id has a *number*, which its markers carry in the place of Kafka's coordinator epoch.
-A partition ignores a marker whose number it has seen, and takes the first batch of a transaction only while it has not
-seen the number (`transactions/verification`). So late markers and late batches are harmless in both protocols,
-whichever coordinator has sent or verified them.
+Each transaction of a producer id has a *number*, counting up, which its markers carry in the place of Kafka's
+coordinator epoch. A partition ignores a marker whose number it has seen, and accepts the first batch of a transaction
+only while it has not seen its marker (`transactions/verification`). So late markers and late batches are harmless in
+both protocols, whichever coordinator has sent or verified them.
 
 Source: KIP-98, KIP-360, KIP-890; Kafka 4.4's TransactionCoordinator for the error codes.
 """
@@ -69,7 +69,7 @@ class TxnMetadata(NamedTuple):
     update_ms: int = -1
     has_timed_out: bool = False
     next_partitions: Partitions = NO_PARTITIONS
-    """Partitions reserved for the next transaction, so that their record syncs at the same time as the markers."""
+    """Partitions reserved for the next transaction. They are logged while the markers are written, to save latency."""
 
     @property
     def is_prepared(self) -> bool:
@@ -85,7 +85,7 @@ class TxnMetadata(NamedTuple):
 
 
 class TxnEvent(Enum):
-    """The kind of a transactional request. An AGAIN event is a retry that carries `TxnMetadata.previous`."""
+    """The kind of a transactional request. An AGAIN event is a retry that carries the epoch from before its bump."""
 
     INIT = auto()
     INIT_AGAIN = auto()
@@ -119,7 +119,7 @@ class Delay(Enum):
     """The reason why a transactional request cannot be decided yet."""
 
     WAIT = auto()
-    """Decide again when the markers are written."""
+    """The request must wait until the markers of the prepared transaction are written."""
     NEEDS_PRODUCER_ID = auto()
 
 
@@ -149,7 +149,7 @@ def _resume(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
 
 
 def _usable(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
-    """Accept the request if the producer can go on. When its epochs or numbers are used up, it gets a new id."""
+    """Accept the request. A producer whose epoch or transaction counter is exhausted first gets a new id."""
     if before.producer.producer_id >= 0 and before.producer.epoch <= EPOCH_MAX and before.number < NUMBER_MAX:
         return before, OK
     if before.is_prepared:
@@ -167,7 +167,7 @@ def _fence(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
 
 def _begin(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     if before.number == NUMBER_MAX:
-        return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING  # clients go on with InitProducerId
+        return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING  # clients then send InitProducerId
     return _begun(before, request.partitions, now_ms), OK
 
 
@@ -224,7 +224,7 @@ UNKNOWN: Final = TxnMetadata(NO_PRODUCER)
 
 
 def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
-    """The state after the request, and its outcome. The state is the same object if nothing has changed."""
+    """Return an id's new state after a request (the same object if unchanged), and an error code or reason to wait."""
     event = request.event
     if event is TxnEvent.INIT and (request.producer == NO_PRODUCER or before is UNKNOWN):
         pass
@@ -232,7 +232,7 @@ def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
         return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING
     elif request.producer == before.previous != NO_PRODUCER and event in _AGAIN:
         if event is TxnEvent.COMMIT and before.has_timed_out:
-            return before, FENCED  # Kafka Streams recovers from this error, but ends at INVALID (KAFKA-20785)
+            return before, FENCED  # Kafka Streams recovers from this, not from INVALID (KAFKA-20785)
         event = _AGAIN[event]
     elif request.producer.producer_id != before.producer.producer_id and event is not TxnEvent.INIT:
         return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING
@@ -246,7 +246,7 @@ def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
 
 
 def timed_out(before: TxnMetadata, now_ms: int) -> TxnMetadata:
-    """Abort a transaction that has timed out. No successor has fenced its producer, which may still abort or init."""
+    """Abort a timed-out transaction. Its producer is not fenced: it may still abort, or send InitProducerId."""
     return _prepared(before, TxnState.PREPARE_ABORT, now_ms, previous=before.producer)._replace(
         has_timed_out=True
     )

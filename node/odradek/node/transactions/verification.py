@@ -1,8 +1,9 @@
 """Verifies with the coordinator that a transaction includes a partition or group, before its first write there.
 
 Without this, a late batch could open a transaction that no marker ends, and read_committed consumers would stop there
-for ever. In protocol V1 the producer has registered the partition, and the coordinator verifies that. In V2 the same
-request registers it. The response has the transaction's number, and holds until the marker with that number is written.
+for ever. Before KIP-890's protocol V2, the producer has registered the partition, and the coordinator verifies that. In
+V2 the same request registers it. The response has a counter that identifies the transaction, and is valid until a
+marker with that counter is written.
 
 Source: KIP-890; Kafka's AddPartitionsToTxnManager for the error codes.
 """
@@ -30,7 +31,7 @@ _FINAL: Final = {
 
 
 class Verified(NamedTuple):
-    """The coordinator's verdict on a producer's partitions: an error, or the number of the ongoing transaction."""
+    """The coordinator's answer to a verification: an error, or the counter that identifies the ongoing transaction."""
 
     producer: ProducerIdAndEpoch
     partitions: Partitions
@@ -41,7 +42,7 @@ class Verified(NamedTuple):
 async def verify(
     router: Router, transactional_id: str, producer: ProducerIdAndEpoch, partitions: Partitions, *, adds: bool
 ) -> Verified:
-    """Ask the coordinator to verify the partitions, or with `adds` (protocol V2) to add them. All succeed or none."""
+    """Send AddPartitionsToTxn to verify the partitions, or with `adds` (KIP-890) to add them. All succeed or none."""
     request = AddPartitionsToTxnRequest(include_numbers=True)
     transaction = request.AddPartitionsToTxnTransaction(
         transactional_id=transactional_id,
@@ -66,14 +67,14 @@ async def verify(
 
 
 def is_open(entry: ProducerEntry | None, header: BatchHeader) -> bool:
-    """Whether the batch continues a transaction that the partition knows. Then it needs no verification."""
+    """Whether the batch continues a transaction that is already open in the partition, and so needs no verification."""
     return entry is not None and entry.txn_first_offset != NO_OFFSET and entry.epoch == header.producer_epoch
 
 
 def admit(
     entry: ProducerEntry | None, header: BatchHeader, topic: str, index: int, verified: Verified
 ) -> ErrorCode:
-    """Return NONE if a transactional batch may be appended, or its error. Call it in the same step as the append."""
+    """Return NONE if a transactional batch may be appended, or its error. Do not yield between this and the append."""
     if is_open(entry, header):
         return ErrorCode.NONE
     if index not in verified.partitions.get(topic, ()):

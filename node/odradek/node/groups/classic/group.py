@@ -2,11 +2,10 @@
 
 It has no records or timers. `protocol` answers the requests, and `rebalance` drives the transitions.
 
-Invariants: `leader_id` names a member, or nobody is left; `generation` never falls; every member's instance
-id is in `static_members` and the other way round; all members share `protocol_type` and at least one
-protocol.
+Invariants: `leader_id` names a member, or nobody is left; `generation` never falls; every member's instance id is in
+`static_members` and the other way round; all members share `protocol_type` and at least one protocol.
 
-Source: KIP-62, KIP-345; Kafka's `ClassicGroup` for the corners.
+Source: KIP-62, KIP-345; Kafka's `ClassicGroup` for the edge cases.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ TRANSITIONS: Final[dict[GroupState, frozenset[GroupState]]] = {
 @dataclass(slots=True)
 class ClassicMember:
     """A member of a classic group. `join_token` and `sync_token` are its parked JoinGroup and SyncGroup requests.
-    `is_new` means that its first join is still parked, so it cannot heartbeat yet and its session does not count."""
+    `is_new` means that its first join is still parked, so it cannot heartbeat yet and has a fixed timeout."""
 
     member_id: str
     instance_id: str | None
@@ -85,7 +84,7 @@ class InitialDelay(NamedTuple):
 
 
 class ClassicGroup:
-    """The leader's state of one classic group. Members stay in the order of joining, which every response uses."""
+    """One classic group in its coordinator's memory. Members stay in the order of joining, as in all responses."""
 
     __slots__ = (
         "_support",
@@ -150,7 +149,7 @@ class ClassicGroup:
         return not self.pending_joins and self.awaiting_joins == len(self.members)
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Whether the group subscribes to a topic. Unknown subscriptions of consumers count, to keep their offsets."""
+        """Whether the group subscribes to a topic. Unknown consumer subscriptions give True, to keep offsets."""
         if self.subscribed_topics is None:
             return self.uses_consumer_protocol
         return topic in self.subscribed_topics
@@ -296,7 +295,7 @@ class ClassicGroup:
         return old
 
     def elect_joined_leader(self) -> bool:
-        """Keep the leader if it has rejoined, else take the first member that has. False if nobody has."""
+        """Keep the group leader if it has rejoined, or else elect the first member that has. False if none has."""
         leader = self.members.get(self.leader_id or "")
         if leader is not None and leader.join_token is not None:
             return True

@@ -3,13 +3,12 @@
 `rebalance` has the join and sync phases and the sessions that these requests affect.
 
 Invariants:
- 1. Every token is answered exactly once: by the phase it waits for, by the removal of its member, by a
+ 1. Each request is answered exactly once: by the phase it waits for, by the removal of its member, by a
     newer request of the same member, or (leadership lost) by the runtime.
  2. Members learn an assignment only after the record with it is committed.
  3. A heartbeat writes nothing.
 
-Source: KIP-62, KIP-345, KIP-394, KIP-559, KIP-814; behaviour compared with Kafka 4.3's
-`GroupMetadataManager`.
+Source: KIP-62, KIP-345, KIP-394, KIP-559, KIP-814; behaviour compared with Kafka 4.3's `GroupMetadataManager`.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ class AssignmentStored(NamedTuple):
 
 
 class StaticMemberStored(NamedTuple):
-    """Tells the shard that a static member's new id is committed, so its JoinGroup `token` can get `result`."""
+    """Tells the shard that a static member's new id is committed, so that its parked JoinGroup can be answered."""
 
     group_id: str
     member_id: str
@@ -56,7 +55,7 @@ class StaticMemberStored(NamedTuple):
 
 
 class ClassicProtocol:
-    """Handles the membership requests of all classic groups of a shard. `new_member_id` never repeats an id."""
+    """Handles JoinGroup, SyncGroup, Heartbeat and LeaveGroup for all classic groups of a coordinator shard."""
 
     def __init__(
         self,
@@ -90,8 +89,8 @@ class ClassicProtocol:
             self._join_known(group, command, token, now, out)
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """Whether `group.max.size` admits the member. A current member stays, except in the join phase: there only
-        those that have rejoined count, which removes the last ones if the limit was lowered."""
+        """Whether `group.max.size` admits the member. Current members always fit, except in the join phase: there only
+        those that have rejoined are counted, so the last to rejoin are removed if the limit was lowered."""
         if group.is_in(EMPTY, DEAD):
             return True
         member = group.members.get(member_id)
@@ -301,7 +300,7 @@ class ClassicProtocol:
     def on_static_member_refused(
         self, stored: StaticMemberStored, now: MachineContext, out: Result[object]
     ) -> None:
-        """Start a rebalance, whose record will hold the static member's new id. Its JoinGroup stays parked."""
+        """Start a rebalance, because the log rejected the record of a static member's new id. Its join stays parked."""
         group = self._groups.get(stored.group_id)
         member = group.members.get(stored.member_id) if group is not None else None
         if (

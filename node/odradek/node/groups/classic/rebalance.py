@@ -33,7 +33,7 @@ EXPIRY = "expiry"
 
 
 class Rebalances:
-    """Drives the rebalances and timers of all classic groups of a shard. Records and responses are added to `out`."""
+    """Runs the join and sync phases, and the session timeouts, of all classic groups of a coordinator shard."""
 
     def __init__(
         self, config: CoordinatorConfig, groups: dict[str, ClassicGroup], timers: Timers[TimerKey]
@@ -94,7 +94,7 @@ class Rebalances:
         if member is None:
             return
         waiting = member.join_token is not None or member.sync_token is not None
-        # A parked request keeps a member alive, except its first JoinGroup: that client may have rejoined under a new
+        # A parked request keeps a member alive, except its first JoinGroup: that client may have rejoined with a new
         # id.
         if waiting and not member.is_new:
             return
