@@ -128,8 +128,8 @@ class Admin:
     async def list_partitions(
         self, topic: str = "", *, only_unhealthy: bool = False
     ) -> AsyncIterator[Partition]:
-        """The partitions of a topic, or of all; `only_unhealthy`: without a leader, or with replicas that are not
-        in sync."""
+        """Yield the partitions of a topic, or of all topics. `only_unhealthy` selects those that have no leader or have
+        replicas outside the ISR."""
         request = topic_pb.ListPartitionsRequest(topic=topic, only_unhealthy=only_unhealthy)
         async for page in self._pages(_LIST_PARTITIONS, request):
             for message in page.partitions:
@@ -194,7 +194,7 @@ class Admin:
     # -- groups
 
     async def list_groups(self, states: Iterable[str] = ()) -> AsyncIterator[Group]:
-        """Groups by name, without members; only those in one of `states`, if any ("stable", "empty", ...).
+        """Yield the consumer groups in order of name, without members. `states` ("stable", "empty", ...) filters them.
 
         If a coordinator does not answer, its groups are missing, and the error is raised at the end of the list."""
         request = group_pb.ListGroupsRequest(states=[f"GROUP_STATE_{state.upper()}" for state in states])
@@ -207,7 +207,7 @@ class Admin:
             raise from_proto(failed[0])
 
     async def get_group(self, group_id: str) -> Group:
-        """A group with its members."""
+        """Describe a consumer group, including its members."""
         return group_of((await self._call(_GET_GROUP, group_pb.GetGroupRequest(group_id=group_id))).group)
 
     async def delete_group(self, group_id: str) -> None:
@@ -257,7 +257,7 @@ class Admin:
     # -- transactions
 
     async def list_transactions(self, states: Iterable[str] = ()) -> AsyncIterator[Transaction]:
-        """Transactional ids by name; only those in one of `states`, if any. Errors as in `list_groups`."""
+        """Yield transactional ids in order of name, filtered by `states`. A coordinator's error is raised last."""
         request = transaction_pb.ListTransactionsRequest(
             states=[f"TRANSACTION_STATE_{one.upper()}" for one in states]
         )
@@ -281,7 +281,7 @@ class Admin:
     # -- the cluster
 
     async def get_cluster(self, address: str | None = None) -> Cluster:
-        """The cluster, as any node sees it, or as the one at `address` (host:port) does."""
+        """Describe the cluster as any node sees it, or as the node at `address` (host:port) does."""
         request = cluster_pb.GetClusterRequest()
         if address is None:
             return cluster_of(await self._call(_GET_CLUSTER, request))
@@ -294,13 +294,12 @@ class Admin:
         return quorum_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest()))
 
     async def probe_quorum(self) -> QuorumProbe:
-        """Describes the quorum, and asks each voter now whether it runs and how far its shards are.
-
-        Without an active controller, `quorum.leader_id` is -1."""
+        """Describe the metadata quorum, and probe each voter: whether it runs, and whether its coordinator shards have
+        caught up. Without an active controller, `quorum.leader_id` is -1."""
         return probe_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest(ask_voters=True)))
 
     async def list_reassignments(self) -> AsyncIterator[Reassignment]:
-        """Partitions that are being reassigned."""
+        """Yield the partition reassignments that are in progress."""
         async for page in self._pages(_LIST_REASSIGNMENTS, cluster_pb.ListReassignmentsRequest()):
             for message in page.reassignments:
                 yield value_of(Reassignment, message)
@@ -327,13 +326,12 @@ class Admin:
         return [outcome_of(one) for one in (await self._call(_ELECT_LEADERS, request)).outcomes]
 
     async def list_log_dirs(self, node_id: int) -> AsyncIterator[LogDir]:
-        """The log directories of a node."""
         answer = await self._call(_LIST_LOG_DIRS, cluster_pb.ListLogDirsRequest(node_id=node_id))
         for message in answer.log_dirs:
             yield log_dir_of(message)
 
     async def unregister_node(self, node_id: int) -> None:
-        """Remove a node that does not come back from the list of nodes. Reassign its partitions before."""
+        """Remove the registration of a broker that is gone for good. Reassign its partitions first."""
         await self._call_once(_UNREGISTER_NODE, cluster_pb.UnregisterNodeRequest(node_id=node_id))
 
     # -- offsets
@@ -341,8 +339,8 @@ class Admin:
     async def list_offsets(
         self, positions: Mapping[TopicPartition, Position | int], *, isolation_level: str = "read_uncommitted"
     ) -> dict[TopicPartition, int]:
-        """The offset of each position; -1 if no record has the timestamp or a later one. Asks the partition leaders,
-        and retries while leaders change. With "read_committed", a partition ends at its last stable offset."""
+        """Resolve positions to offsets at the partition leaders, with retries while leaders change. A time after the
+        newest record gives -1. With "read_committed", a partition ends at its last stable offset."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._timeout_ms / 1000
         left = {TopicPartition(*tp): Position.of(place) for tp, place in positions.items()}
@@ -365,7 +363,7 @@ class Admin:
         found: dict[TopicPartition, int],
         isolation: record_pb2.IsolationLevel,
     ) -> OdradekError | None:
-        """Ask every leader once, and put the offsets into `found`. Returns one of the errors, if any."""
+        """Request offsets from each partition leader once, and add them to `found`. Returns one error, if any."""
         topics = sorted({tp.topic for tp in positions})
         metadata = await self._call(_METADATA, log_pb.MetadataRequest(topics=topics))
         addresses = {node.node_id: f"{_bracketed(node.host)}:{node.port}" for node in metadata.nodes}
@@ -415,7 +413,7 @@ class Admin:
     # -- users, ACLs and quotas
 
     async def list_users(self) -> AsyncIterator[User]:
-        """The users that have SCRAM credentials."""
+        """Yield the users that have SCRAM credentials."""
         async for page in self._pages(_LIST_USERS, security_pb.ListUsersRequest()):
             for message in page.users:
                 yield value_of(User, message)
@@ -429,7 +427,7 @@ class Admin:
         await self._call_once(_DELETE_USER, security_pb.DeleteUserRequest(name=name))
 
     async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
-        """All ACLs, or those that name `principal`."""
+        """Yield all ACLs, or only those of `principal`."""
         async for page in self._pages(_LIST_ACLS, security_pb.ListAclsRequest(principal=principal)):
             for message in page.acls:
                 yield _acl_of(message)

@@ -105,11 +105,10 @@ def parse_addresses(bootstrap: str) -> tuple[str, ...]:
 
 
 class ClusterConnection:
-    """Holds one gRPC channel for each node, and chooses the node for a call. It belongs to the first loop that uses it.
+    """Holds one gRPC channel for each node, and chooses the node for a call. Only one event loop may use it.
 
-    `bootstrap` is `host:port[,host:port...]`; further addresses are learnt (`learn`). An async context
-    manager; `close` ends all calls under way.
-    """
+    It starts with the `bootstrap` addresses (`host:port[,host:port...]`), and callers add those from metadata. It is an
+    async context manager, and closing it ends all calls in progress."""
 
     def __init__(
         self,
@@ -165,7 +164,7 @@ class ClusterConnection:
 
     @property
     def preferred(self) -> str:
-        """The address that is asked first: one that answered, if any did."""
+        """The address that the next call tries first: one that has answered before, if any has."""
         return self._preferred
 
     def avoid(self, address: str) -> None:
@@ -193,12 +192,12 @@ class ClusterConnection:
             self._trust(address, authority := await self._security.authority_of(address))
         if is_suspect and (why := await self._security.why_refused(address, self._authorities.get(address))):
             error.message = f"{address}: {why}"
-            # Where TLS has worked, the fault may pass: a proxy has lost its node, or a certificate is being renewed.
+            # If TLS has worked with this address before, the failure may be transient (a proxy, a renewal).
             if address not in self._answered:
                 self.avoid(address)
                 return AuthenticationError("TLS_FAILED", error.message, status="UNAUTHENTICATED")
         elif authority:
-            return error  # the next call will pass, so there is nothing to report
+            return error  # the channel now trusts the right CA, so the next call will succeed
         # These two reasons come from gRPC itself; a node that answers gives one of Kafka's error names.
         if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
             # A missed deadline is not logged: it would hide an earlier cause, and the attempt may have had only 1 ms.
@@ -270,7 +269,7 @@ class ClusterConnection:
                     met = error
                 self.avoid(address)
                 attempt += 1
-                # The first round asks every node at once; later rounds leave them time to recover.
+                # Try each node once without a pause; back off only in later rounds.
                 pause = 0.0
                 if attempt >= len(self.addresses):
                     pause = self.backoff_ms(attempt - len(self.addresses), error.retry_after_ms) / 1000
@@ -325,7 +324,7 @@ class ClusterConnection:
         raise error
 
     def open_stream(self, address: str, method: Rpc[Any, Any]) -> Stream:
-        """A bidirectional stream to the node at `address`. Raises OdradekError, and later `AioRpcError`."""
+        """Open a bidirectional stream to a node. Raises OdradekError; the stream itself raises `AioRpcError`."""
         metadata = self._metadata + self._security.metadata()
         stream = self._channel(address).stream_stream(
             method.path,
@@ -356,5 +355,5 @@ def _is_cancelling() -> bool:
 
 
 def unavailable(message: str) -> NodeUnavailableError:
-    """The error for a node that could not be asked at all."""
+    """Build the retriable error for a request that could not be sent to any node."""
     return NodeUnavailableError("UNAVAILABLE", message, is_retriable=True, status="UNAVAILABLE")

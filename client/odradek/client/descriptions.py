@@ -59,7 +59,7 @@ class ConfigResource(NamedTuple):
 
     @classmethod
     def cluster(cls) -> ConfigResource:
-        """The default of all nodes."""
+        """Return the resource for the cluster-wide defaults of broker configs."""
         return cls("node", "")
 
 
@@ -306,7 +306,7 @@ def value_of(cls: Callable[..., ValueT], message: Any, **given: Any) -> ValueT:
 
 
 def enum_text(message: Any, name: str) -> str:
-    """The value of an enumeration as a text: GROUP_STATE_STABLE of GroupState is "stable"."""
+    """Return an enum field of a message as lower-case text: GROUP_STATE_STABLE becomes "stable"."""
     enum = message.DESCRIPTOR.fields_by_name[name].enum_type
     prefix = enum.values_by_number[0].name.removesuffix("UNSPECIFIED")
     found = enum.values_by_number.get(getattr(message, name))

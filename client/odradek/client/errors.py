@@ -23,7 +23,7 @@ _DETAILS_KEY: Final = "grpc-status-details-bin"
 _NO_CONNECTION: Final = r"failed to connect to all addresses; last error: \w+: (?:ipv[46]:)?(\S+): (.+)"
 _HOW_TO_CONNECT: Final = "Is a node running, and is this its gRPC port (50051 by default), not Kafka's?"
 UNKNOWN_CODE: Final = -1
-"""The number of an error that has none in Kafka's protocol, or only UNKNOWN_SERVER_ERROR."""
+"""The `code` of an error that has no error code in Kafka's protocol. UNKNOWN_SERVER_ERROR has the same number."""
 
 
 class OdradekError(Exception):
@@ -155,7 +155,7 @@ class CommitFailedError(OdradekError):
 
 
 class DeserializationError(OdradekError):
-    """A deserializer raised `__cause__` for `record`, which holds the bytes. The consumer continues behind it."""
+    """A deserializer failed. `record` has the raw bytes and `__cause__` the error. The consumer skips that record."""
 
     def __init__(self, record: ConsumerRecord, why: str) -> None:
         where = f"record {record.offset} of {record.topic}-{record.partition}"
@@ -227,7 +227,7 @@ _BY_STATUS: Final = _table(
 
 
 def code_of(reason: str) -> int:
-    """The number that Kafka's protocol has for a reason; -1 if it has none."""
+    """Return Kafka's error code for an error name, or -1 if there is none."""
     from odradek.proto.kafka.errors import ErrorCode
 
     found = ErrorCode.__members__.get(reason)
@@ -237,7 +237,7 @@ def code_of(reason: str) -> int:
 def from_reason(
     reason: str, message: str = "", code: int | None = None, is_retriable: bool | None = None
 ) -> OdradekError:
-    """The error for a reason. Number and retriability are looked up in Kafka's table unless given."""
+    """Build the exception for a Kafka error name. The code and retriability default to those in Kafka's protocol."""
     if code is None:
         code = code_of(reason)
     if is_retriable is None:
@@ -256,7 +256,7 @@ def from_proto(error: Error) -> OdradekError:
 
 
 def from_rpc(failed: AioRpcError) -> OdradekError:
-    """Convert the status of a failed gRPC call to an exception, whose class follows the reason, else the status."""
+    """Convert a failed gRPC call to an exception. Its class depends on Kafka's error name, or else on the status."""
     from odradek.proto.kafka.errors import ErrorCode
 
     status: str = failed.code().name
@@ -285,7 +285,7 @@ def from_rpc(failed: AioRpcError) -> OdradekError:
 def _read_details(
     trailing: Iterable[tuple[str, str | bytes]] | None,
 ) -> tuple[str, dict[str, str], int | None]:
-    """Reason, metadata and wait in ms from the details of a status. Ignores details that cannot be parsed."""
+    """Extract the error name, metadata and retry delay in ms from a gRPC status. Malformed details are ignored."""
     from google.protobuf.message import DecodeError
     from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
     from google.rpc.status_pb2 import Status

@@ -11,12 +11,12 @@ import time
 from typing import Final
 
 TURN_MS: Final = 10
-"""The longest time that a loop of `send` or `poll` calls which never block may keep the event loop."""
+"""A tight loop of `send` or `poll` calls yields to the event loop at least this often."""
 _ITERATIONS: Final = 8
-"""A timer or a gRPC message passes through several callbacks, and each needs an iteration of the loop."""
+"""How many event loop iterations one yield lasts: a timer or a gRPC message needs several to be delivered."""
 _GRPC_SHUTDOWN_S: Final = 0.25
-"""After its last channel, gRPC ends its native threads in the background, and has no call to wait for that. A child
-that is forked meanwhile inherits their locks, and hangs."""
+"""How long a fork waits after the last channel has closed. gRPC stops its native threads in the background, with no way
+to wait for them, and a child that is forked meanwhile inherits their locks and hangs."""
 
 _has_closed_channels = False
 _has_forked_with_grpc = False
@@ -24,7 +24,6 @@ _is_grpc_inherited = False
 
 
 def steady_ms() -> int:
-    """Return the time of the monotonic clock in ms."""
     return time.monotonic_ns() // 1_000_000
 
 
@@ -36,7 +35,7 @@ async def let_others_run() -> int:
 
 
 def check_loop(owner: asyncio.AbstractEventLoop | None) -> None:
-    """Raises RuntimeError unless the caller runs on the client's loop. `owner` is None before the first use."""
+    """Raise RuntimeError unless the running event loop is the client's own, `owner` (None before the first use)."""
     if owner is not asyncio.get_running_loop():
         check_process()
         if owner is not None:
@@ -47,7 +46,7 @@ def check_loop(owner: asyncio.AbstractEventLoop | None) -> None:
 
 
 def check_process() -> None:
-    """Raises RuntimeError in a process in which every gRPC call would hang."""
+    """Raise RuntimeError if gRPC would hang in this process: under gevent, or after a fork while gRPC was in use."""
     if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
         raise RuntimeError(
             "gRPC needs real threads, and gevent has replaced them: use `gunicorn --threads N` instead"
@@ -61,7 +60,7 @@ def check_process() -> None:
 
 
 def _is_grpc_running() -> bool:
-    """grpc.aio has one thread that completes all calls, for as long as any channel or server exists."""
+    """Detect whether gRPC is in use, by the polling thread that grpc.aio runs while any channel or server exists."""
     return any(thread.name.endswith("(_poll_wrapper)") for thread in threading.enumerate())
 
 

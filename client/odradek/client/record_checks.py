@@ -15,10 +15,10 @@ from odradek.client.records import Headers, check_int
 from odradek.client.serializers import converter_of, serialized
 
 Checked: TypeAlias = tuple[str, int | None, Entry, int]
-"""Topic, partition, the content of the record, and its size in bytes."""
+"""A validated record: its topic, partition, content, and size in bytes."""
 
 _TIMESTAMP_MAX: Final = (1 << 62) - 1
-"""A batch stores the difference between two timestamps in 64 bits."""
+"""The largest timestamp, chosen so that the delta between any two fits the 64 bits of the batch format."""
 _HEADERS_ARE_PAIRS: Final = 'headers must be a list of pairs, such as [("currency", b"EUR")]'
 
 
@@ -40,7 +40,7 @@ class RecordChecker:
         timestamp_ms: int | None,
     ) -> Checked:
         """Return the record ready for a batch. Raises TypeError, ValueError or RecordTooLargeError."""
-        # The conditions keep calls off the path of an ordinary record.
+        # The inline conditions spare an ordinary record the cost of function calls.
         if topic.__class__ is not str or not topic.isascii():
             _check_text("topic", topic)
         if value.__class__ is not bytes or self._of_value is not None:

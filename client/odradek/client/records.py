@@ -32,7 +32,7 @@ def check_settings(owner: str, given: Iterable[str], known: Iterable[str]) -> No
 
 
 def check_int(name: str, value: Any, least: int, most: int = (1 << 31) - 1) -> int:
-    """The argument as an int. Raises TypeError or ValueError with its name."""
+    """Return `value` as an int within the limits, or raise a TypeError or ValueError that names the argument."""
     try:
         number = operator.index(value)
     except TypeError:
@@ -115,7 +115,7 @@ class Position:
 
     @classmethod
     def latest(cls) -> Position:
-        """Behind the newest record: only records that are written later."""
+        """The end of the partition: the consumer reads only records that are written later."""
         return _LATEST
 
     @classmethod
@@ -128,7 +128,7 @@ class Position:
 
     @classmethod
     def at_time(cls, timestamp_ms: int) -> Position:
-        """The first record with this timestamp or a later one; behind the last record if there is none."""
+        """The first record with this timestamp or a later one; the end of the partition if there is none."""
         return cls("time", check_int("timestamp_ms", timestamp_ms, -INT64_MAX, INT64_MAX))
 
     @classmethod

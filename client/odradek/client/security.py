@@ -99,8 +99,8 @@ class Security:
     async def authority_of(self, address: str) -> str | None:
         """Find the CA in `tls_ca` that verifies the node, as PEM. Returns None if none does, or if there is only one.
 
-        Of several authorities with one name, gRPC and Python try only the first, unless a certificate names its
-        issuer's key. So each gets a handshake of its own.
+        If several CAs share a subject name, gRPC and Python try only the first, unless the node's certificate has an
+        authority key identifier. So this method tries a separate handshake with each CA.
         """
         trusted = _CERTIFICATE.findall((self._pems[0] or b"").decode()) if self.tls_ca else []
         with suppress(OSError, ValueError):
@@ -158,7 +158,7 @@ class Security:
 
     @cached_property
     def _context(self) -> ssl.SSLContext:
-        """An SSL context whose creation checks the files. gRPC would take bad ones, and fail at each connection."""
+        """Build an SSL context to validate the TLS files early. gRPC would accept bad ones, and fail to connect."""
         return self._trusting(None)
 
     def _trusting(self, authority: str | None) -> ssl.SSLContext:
@@ -190,13 +190,13 @@ class Security:
 
     @cached_property
     def _pems(self) -> tuple[bytes | None, bytes | None, bytes | None]:
-        """The authorities, the key and the certificate chain."""
+        """Read the trusted CAs, the decrypted private key and the certificate chain as PEM, for gRPC."""
         authorities = self.tls_ca or ssl.get_default_verify_paths().cafile
         trusted = _read_pem(authorities) if authorities else None
         if not self.tls_cert:
             return trusted, None, None
         key = _read_pem(self.tls_key or self.tls_cert)
-        if b"ENCRYPTED" in key:  # gRPC takes no password
+        if b"ENCRYPTED" in key:  # gRPC cannot decrypt a key
             from cryptography.hazmat.primitives import serialization as pem
 
             opened = pem.load_pem_private_key(key, (self.tls_key_password or "").encode())
@@ -215,7 +215,7 @@ def _read_pem(path: str | os.PathLike[str]) -> bytes:
 
 
 def _for_openssl(path: str | os.PathLike[str], stack: ExitStack) -> str | os.PathLike[str]:
-    """Python takes a key only from a file, and in ASCII. Another file gets a private copy until `stack` closes."""
+    """Return the path of a PEM file in ASCII, as `ssl` needs it: the file itself, or a private temporary copy."""
     with open(path, "rb") as file:
         if b"-----BEGIN" in file.read(text_files.FILE_BYTES_MAX):
             return path

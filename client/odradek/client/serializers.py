@@ -27,7 +27,7 @@ def json_deserializer(data: bytes) -> Any:
 
 
 def converter_of(settings: Mapping[str, Any], name: str) -> Convert | None:
-    """The serializer or deserializer in the setting `name`. Raises TypeError."""
+    """Return the serializer or deserializer in the setting `name`. Raises TypeError unless it is a plain function."""
     function: Convert | None = settings.get(name)
     if function is not None and (not callable(function) or inspect.iscoroutinefunction(function)):
         example = f"odradek.client.json_{name.partition('_')[2]}"
@@ -36,7 +36,7 @@ def converter_of(settings: Mapping[str, Any], name: str) -> Convert | None:
 
 
 def serialized(name: str, data: object, serializer: Convert | None) -> bytes | None:
-    """The bytes of the argument `name`. A serializer may also return a str, as `json.dumps` does."""
+    """Serialize a key or value to bytes. A serializer may also return a str, as `json.dumps` does."""
     if data is not None and serializer is not None:
         try:
             data = serializer(data)
@@ -57,7 +57,7 @@ def serialized(name: str, data: object, serializer: Convert | None) -> bytes | N
 def deserialized(
     record: ConsumerRecord, of_key: Convert | None, of_value: Convert | None
 ) -> ConsumerRecord[Any, Any]:
-    """The record with its key and value as objects. Raises DeserializationError."""
+    """Return a copy of the record with its key and value deserialized. Raises DeserializationError."""
     parts = []
     for name, data, deserializer in (("key", record.key, of_key), ("value", record.value, of_value)):
         try:

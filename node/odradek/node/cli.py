@@ -45,18 +45,18 @@ class RunnableServer(Protocol):
         """host:port of the gRPC listener, once started; None if there is none."""
 
     async def start(self) -> None:
-        """Return when clients can be served. Raises ConfigError for a configuration that cannot work."""
+        """Start the node, and return once it serves clients. Raises ConfigError for an unusable configuration."""
 
     async def stop(self) -> None:
-        """Flush, checkpoint and close."""
+        """Stop the node cleanly: flush and checkpoint its logs, and close them."""
 
     async def failed(self) -> BaseException:
-        """Return only when the node cannot go on, with the reason."""
+        """Wait until the node fails fatally, and return the error."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command; the return value is the exit code."""
-    # gRPC reads this when it is imported, and tells the terminal of every connection that ends.
+    # By default gRPC prints a line for every connection that ends. It reads this variable at import.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     options = _parser().parse_args(arguments)
     if not __debug__:
@@ -174,9 +174,9 @@ def _open_broker(
 def run_node(
     config: NodeConfig, open_node: Callable[[NodeConfig], RunnableServer], explain: Callable[[str], str] = str
 ) -> int:
-    """Run a node on an event loop of its own until a signal or a failure; the return value is the exit code.
+    """Run a node on a new event loop until a signal or a failure, and return the exit code.
 
-    `explain` adds to a message where its settings were given."""
+    `explain` extends an error message with where the settings that it names were given."""
     import asyncio
 
     from odradek.storage.disk.descriptors import raise_limit
@@ -187,7 +187,7 @@ def run_node(
 
 
 def _loop_factory() -> Callable[[], Any] | None:
-    """uvloop where it is installed, else asyncio's own loop."""
+    """Return uvloop's event loop factory if it is installed, else asyncio's own."""
     try:
         import uvloop
     except ImportError:

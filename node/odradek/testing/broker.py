@@ -90,7 +90,7 @@ class Broker:
         self._server: Server | None = None
         self._interceptor: _FaultInterceptor | None = None
         self.faults: Final = Faults(has_grpc=grpc)
-        """Sets errors, delays and broken connections."""
+        """Injects errors, delays and broken connections into this broker's requests."""
         self._config()  # raises for invalid settings
         if grpc:
             _import_grpc_listener()
@@ -107,7 +107,7 @@ class Broker:
         await self.stop()
 
     async def start(self) -> None:
-        """Return when clients can connect. Raises ValueError if the ports or the data are in use."""
+        """Start the broker, and wait until clients can connect. Raises ValueError if a port or `data` is in use."""
         if self._server is not None:
             raise RuntimeError("the broker is already running")
         ports = self._ports()
@@ -123,7 +123,7 @@ class Broker:
             self._grpc_port = int(node.grpc_address.rpartition(":")[2])
 
     async def stop(self) -> None:
-        """Stop properly: the data has all acknowledged records, and every connection is closed."""
+        """Stop the broker cleanly: all acknowledged records stay stored, and every connection is closed."""
         node, interceptor = self._server, self._interceptor
         self._server = self._interceptor = None
         if node is None or interceptor is None:
@@ -131,7 +131,7 @@ class Broker:
         interceptor.delays.end()
         await node.stop()
         for turn in range(_TURNS_TO_CLOSE * 2):
-            await asyncio.sleep(0)  # sockets are closed, and tasks end, in turns of the loop after this one
+            await asyncio.sleep(0)  # closing sockets and ending tasks takes several loop iterations
             if turn == _TURNS_TO_CLOSE:
                 node.abort_connections()
 
@@ -261,7 +261,7 @@ class Broker:
 
 
 class _FaultInterceptor:
-    """Injects faults into both listeners during one run of the broker, and lets the test's own requests bypass them."""
+    """Injects faults into the Kafka and gRPC listeners. Helpers such as `Broker.create_topic` bypass the faults."""
 
     def __init__(self, faults: Faults, topic_name: TopicName) -> None:
         self.delays = Delays()
@@ -279,7 +279,7 @@ class _FaultInterceptor:
         return GrpcFaults(self._faults, self.delays).servicer(servicer)
 
     async def ask(self, key: ApiKey, request: Message, version: int) -> Message:
-        """Handle a request of the test itself, without faults, and return the response."""
+        """Run a Kafka request's handler directly, bypassing all faults, and return the response."""
         outcome = await settled(self._routes[key].call(_CONTEXT, request, version))
         assert isinstance(outcome, Message), outcome
         return outcome

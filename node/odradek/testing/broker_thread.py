@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 class BrokerThread:
-    """A broker for tests that block: a context manager.
+    """A test broker that runs in its own thread, for tests without asyncio. A context manager.
 
         with BrokerThread() as broker:
             broker.create_topic("orders")
@@ -47,7 +47,7 @@ class BrokerThread:
         self.broker: Final = Broker(settings=settings, data=data, grpc=grpc, port=port, grpc_port=grpc_port)
         """The broker itself. Use it only on its event loop."""
         self.faults: Final[Faults] = self.broker.faults
-        """Sets errors, delays and broken connections."""
+        """Injects errors, delays and broken connections into this broker's requests."""
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
 
@@ -63,7 +63,7 @@ class BrokerThread:
         self.stop()
 
     def start(self) -> None:
-        """Return when clients can connect. Raises ValueError if the ports or the data are in use."""
+        """Start the broker, and wait until clients can connect. Raises ValueError if a port or `data` is in use."""
         if self._thread is not None:
             raise RuntimeError("the broker is already running")
         loop = asyncio.new_event_loop()
@@ -103,17 +103,17 @@ class BrokerThread:
     def create_topic(
         self, name: str, partitions: int = 1, configs: Mapping[str, Setting] = _NO_SETTINGS
     ) -> str:
-        """See `Broker.create_topic`."""
+        """Create a topic that is ready for use, and return its name. Faults do not apply."""
         return self.run(self.broker.create_topic(name, partitions, configs))
 
     def records(self, topic: str, *, committed: bool = False) -> list[ConsumerRecord]:
-        """See `Broker.records`."""
+        """Return all records of a topic; with `committed`, those that a read_committed consumer gets."""
         return self.run(self.broker.records(topic, committed=committed))
 
     def wait_for_records(
         self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = False
     ) -> list[ConsumerRecord]:
-        """See `Broker.wait_for_records`."""
+        """Wait until the topic exists and has at least `n` records, and return all. Raises TimeoutError."""
         return self.run(self.broker.wait_for_records(topic, n, timeout_ms=timeout_ms, committed=committed))
 
     def producer(self, **settings: Unpack[ProducerSettings[V, K]]) -> sync.Producer[V, K]:

@@ -6,7 +6,7 @@ import asyncio
 
 
 class Delays:
-    """Runs the delays of faults during one run of a broker, on its event loop."""
+    """Sleeps for injected delays on the broker's event loop, and cuts them short when the broker stops."""
 
     def __init__(self) -> None:
         self._ended = asyncio.Event()

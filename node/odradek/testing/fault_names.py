@@ -29,11 +29,10 @@ _PACKAGE: Final = "odradek.v1."
 
 
 def api_named(name: str, *, has_grpc: bool, takes_topic: bool = False) -> str:
-    """Return the canonical name of the API that `name` means. Raises ValueError.
+    """Validate the Kafka API or gRPC method that a fault names, and return its canonical name. Raises ValueError.
 
-    `has_grpc`: whether the broker has a gRPC listener. `takes_topic`: the fault is for one topic, so requests must have
-    any.
-    """
+    `has_grpc`: the broker has a gRPC listener. `takes_topic`: the fault is for one topic, so the API must name
+    topics."""
     plain = name.removeprefix("/").removeprefix(_PACKAGE)
     if "/" not in plain and plain in CLIENT_APIS:
         if takes_topic and plain not in TOPICS:
@@ -53,7 +52,7 @@ def api_named(name: str, *, has_grpc: bool, takes_topic: bool = False) -> str:
 
 
 def error_named(name: str) -> ErrorCode:
-    """Kafka's error of this name. Raises ValueError."""
+    """Look up a Kafka error code by its name. Raises ValueError."""
     found = ErrorCode.__members__.get(name)
     if found is None or found is ErrorCode.NONE:
         names = [one for one in ErrorCode.__members__ if one != ErrorCode.NONE.name]
@@ -63,7 +62,7 @@ def error_named(name: str) -> ErrorCode:
 
 @cache
 def grpc_methods() -> dict[str, bool]:
-    """Every gRPC call, and whether its messages name topics. Imports protobuf."""
+    """Map the name of every gRPC method to whether its messages contain topic names. Imports protobuf."""
     methods: dict[str, bool] = {}
     for module in _SERVICES:
         file = import_module(f"odradek.v1.{module}_pb2").DESCRIPTOR
@@ -80,7 +79,7 @@ def _names_topics(descriptor: Any, seen: set[str]) -> bool:
         return False
     seen.add(descriptor.full_name)
     for field in descriptor.fields:
-        if field.name == "sequences":  # of a transaction, which not every call has
+        if field.name == "sequences":  # names topics, but only in transactional calls
             continue
         if field.message_type is None:
             if field.name in ("topic", "topics"):

@@ -17,7 +17,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.testing.fault_names import api_named, error_named
 
 When = Literal["before", "after"]
-"""Whether a fault comes before a request is carried out, or between that and its answer."""
+"""Whether a fault strikes before the broker handles a request, or after that and before the response is sent."""
 
 
 class FaultKind(Enum):
@@ -29,7 +29,8 @@ class FaultKind(Enum):
 
 
 class Fault:
-    """An injected error, delay or disconnect. It ends after `times` requests, with `clear`, or its `with` block."""
+    """An injected error, delay or disconnect. It ends after `times` requests, when it is cleared, or, if it is used as
+    a context manager, at the end of the block."""
 
     def __init__(
         self,
@@ -49,7 +50,7 @@ class Fault:
         self.topic: Final = topic
         self.argument: Final = argument
         self.fired = 0
-        """How many requests it has hit."""
+        """How many requests this fault has affected."""
 
     @property
     def is_armed(self) -> bool:
@@ -124,7 +125,7 @@ class Faults:
         times: int | None = None,
         topic: str | None = None,
     ) -> Fault:
-        """Requests of `api` wait before they are carried out, or their answers wait. Raises ValueError."""
+        """Delay the requests of `api`, or with `when="after"` their responses. Raises ValueError."""
         if not 0 < seconds < float("inf"):
             raise ValueError(f"seconds={seconds}: must be greater than 0")
         return self._arm(api, FaultKind.DELAY, when, times, topic, float(seconds))
@@ -132,10 +133,9 @@ class Faults:
     def drop_connection(
         self, api: str, *, when: When, times: int | None = None, topic: str | None = None
     ) -> Fault:
-        """The connection of a request of `api` breaks: before it is carried out, or after, so that its answer is lost.
+        """Break the connection at a request of `api`: before it is handled, or after, so that its response is lost.
 
-        A gRPC call ends with UNAVAILABLE, as with a broken connection. Raises ValueError.
-        """
+        A gRPC call ends with UNAVAILABLE, as with a broken connection. Raises ValueError."""
         return self._arm(api, FaultKind.DROP, when, times, topic)
 
     def clear(self) -> None:

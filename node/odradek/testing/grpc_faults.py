@@ -1,8 +1,8 @@
 """Injects a test's faults into gRPC calls: a status with Kafka's error, a delay, or UNAVAILABLE for a disconnect.
 
 A streaming call is checked for faults when it begins, and at each message that holds records, so that an open Consume
-stream can be cut. A fault for a topic applies to the messages that name it. `Transact` is checked too, and
-`when="after"` loses its response.
+stream can be cut. A fault for a topic applies to the messages that name it. Faults also apply to the Transact message
+of a Consume stream, where `when="after"` loses its response.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class _MethodFaults:
         self._delays = delays
 
     def plan(self, message: Message | ProduceBatches | None, *, has_after: bool = True) -> FaultPlan:
-        """Take the faults for a call or message. Without `has_after` there is no response to delay or lose."""
+        """Choose the faults for a call or message. `has_after=False` leaves out those that act on a response."""
         if not self._faults.is_armed(self._api):
             return NO_PLAN
         return self._faults.take(
@@ -107,7 +107,7 @@ class _FaultyStream:
         self._faults = faults
         self._shape = shape
         self.plans: list[FaultPlan] = []
-        """The faults of the requests that were read, whose "after" part applies to a later response."""
+        """The faults of requests that were already read, kept to delay or drop their responses later."""
 
     async def read(self) -> Any | None:
         request = await self._plain.read()

@@ -24,7 +24,7 @@ from odradek.testing.faults import Fault, FaultKind, FaultPlan, Faults
 from odradek.testing.kafka_topics import CLIENT_APIS, TopicName
 
 Given = Answer | CloseConnection | None
-"""What a handler gives to a session."""
+"""The result of a Kafka request handler: a response (now or later), an order to close the connection, or None."""
 
 
 class KafkaFaults:

@@ -18,7 +18,8 @@ TopicName = Callable[[bytes], str | None]
 
 
 class TopicArray(NamedTuple):
-    """Describes an array of topics in a request: its field, and those for name and id ("" if it holds plain names)."""
+    """Names the fields of a Kafka request that hold its topics: the array, and each entry's topic name and topic id.
+    `name` is "" for an array of plain strings."""
 
     array: str
     name: str = "name"
@@ -45,7 +46,7 @@ TOPICS: Final[Mapping[str, tuple[TopicArray, ...]]] = {
     "DescribeProducers": (TopicArray("topics"),),
     "DescribeTopicPartitions": (TopicArray("topics"),),
 }
-"""The APIs whose requests are about topics that each have an answer of their own."""
+"""The topic arrays of each Kafka API whose response has a separate result for each topic."""
 
 
 def topics_of(api: str, request: Message, topic_name: TopicName) -> list[str]:
@@ -59,7 +60,7 @@ def topics_of(api: str, request: Message, topic_name: TopicName) -> list[str]:
 
 
 def only_topic(api: str, request: M, topic: str, topic_name: TopicName) -> M:
-    """The request as if it were for this topic alone."""
+    """Copy a request, keeping only the entries of one topic."""
     return _filtered(api, request, lambda array, one: _name_of(array, one, topic_name) == topic)
 
 

@@ -1,8 +1,7 @@
-"""The in-memory disk and the ports of the test broker.
+"""The test broker's in-memory disk, and its `NodePorts`: the disk, clock and randomness injected into a node.
 
-Nothing is made durable, so nothing waits for a sync and no byte is kept twice. The disk outlives a restart of the node,
-as a directory would. `storage/disk/memory_disk` is the one that simulates power cuts.
-"""
+Nothing is made durable, so nothing waits for an fsync and no byte is stored twice. The disk outlives a restart of the
+node, as a directory would. To simulate power cuts, use `storage/disk/memory_disk` instead."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ ROOT = "/memory"
 
 
 class VolatileDisk(MemoryDisk):
-    """A `MemoryDisk` whose files have the time of the clock, and which keeps no durable copy of them."""
+    """An in-memory disk that stamps files with the wall-clock time, and on which fsync is a no-op."""
 
     def count(self, operation: str, path: str, on_failure: Callable[[], None] | None = None) -> None:
         """Set the disk's time to the wall clock before each operation."""
@@ -29,12 +28,12 @@ class VolatileDisk(MemoryDisk):
         super().count(operation, path, on_failure)
 
     def sync_node(self, path: str, node: Any) -> None:
-        """Count the sync, without making a durable copy."""
+        """Count an fsync, without making a durable copy of the file."""
         self.syncs += 1
 
 
 def memory_ports(disk: VolatileDisk) -> NodePorts:
-    """Build the ports of a single node on `disk`: no flusher thread, no Raft transport, and the real clock."""
+    """Build the dependencies of an in-memory node: `disk`, the real clock, no flusher thread and no Raft transport."""
     return NodePorts(
         lambda _: disk,
         SteppedFlusher,
@@ -45,7 +44,7 @@ def memory_ports(disk: VolatileDisk) -> NodePorts:
 
 
 def directory_ports() -> NodePorts:
-    """Build the production ports, with real files. Call this on the running loop of the node."""
+    """Build the production dependencies of a node, with real files. Call this on the node's running event loop."""
     import asyncio
 
     return system_ports(asyncio.get_running_loop())

@@ -1,9 +1,7 @@
 """Fixtures for pytest: a broker for each test, for each module, or one for all, in a thread of its own.
 
-Loading this module imports nothing but
-pytest, so that projects which do not use it start as fast as ever; a broker is imported when a test asks for one.
-
-The fixtures do not await, so that they serve tests with and without `async`, whatever plugin runs those.
+This module imports only pytest, and the broker at first use, so it does not slow down projects that do not need it. The
+fixtures are synchronous, so they serve tests with and without `async`, whatever plugin runs those.
 
 * `odradek_broker`: a `BrokerThread` for one test.
 * `odradek_module_broker`, `odradek_session_broker`: one for a module, or for the whole run. Their faults are cleared
@@ -99,7 +97,7 @@ def _broker_among(fixtures: Sequence[str]) -> str | None:
 
 
 def _users(request: pytest.FixtureRequest) -> list[pytest.Item]:
-    """The tests whose markers are for this shared broker."""
+    """Return the tests that use this shared broker fixture, whose markers together configure it."""
     return [
         item
         for item in request.session.items
@@ -133,7 +131,7 @@ def _broker(config: pytest.Config, users: Sequence[pytest.Item]) -> Iterator[Bro
 
 
 def _merged(chosen: dict[str, str], given: dict[str, Any]) -> dict[str, str]:
-    """The settings and "data" of earlier markers with those of one more. Raises UsageError where they differ."""
+    """Merge one marker's broker settings and data directory into the earlier ones. Raises UsageError on a conflict."""
     from odradek.testing.broker import settings_as_text
 
     wanted = settings_as_text(dict(given.get("settings") or {}))
@@ -153,7 +151,7 @@ def _merged(chosen: dict[str, str], given: dict[str, Any]) -> dict[str, str]:
 
 
 def _marked(item: pytest.Item) -> dict[str, Any]:
-    """The arguments of the markers of a test, those nearest to it first. Raises UsageError for one there is not."""
+    """Merge the arguments of a test's `odradek` markers; the closest wins. Raises UsageError for an unknown one."""
     given: dict[str, Any] = {}
     for mark in reversed(list(item.iter_markers("odradek"))):
         unknown = set(mark.kwargs) - _BROKER_ARGUMENTS - _TOPIC_ARGUMENTS

@@ -26,7 +26,7 @@ _PAUSE_S: Final = 0.01
 
 
 async def stored_records(ask: Ask, topic: str, *, committed: bool) -> list[ConsumerRecord]:
-    """Every record of a topic, or those that a read_committed consumer gets. Raises UnknownTopicError."""
+    """Return all records of a topic, or those that a read_committed consumer gets. Raises UnknownTopicError."""
     metadata: Any = request_class(ApiKey.METADATA)
     asked = metadata(topics=[metadata.MetadataRequestTopic(name=topic)], allow_auto_topic_creation=False)
     (found,) = (await ask(ApiKey.METADATA, asked, 12)).topics
@@ -56,7 +56,7 @@ async def stored_records(ask: Ask, topic: str, *, committed: bool) -> list[Consu
 async def awaited_records(
     ask: Ask, topic: str, n: int, timeout_ms: int, *, committed: bool
 ) -> list[ConsumerRecord]:
-    """Every record of a topic, as soon as there are `n`. The topic may be created meanwhile. Raises TimeoutError."""
+    """Wait until a topic exists and has at least `n` records, and return all of them. Raises TimeoutError."""
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + timeout_ms / 1000
     while True:
@@ -72,7 +72,7 @@ async def awaited_records(
             found = "it does not exist" if isinstance(error, UnknownTopicError) else str(error)
         if begun_s >= deadline_s:
             raise TimeoutError(f"expected {n} records in topic '{topic}' within {timeout_ms} ms, but {found}")
-        # Reading a large topic must leave the broker time for the producer.
+        # Pause longer after a slow read, so that polling a large topic does not starve the producer.
         await asyncio.sleep(_PAUSE_S + 2 * (loop.time() - begun_s))
 
 

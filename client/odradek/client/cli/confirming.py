@@ -26,13 +26,13 @@ def add_yes(parser: argparse.ArgumentParser) -> None:
 
 
 def is_shown(options: argparse.Namespace) -> bool:
-    """Whether the command must call `confirm`, and so has to look up what it would delete."""
+    """Return whether the command previews what it deletes, which it does with --yes or when stdin is a terminal."""
     return options.yes or os.isatty(0)
 
 
 def confirm(options: argparse.Namespace, lost: Table, question: str) -> None:
-    """Show what will be lost, and ask unless --yes is given. Raises CommandError for any answer but yes. Without
-    rows in the table there is no question."""
+    """Print the table of what will be deleted, and prompt for confirmation unless --yes is given. Does nothing if the
+    table is empty. Raises CommandError for any answer but yes."""
     from odradek.client.cli.rendering import render
 
     if not lost.rows:
@@ -45,7 +45,6 @@ def confirm(options: argparse.Namespace, lost: Table, question: str) -> None:
 
 
 def _agrees(question: str) -> bool:
-    """Ask on the terminal."""
     # With asyncio's SIGINT handler, Ctrl-C would take effect only after Enter.
     on_interrupt = signal.signal(signal.SIGINT, signal.default_int_handler)
     answer = b""

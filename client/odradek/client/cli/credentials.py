@@ -41,7 +41,7 @@ _REPLACES: Final = {
     "token": ("username", "password", "password_file", "token_file"),
     "token_file": ("username", "password", "password_file", "token"),
 }
-"""For each setting, the settings of a lower-priority source that it cancels."""
+"""For each setting, the settings that it discards if they come from a source of lower priority, such as the profile."""
 _SWITCH: Final = {"true": True, "1": True, "false": False, "0": False}
 
 
@@ -127,7 +127,7 @@ def ask_password(prompt: str) -> str:
 
 
 def secret_in(text: str, source: str) -> str:
-    """The text of a file without the line end that editors add. Raises CommandError."""
+    """Read a secret from a file, without the trailing newline that editors add. Raises CommandError."""
     try:
         return text_files.secret(text)
     except text_files.EncodingError as error:

@@ -69,7 +69,7 @@ async def records_lost(
 async def _times(
     options: argparse.Namespace, offsets: Mapping[TopicPartition, int], before: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, int]:
-    """Read the timestamp of the first record from `offsets` on in each partition, if that record is below `before`."""
+    """Read the timestamp of each partition's first record in the offset range from `offsets` up to `before`."""
     from odradek.client.consumer import Consumer
     from odradek.client.records import Position
 
@@ -94,7 +94,7 @@ async def _times(
                             consumer.pause(tp)
                             if record.offset < before[tp] and record.timestamp_ms >= 0:
                                 found[tp] = record.timestamp_ms
-                    # Only markers may be left before the offset.
+                    # The range may hold only transaction markers.
                     left -= {tp for tp in left & consumer.assignment if consumer.position(tp) >= before[tp]}
     return found
 
@@ -120,7 +120,7 @@ async def groups_lost(admin: Admin, group_ids: Iterable[str]) -> Table:
 
 
 async def offsets_lost(admin: Admin, group_id: str, partitions: Sequence[TopicPartition]) -> Table:
-    """The offsets that a group has committed in these partitions."""
+    """List the committed offsets that a consumer group would lose in these partitions, with its lag."""
     rows = [
         {"partition": f"{one.topic}/{one.partition}", "committed_offset": one.offset, "lag": one.lag}
         async for one in admin.list_group_offsets(group_id)

@@ -16,7 +16,7 @@ from odradek.client.cli.quantities import format_duration_ms, format_size
 Severity = Literal["critical", "warning", "note"]
 SEVERITIES: Final[tuple[Severity, ...]] = ("critical", "warning", "note")
 
-#: A voter that the leader has not heard of for longer counts as lost.
+#: A voter counts as down if the quorum leader has had no contact with it for longer than this.
 VOTER_SILENT_MS: Final = 5_000
 SLOW_FSYNC_MS: Final = 20.0
 VERY_SLOW_FSYNC_MS: Final = 100.0
@@ -84,7 +84,7 @@ class VoterFact:
     """A voter of the metadata quorum: when the leader last heard from it, and whether it has caught up."""
 
     node_id: int
-    #: How long ago the leader heard of it, 0 for the leader itself, -1 never.
+    #: The time since the quorum leader's last contact with this voter: 0 for the leader itself, -1 for never.
     last_heard_ms: int
     current: bool
 
@@ -123,7 +123,7 @@ class ClockFact:
 class Facts:
     """Everything that `odradek doctor` collected. `unknown` has a sentence for each thing that it could not look at."""
 
-    #: The address that was given: tells whether the cluster is on this machine.
+    #: The server address that the command used. It shows whether the cluster is on this machine.
     server: str = "localhost:50051"
     controller_id: int = -1
     nodes: tuple[NodeFact, ...] = ()
@@ -145,7 +145,7 @@ class Facts:
 
 
 def diagnose(facts: Facts) -> list[DoctorFinding]:
-    """The findings, the worst first."""
+    """Apply all rules to the facts, and return the findings, the most severe first."""
     found = [
         *_nodes(facts),
         *_quorum(facts),
@@ -386,8 +386,8 @@ def _count(partitions: Sequence[PartitionFact]) -> str:
 
 
 def _by_missing(partitions: Iterable[PartitionFact]) -> Iterator[tuple[str, list[PartitionFact]]]:
-    """Group partitions by their out-of-sync nodes, so that one cause gives one finding. A leaderless partition is
-    grouped by its last ISR, whose members alone may lead."""
+    """Group partitions by their out-of-sync brokers, so that one broken broker gives one finding. A leaderless
+    partition is grouped by its last ISR, because only those brokers can become its leader."""
     grouped: dict[tuple[int, ...], list[PartitionFact]] = defaultdict(list)
     for one in partitions:
         out = tuple(node for node in one.replicas if node not in one.in_sync_replicas)

@@ -44,7 +44,6 @@ class CommandError(Exception):
 
 
 def usage(message: str) -> CommandError:
-    """Build the error for invalid arguments, with exit code USAGE."""
     return CommandError(message, USAGE)
 
 
@@ -55,7 +54,7 @@ def describe(error: Exception) -> tuple[int, str] | None:
     from odradek.client.errors import AccessDeniedError, NodeUnavailableError, OdradekError
 
     if isinstance(error, NodeUnavailableError):
-        # Any other reason is from a node that answered, but has no leader or controller for the request.
+        # A reason other than UNAVAILABLE means that a node answered, but found no leader or controller.
         is_silence = error.reason == "UNAVAILABLE"
         said = (
             f"cannot reach the cluster: {error.message}"

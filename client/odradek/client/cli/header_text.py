@@ -1,8 +1,8 @@
 r"""Formats and parses record headers as `name=value,name=value`, the %h of `odradek consume` and `produce`.
 
-An absent value is NULL, as kcat prints it. Bytes that would end a header, its name or its line are \xHH: a comma,
-control characters, and an equals sign in a name. So are the N of a value that is the text NULL, and a backslash before
-what looks like \xHH. All other bytes are as they are."""
+A null value is printed as NULL, as in kcat. Only ambiguous bytes are escaped, as \xHH: commas, control characters, an
+equals sign in a name, the N of a value that is literally "NULL", and a backslash that would be read as the start of
+such an escape."""
 
 from __future__ import annotations
 

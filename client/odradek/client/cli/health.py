@@ -17,7 +17,7 @@ from odradek.client.descriptions import Cluster, QuorumProbe
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
 
 _QUORUM_TIMEOUT_S: Final = 10.0
-#: A shard that moves to another leader has none for a moment.
+#: The quorum is probed several times, because a coordinator shard is briefly leaderless when its leader changes.
 _PROBES, _PROBE_PAUSE_S = 3, 0.25
 
 
@@ -39,7 +39,7 @@ async def health(options: argparse.Namespace) -> int:
         except AccessDeniedError as error:
             if options.without is not None:
                 raise
-            # The counts need no permission, and scripts rely on that.
+            # Still print the counts from GetCluster: they need no permission, and scripts rely on that.
             unknown = "which nodes may stop" if voters.groups else "whether all controllers run"
             complain(f"cannot tell {unknown}: {error.message or error.reason}")
     groups = voters.groups
@@ -62,7 +62,7 @@ async def health(options: argparse.Namespace) -> int:
     if options.without is None:
         show(options, data, [properties(data)])
         return exits.OK if data["healthy"] else exits.FAILED
-    # Without a leader of the metadata, a node that is only a controller may be unknown.
+    # While the metadata quorum has no leader, a controller-only node may be missing from the list.
     if options.without not in nodes and METADATA not in leaderless:
         known = ", ".join(map(str, nodes))
         raise exits.CommandError(
@@ -94,7 +94,8 @@ async def _voters(admin: Admin) -> _Voters:
 
 
 def _voters_of(probe: QuorumProbe) -> _Voters:
-    """Extract the Raft groups and the voters that are down. An earlier release probes none, so silence counts too."""
+    """Extract the Raft groups and the voters that are down from a quorum probe. Older releases do not probe voters, so
+    a voter also counts as down if the quorum leader has had no recent contact with it."""
     voters = probe.quorum.voters
     silent = {one.node_id for one in voters if not 0 <= one.last_heard_ms <= VOTER_SILENT_MS}
     if probe.quorum.leader_id < 0:  # only an active controller knows which nodes lag
@@ -109,9 +110,9 @@ def _voters_of(probe: QuorumProbe) -> _Voters:
 
 
 async def _partitions(admin: Admin, cluster: Cluster) -> tuple[PartitionFact, ...]:
-    """Look up all partitions. Raises AccessDeniedError if some are hidden, since they too may need a node."""
+    """Look up all partitions. Raises AccessDeniedError if ACLs hide some, since the report would be incomplete."""
     found = await partition_facts(admin)
-    # Topics may have been deleted since the count.
+    # Fetch the partition count again: topics may have been deleted in the meantime.
     if len(found) < cluster.partition_count and len(found) < (await admin.get_cluster()).partition_count:
         raise AccessDeniedError("TOPIC_AUTHORIZATION_FAILED", "this user lacks Describe on some topics")
     if unknown := sorted({one.topic for one in found if one.min_in_sync is None}):

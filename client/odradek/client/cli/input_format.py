@@ -3,12 +3,12 @@ r"""Parses the input of `odradek produce` into records, by lines or by the templ
     %t topic   %p partition   %k key   %s value   %T timestamp (`times`)   %h headers as name=value,name=value
     %K %S the length in bytes of the %k or %s that follows, in digits (-1: none)   %R that of %s as 4 bytes, big-endian
 
-A letter without a length reads up to the literal text behind it, so there has to be some. The end of the input closes
-the last record even where its last literal is missing. Without a template records are lines: `%s\n`.
+A field without a length extends to the literal text that follows it in the template, so such text is required. The last
+record of the input may lack its final literal. The default template is one value per line: `%s\n`.
 
-Lines are text: they may end in \r\n, and a byte-order mark before one is skipped, because joined files have several.
-If the first is that of UTF-16, they become UTF-8. A template is about lines if it ends in \n, has no lengths and names
-no \r; any other keeps every byte."""
+A template that ends in \n and has neither lengths nor \r reads the input as text. Lines may then end in \r\n, a
+byte-order mark is skipped before any line (concatenated files have several), and input that starts with a UTF-16 mark
+is converted to UTF-8. Any other template keeps every byte."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ LETTERS: Final = "tpksThKSR"
 _SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}
 _CHUNK_BYTES: Final = 256 * 1024
 _DIGITS: Final = re.compile(rb"\s*[+-]?[0-9]{1,20}\s*")
-#: UTF-32, and two letters of UTF-16 without a byte-order mark.
 _MARK: Final = text_files.MARK.encode()
+#: Matches input that is UTF-32, or UTF-16 without a byte-order mark.
 _NOT_UTF8: Final = re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff|(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}")
 
 Read = Callable[[int], bytes]
@@ -67,22 +67,22 @@ class InputFormat:
                     f"%{letter} ends where the text after it begins, so it needs one: for example %{letter}\\n"
                 )
         literals = [literal for _, literal in self._parts if literal]
-        # What ends a record, and so is in no field but the last. Fields with a length may hold any bytes.
+        # The record terminator, which only the last field may run into. Empty if a field has a length (any bytes).
         self._end = b"" if sized else literals[-1]
         if self._end.endswith(b"\n") and self._end.count(b"\n") == 1:
             self._end = b"\n"
         self._lines = self._end.endswith(b"\n") and not any(b"\r" in literal for literal in literals)
         #: The word by which error messages number the input.
         self._unit = "line" if self._lines and b"".join(literals).count(b"\n") == 1 else "record"
-        # A blank line among rows of several columns is no row.
+        # Blank lines are skipped if each line has several fields.
         self._skips_blank = self._lines and self._end == b"\n" and b"\n" not in literals[0]
 
     def records(
         self, read: Read, on_bad: Callable[[ValueError], None] | None = None
     ) -> Iterator[InputRecord]:
-        """The records of an input; `read(n)` gives at most n bytes, and none at its end. Raises ValueError where
-        the input is not as the template says. With `on_bad`, this gets the error, and the next record follows; but
-        with lengths in the template, a bad record does not tell where the next one begins."""
+        """Yield the records of an input, from which `read(n)` returns up to n bytes. A record that does not match the
+        template raises ValueError. If `on_bad` is given, it is called with the error instead and parsing continues,
+        unless the template has lengths: the start of the next record is unknown then."""
         source = _Buffered(read, self._lines)
         number = 0
         while not source.at_end():
@@ -119,7 +119,7 @@ class InputFormat:
                 )
             else:
                 delimiter = parts[index + 1][1]
-                # A delimiter that has the record's end in it, as in %k\n%s\n, cannot be missed before that end.
+                # If the delimiter contains the record terminator, as in %k\n%s\n, search only for the delimiter.
                 text = source.until(delimiter, b"" if self._end in delimiter else self._end)
                 if self._skips_blank and (b'"' in text or b"\r" in text):
                     odd.append((text, separator, delimiter))
@@ -199,7 +199,7 @@ def parse_header(text: str) -> tuple[str, bytes | None]:
 
 
 def parse_timestamp(text: str) -> int:
-    """The time of -T, of %T, or of a line of JSON. Raises ValueError."""
+    """Parse a record timestamp from -T, %T or a JSON line into ms since 1970. Raises ValueError."""
     return parse_timestamp_ms(text, round(time.time() * 1000))
 
 
@@ -242,8 +242,8 @@ def shown(data: bytes) -> str:
 
 @cache
 def _search(delimiter: bytes, end: bytes, lines: bool) -> tuple[re.Pattern[bytes], int]:
-    """A pattern that finds the delimiter or the end, whichever comes first, and its greatest length. Only the
-    delimiter has a group."""
+    """Compile a regex that matches the field delimiter or the record terminator `end`, and return it with the length of
+    its longest match. Only a match of the delimiter sets a regex group."""
 
     def forms(text: bytes) -> set[bytes]:
         return {text, text.replace(b"\n", b"\r\n")} if lines else {text}
@@ -272,7 +272,7 @@ class _Buffered:
             while len(self._buffer) < 2 and self._buffer[0] >= 0xFE and self._more():  # half a mark
                 pass
             encoding = text_files.marked_encoding(self._buffer)
-            # The \n of UTF-16 has a zero byte: lines without one only begin with the same odd bytes.
+            # Lines without a zero byte are not UTF-16, even if they start with the bytes of its byte-order mark.
             if encoding and (b"\0" in self._buffer or b"\n" not in self._buffer):
                 self._decode(encoding)
 
@@ -290,7 +290,6 @@ class _Buffered:
         self._read = decoded
 
     def at_end(self) -> bool:
-        """Whether no further record comes."""
         if self._lines and self._starts_with(_MARK):
             self._position += len(_MARK)
         return self._position == len(self._buffer) and not self._more()
@@ -303,13 +302,12 @@ class _Buffered:
         return False
 
     def until(self, delimiter: bytes, end: bytes = b"") -> bytes:
-        """Consume and return the bytes before the delimiter, and skip it. At the end of the input, return the rest.
-
-        Raises ValueError if the delimiter is missing before `end`, where one is given; the end is taken then."""
+        """Consume the input through the next delimiter, and return the bytes before it; at EOF, return the rest. If the
+        record terminator `end` is given and comes first, consume it and raise ValueError."""
         pattern, longest = _search(delimiter, end, self._lines)
         start = self._position
         while (found := pattern.search(self._buffer, start)) is None:
-            # The delimiter may begin in what is here already.
+            # The delimiter may start in the bytes that are already buffered.
             behind = max(0, len(self._buffer) - self._position - longest + 1)
             if not self._more():
                 break
@@ -319,7 +317,7 @@ class _Buffered:
             self._position = found.end()
         if end and (found is None or found.lastindex is None):
             raise ValueError(f"there is no {shown(delimiter)} in {shown(taken)}")
-        # Of the last delimiter, only the line end may be missing.
+        # At EOF the delimiter may lack its line end.
         return taken if found else taken.removesuffix(delimiter.rstrip(b"\r\n"))
 
     def exactly(self, count: int) -> bytes:
@@ -331,7 +329,7 @@ class _Buffered:
         return self._take(count)
 
     def expect(self, literal: bytes, end: bytes = b"") -> None:
-        """Take the literal. Raises ValueError if something else is there, and takes that up to `end`, if given."""
+        """Consume `literal`. If other bytes are there, skip past the terminator `end`, if any, and raise ValueError."""
         while len(self._buffer) - self._position < len(literal) and self._more():
             pass
         found = bytes(self._buffer[self._position : self._position + len(literal)])
@@ -343,7 +341,7 @@ class _Buffered:
         self._position += len(found)
 
     def _starts_with(self, text: bytes) -> bool:
-        """Whether the text comes next; reads no more than it takes to know."""
+        """Return whether the unread input starts with `text`, reading no more input than is needed to decide."""
         while (here := self._buffer[self._position : self._position + len(text)]) != text:
             if not text.startswith(here) or not self._more():
                 return False

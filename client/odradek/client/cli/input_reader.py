@@ -27,8 +27,7 @@ async def feed(
 ) -> AsyncIterator[list[InputRecord]]:
     """Yield lists of records from the files in order, or from stdin (also `-`). `on_read` gets each read's size.
 
-    Raises OSError for a file that cannot be read, before any record comes; ValueError for an input that is not as it
-    should be."""
+    Raises OSError for an unreadable file before any record is yielded, and ValueError for malformed input."""
     for name in files or ("-",):
         _check_readable(name)
     loop = asyncio.get_running_loop()
@@ -60,7 +59,7 @@ async def feed(
 
 
 def _check_readable(name: str) -> None:
-    """Raise OSError if the input cannot be read. It is not opened: closing a named pipe again would end its writer."""
+    """Raise OSError if the input is unreadable. It is not opened, since closing a named pipe would kill its writer."""
     if name == "-":
         code = errno.EBADF if sys.stdin is None else 0
     elif os.path.isdir(name):
@@ -100,7 +99,7 @@ def _read_one(
                     hand_over(batch)
                     batch = []
         except ValueError as error:
-            # The records before one that cannot be read are written all the same.
+            # The records before a malformed one are still produced.
             hand_over(batch)
             raise ValueError(reason(error) if name == "-" else f"{name}: {reason(error)}") from None
         if batch:
@@ -119,5 +118,5 @@ def whole(read: Read) -> Iterator[InputRecord]:
 
 
 async def only(record: InputRecord) -> AsyncIterator[list[InputRecord]]:
-    """Yield one given record in the form of `feed`, for --tombstone."""
+    """Yield a list of just this record, which replaces the input when --tombstone is given."""
     yield [record]

@@ -6,7 +6,7 @@
 Bytes that are no UTF-8 are in `key_base64` and `value_base64` instead of `key` and `value`. `produce` also reads what
 `kcat -J` writes, which has `payload` and `ts` instead of `value` and `timestamp_ms`.
 
-A line with an `offset` is the copy of a record, and keeps its timestamp. In other lines it is read as `times` says."""
+A line with an `offset` is a copied record, whose timestamp is kept exactly. Other timestamps go through `cli/times`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,6 @@ _HEADER_NAMES: Final = frozenset({"name", "value", "value_base64"})
 
 
 def as_json_line(record: ConsumerRecord) -> bytes:
-    """A record as one line of JSON."""
     line: dict[str, Any] = {
         "topic": record.topic,
         "partition": record.partition,
@@ -53,7 +52,7 @@ def _json_bytes(name: str, data: bytes | None) -> dict[str, str | None]:
 
 
 def read_json_lines(read: Read) -> Iterator[InputRecord]:
-    """The records of an input of JSON lines; blank lines hold none. Raises ValueError that names the line."""
+    """Yield a record for each JSON line that is not blank. Raises ValueError with the number of a malformed line."""
     for number, line in enumerate(lines_with_keys(read, None), 1):
         text = line.value or b""
         if not text.strip():
@@ -83,7 +82,7 @@ def _of_kcat(line: dict[str, Any]) -> dict[str, Any]:
         names.get(name, name): found for name, found in line.items() if name not in ("tstype", "broker")
     }
     headers = line.get("headers")
-    if isinstance(headers, list):  # names and values by turns
+    if isinstance(headers, list):  # kcat alternates names and values
         renamed["headers"] = [
             {"name": name, "value": value} for name, value in zip(headers[::2], headers[1::2], strict=True)
         ]

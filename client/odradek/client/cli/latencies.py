@@ -38,7 +38,7 @@ class Latencies:
         return 0.0
 
     def summary(self) -> dict[str, Any]:
-        """Average, percentiles and maximum in ms, as a verb prints them."""
+        """Return the average, percentiles and maximum in ms, by the names that `odradek bench` prints."""
         named = {
             f"p{percent:g}".replace(".", "_") + "_ms": self.percentile(percent) for percent in PERCENTILES
         }

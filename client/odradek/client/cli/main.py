@@ -1,7 +1,8 @@
 """The framework of the client commands of `odradek`: their list, argument parsing, error reports and connection.
 
-A command's module is imported only when that command is typed, and a verb imports grpc only when it runs. So `--help`
-is quick. Errors are one line with an exit code (`exits`); Ctrl-C gives 130, and a closed pipe is silent."""
+A command's module is imported only when that command is typed, and a verb (a subcommand such as `topic create`) imports
+grpc only when it runs, so `--help` is quick. An error is printed as one line, and `cli/exits` chooses its exit code.
+Ctrl-C exits with 130, and a closed stdout pipe exits silently."""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from odradek.client.cli.rendering import Table
     from odradek.client.security import Security
 
-#: Name, one line of help. The module of the same name in `commands` has `fill(parser)`.
+#: Each command's name and help line. The module of that name in `commands` adds its arguments with `fill(parser)`.
 COMMANDS: Final = (
     ("topic", "create, change, list, describe and delete topics"),
     ("produce", "write records from stdin or files (the same as `topic produce`)"),
@@ -127,7 +128,7 @@ class Verbs:
 
 
 def leaf(parser: CommandParser, run: Run, *, examples: str = "", output: bool = False) -> CommandParser:
-    """Make `parser` run the function `run`, and add the flags that all verbs have."""
+    """Set `run` as the function that a subcommand executes, and add the flags that all subcommands share."""
     parts = [f"examples:\n{examples}"] if examples else []
     parser.epilog = "\n".join([*parts, exits.EXPLANATION])
     cluster = parser.add_argument_group("cluster")
@@ -180,7 +181,7 @@ def argument(parse: Callable[[str], Any]) -> Callable[[str], Any]:
 
 
 def period_ms(text: str) -> int:
-    """Parse a duration that is usually seconds. A bare `30` is 30 ms, for old scripts, and gets a warning."""
+    """Parse a duration argument into ms. A bare `30` means 30 ms, as old scripts expect, but prints a warning."""
     from odradek.client.cli.quantities import parse_duration_ms
 
     duration_ms: int = argument(parse_duration_ms)(text)
@@ -190,7 +191,7 @@ def period_ms(text: str) -> int:
 
 
 def with_unit(position: str) -> str:
-    """Add the missing unit to a position such as `@-60000`: it means ms, for old scripts, and gets a warning."""
+    """Append `ms` to a relative time without a unit, such as `@-60000` in old scripts, and print a warning."""
     if not position.startswith("@-") or not position[2:].isdecimal() or not int(position[2:]):
         return position
     complain(f"{position} is read as {position}ms: write {position}s for seconds")
@@ -218,7 +219,7 @@ def filler(name: str) -> Callable[[CommandParser], None]:
 
 
 def guarded(run: Run, options: argparse.Namespace) -> int:
-    """Run a verb, and return its exit code. Errors are printed; only a bug with ODRADEK_DEBUG set is raised."""
+    """Run a subcommand, print any error, and return the exit code. With ODRADEK_DEBUG set, a bug is re-raised."""
     if sys.stderr is None:  # closed, as by 2>&-
         sys.stderr = StringIO()
     if sys.stdout is None:
@@ -273,12 +274,11 @@ def complain(message: str) -> None:
 
 
 def say(text: str) -> None:
-    """Print text on stdout, with a final newline."""
     sys.stdout.write(text if text.endswith("\n") else f"{text}\n")
 
 
 def show(options: argparse.Namespace, data: Any, tables: Iterable[Table]) -> None:
-    """Print data as -o asks for."""
+    """Print a result in the output format that -o selects: table, JSON or YAML."""
     from odradek.client.cli.rendering import render
 
     sys.stdout.write(render(data, list(tables), options.output))
@@ -326,7 +326,7 @@ def target_of(options: argparse.Namespace) -> ClientArguments:
 
 
 def open_admin(options: argparse.Namespace) -> Admin:
-    """An Admin of the cluster that was chosen, to be entered with `async with`."""
+    """Create an `Admin` for the cluster that the flags, environment or profile select. Use it with `async with`."""
     servers, client_id, security = target_of(options)
     from odradek.client.admin import Admin
 
@@ -336,7 +336,7 @@ def open_admin(options: argparse.Namespace) -> Admin:
 def reachable(servers: Sequence[str]) -> str:
     """Return the servers that accept a TCP connection, joined by commas. Raises CommandError if none does.
 
-    gRPC would wait for a server that is not there until the call's time is over, and then say little."""
+    Without this check, gRPC would wait for a dead server until the call times out, and then give a vague error."""
     import socket
 
     found, failures = [], []

@@ -1,7 +1,7 @@
 """Finds likely mistakes in the names of ACLs, quotas and users before a command stores them.
 
-The cluster stores any name, as Kafka does, and compares it letter by letter. So a denial with a wrong name protects
-nothing, and nothing else would tell.
+The cluster stores any name, as Kafka does, and matches it exactly. So a DENY ACL with a mistyped name protects nothing,
+and no error would reveal that.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _ODD_SUBJECT: Final = re.compile(r"^/\w+=|(?<!\\), +\w+ *=|^\w+ += |^(cn|ou|o|dc
 
 
 class NameProblem(NamedTuple):
-    """A problem with a name. `is_certain`: nothing can have this name. Otherwise it is legal, but looks wrong."""
+    """A likely mistake in an ACL, quota or user name. With `is_certain` it is an error, otherwise only a warning."""
 
     text: str
     is_certain: bool = False
@@ -58,7 +58,7 @@ def check_acl(acl: Acl) -> Iterator[NameProblem]:
 
 
 def without_type(name: str) -> str:
-    """The user of a principal such as User:alice, or the name as it is."""
+    """Strip the prefix `User:` from a principal such as User:alice. Other names are returned unchanged."""
     kind, colon, rest = name.partition(":")
     return rest.strip() if colon and kind.strip().lower() == "user" else name
 
@@ -98,7 +98,8 @@ def check_user(name: str, advice: str = "") -> NameProblem | None:
 
 
 def check_name(what: str, name: str, *, separators: str = ",", advice: str = "") -> NameProblem | None:
-    """Check a name in which every character is legal for spaces, quotes, lists and `*`. `advice` follows a `*`."""
+    """Detect likely typing mistakes in a name that may legally hold any character: stray spaces, quotes, list
+    separators or a `*`. `advice` is appended to the message about a `*`."""
     if not name.isprintable() or name != name.strip():
         reason = "the spaces or invisible characters count"
     elif name and name[0] in _QUOTES and name[-1] in _QUOTES:

@@ -1,8 +1,8 @@
-"""Tracks which records the reader of standard output has taken, so that `consume -g` commits only those.
+"""Tracks which records the process that reads stdout has consumed, so that `consume -g` commits only those.
 
-A pipe holds up to 64 KiB that its reader may never read, and `head` reads a whole block to print three lines of it.
-So a record counts as taken when it has left the pipe and the reader has kept the pipe open for `SETTLE_S` since. A
-record in a file or on a terminal is taken at once."""
+A pipe holds up to 64 KiB that its reader may never read, and `head` reads a whole block to print three lines of it. So
+a record counts as consumed once it has left the pipe and the reader has kept the pipe open for another 0.3 s. A record
+that is written to a file or a terminal counts as consumed at once."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ from typing import BinaryIO, Final, Generic, TypeVar
 
 Record = TypeVar("Record")
 
-#: Readers such as `head` close the pipe much sooner after their last read.
+#: How long the reader must keep the pipe open after a read. Readers such as `head` close it much sooner.
 SETTLE_S: Final = 0.3
-#: At the end: a reader that has read nothing for so long waits for the end of the command before it reads.
+#: After the last write: a reader that has not started within this time is assumed to read all after the command exits.
 _BEGIN_S: Final = 2.0
-#: At the end: a reader that stopped in the middle for so long does not read the rest.
+#: After the last write: a reader that stalls midway for this long is treated as if it had closed the pipe.
 _STALL_S: Final = 60.0
 _PAUSE_S: Final = 0.02
 
 
 class TrackedOutput(Generic[Record]):
-    """Writes records to a stream, and tells which its reader has taken. Except for `begun`, every method raises
-    BrokenPipeError when the reader has closed the pipe."""
+    """Writes records to stdout, and reports which of them the downstream process has consumed. Except for `begun`,
+    every method raises BrokenPipeError once that process has closed the pipe."""
 
     def __init__(self, out: BinaryIO) -> None:
         self._out = out
         self._pipe = _pipe_of(out)
-        #: Records that are not taken yet, each with the count of bytes at its end.
+        #: The records that are not consumed yet, each with the byte position in the output at which it ends.
         self._open: deque[tuple[int, Record]] = deque()
         self._end = 0
         self._written = 0
@@ -46,7 +46,7 @@ class TrackedOutput(Generic[Record]):
             self._end += len(text)
             self._open.append((self._end, record))
         data = b"".join(printed)
-        # A pipe takes a piece of this size whole or not at all, which keeps the count right when it is closed.
+        # Pipe writes of up to PIPE_BUF bytes are atomic, so the byte count stays exact if the reader closes the pipe.
         size = select.PIPE_BUF if self._pipe is not None else max(1, len(data))
         for start in range(0, len(data), size):
             piece = data[start : start + size]
@@ -55,7 +55,7 @@ class TrackedOutput(Generic[Record]):
             self._written += len(piece)
 
     def taken(self) -> list[Record]:
-        """The records that were taken since the last call."""
+        """Return the records that the downstream process has consumed since the last call."""
         if self._pipe is None:
             return self._until(self._written)
         self._check_reader()
@@ -66,16 +66,16 @@ class TrackedOutput(Generic[Record]):
         return self._until(settled)
 
     def read(self) -> list[Record]:
-        """Return the records that have left the pipe, for a caller that cannot wait `SETTLE_S`."""
+        """Return the records that have left the pipe, without waiting to see whether the reader keeps it open."""
         self._check_reader()
         return self._until(self._written - self._unread())
 
     def begun(self) -> list[Record]:
-        """After the pipe was closed, return the first untaken record if it left the pipe: the reader has seen it."""
+        """After the reader closed the pipe, return the oldest unreported record if it was read, as a list of 0 or 1."""
         return self._until(self._written - self._unread())[:1]
 
     async def rest(self) -> AsyncIterator[list[Record]]:
-        """After the last `write`, yield the remaining records as the reader takes them."""
+        """After the last `write`, yield the remaining records as the downstream process consumes them."""
         unread, moved_at = self._unread(), time.monotonic()
         while self._pipe is not None and self._open:
             yield self.taken()
@@ -116,7 +116,7 @@ class TrackedOutput(Generic[Record]):
 
 
 def _pipe_of(out: BinaryIO) -> int | None:
-    """The descriptor, if `out` is a pipe."""
+    """Return the file descriptor of `out` if it is a pipe, else None."""
     try:
         descriptor = out.fileno()
     except OSError:  # a buffer in memory

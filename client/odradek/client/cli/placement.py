@@ -27,7 +27,7 @@ def cluster_counts(cluster: Cluster) -> dict[str, Any]:
 
 
 async def min_in_sync_of(admin: Admin, topics: Iterable[str]) -> dict[str, int]:
-    """min.insync.replicas of the topics whose settings the user may see. It is 1 for a topic that is gone."""
+    """Look up min.insync.replicas by topic. Topics that ACLs hide are omitted, and a deleted topic gets 1."""
     import asyncio
 
     from odradek.client.descriptions import ConfigResource

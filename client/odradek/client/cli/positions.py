@@ -2,8 +2,8 @@
 
 start, end       the ends of the partition (also: earliest/beginning, latest)
 47               this offset
-+10, -10         so many records behind the start, or before the end
-@TIME            the first record at or after this time, as `times` reads it
++10, -10         so many records after the start, or before the end
+@TIME            the first record at or after this time, in a form that `cli/times` accepts
 """
 
 from __future__ import annotations

@@ -150,7 +150,6 @@ def _parse_profile(name: str, table: Any) -> Profile:
 
 
 def format_profiles(profiles: Profiles) -> str:
-    """Return the text of the profiles file."""
     lines = ["# `odradek profile` rewrites this file, without other comments."]
     if profiles.current is not None:
         lines.append(f"current = {_quoted(profiles.current)}")
@@ -189,7 +188,7 @@ def read_profiles(environ: Mapping[str, str]) -> Profiles:
 
 
 def write_profiles(environ: Mapping[str, str], profiles: Profiles) -> None:
-    """Replace the file as a whole: a reader sees the old one or the new one."""
+    """Write the profiles file atomically, through a temporary file and a rename."""
     path = profiles_path(environ)
     os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
     beside = f"{path}.{os.getpid()}.new"
@@ -200,7 +199,8 @@ def write_profiles(environ: Mapping[str, str], profiles: Profiles) -> None:
 
 
 def choose(servers: Sequence[str] | None, profile_name: str | None, environ: Mapping[str, str]) -> Profile:
-    """The cluster to talk to. `servers` and `profile_name` are those of the flags. Raises ProfileError, OSError."""
+    """Choose a command's cluster from the flags, else ODRADEK_SERVER, the current profile, or localhost. Raises
+    ProfileError or OSError."""
     if profile_name is not None:
         profile = read_profiles(environ).get(profile_name)
         return profile._replace(servers=tuple(servers)) if servers else profile

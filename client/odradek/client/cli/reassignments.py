@@ -23,10 +23,10 @@ _POLL_S: Final = 0.5
 async def confirm_fewer_replicas(
     options: argparse.Namespace, admin: Admin, moves: Mapping[TopicPartition, Sequence[int]]
 ) -> None:
-    """Warn of moves that leave fewer replicas than now, or than min.insync.replicas. A terminal is asked too."""
+    """Warn of moves to fewer replicas than now or than min.insync.replicas. At a terminal, ask for confirmation."""
     topics = {tp.topic for tp in moves}
     needed = await min_in_sync_of(admin, topics)
-    # The replicas that a move in progress adds are not there yet, and this move replaces it.
+    # Do not count the replicas that an ongoing reassignment is adding: the new reassignment replaces that one.
     now = {
         TopicPartition(topic, one.partition): len(one.replicas) - len(one.adding_replicas)
         for topic in topics
@@ -55,8 +55,8 @@ async def confirm_fewer_replicas(
 
 
 async def watch(admin: Admin, only: set[TopicPartition], *, wait: bool) -> None:
-    """Name the nodes that are down and hold up a move of `only` (of all, if it is empty). With `wait`, go on doing so
-    until no such partition is moving any more."""
+    """Warn of dead brokers that block the reassignments of the partitions `only` (all, if it is empty). With `wait`,
+    keep checking and show progress until those reassignments have finished."""
     named: set[int] = set()
 
     async def moving() -> int:
@@ -83,7 +83,7 @@ async def watch(admin: Admin, only: set[TopicPartition], *, wait: bool) -> None:
 
 
 def awaited_nodes(moves: Iterable[Reassignment], down: set[int]) -> dict[int, list[TopicPartition]]:
-    """Map each node of `down` to the moves that wait for it: as a target, or as a source if no source runs."""
+    """Map each dead broker to the reassignments that it blocks: as a target, or as a source if all sources are dead."""
     found: dict[int, list[TopicPartition]] = {}
     for one in moves:
         sources = set(one.replicas) - set(one.adding_replicas)

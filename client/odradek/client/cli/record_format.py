@@ -4,8 +4,7 @@ r"""Formats records for `odradek consume`: by a -f template like kcat's, or for 
     %k key     %s value       %K %S their lengths in bytes, -1 for none    %R the value's length as 4 bytes, big-endian
     %% a percent sign; \n \r \t \\ \0 and \xHH are what they are in C
 
-The bytes of keys and values go out as they are, and an absent one prints as nothing. `header_text` says what is escaped
-in headers."""
+Keys and values are printed as raw bytes, and a null one as nothing. Headers are escaped by `cli/header_text`."""
 
 from __future__ import annotations
 
@@ -32,7 +31,7 @@ RecordPrinter = Callable[[ConsumerRecord], bytes]
 
 
 def unescape(text: str) -> bytes:
-    r"""The bytes of a text with C's escapes. Raises ValueError for one that does not exist."""
+    r"""Convert a text with C-style backslash escapes to bytes. Raises ValueError for an unknown escape."""
 
     def replaced(found: re.Match[str]) -> str:
         code = found[1]
@@ -56,8 +55,8 @@ def unescape(text: str) -> bytes:
 
 
 def split_template(template: str, letters: str) -> list[tuple[str, bytes]]:
-    """The parts of a template in order: ("", literal bytes) or (letter, b""). Raises ValueError for a letter that is
-    not among `letters`."""
+    """Split a -f template into literals, as ("", bytes), and % placeholders, as (letter, b""). Raises ValueError for a
+    placeholder that is not among `letters`."""
     parts: list[tuple[str, bytes]] = []
     literal = ""
     end = 0

@@ -1,6 +1,6 @@
 """Renders the output of commands as a table, as JSON or as YAML.
 
-The keys of the data are stable, for scripts: what a table leaves out for width is in JSON and YAML all the same.
+JSON and YAML have stable keys, for scripts, and include the fields that a table omits to stay narrow.
 Tables are plain aligned text, never cut or wrapped, so that `cut`, `awk` and `grep` work on them."""
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class Table(NamedTuple):
 
 
 def render(data: Any, tables: Sequence[Table], output: str) -> str:
-    """The text of `data` (lists, mappings with string keys, and scalars) as JSON or YAML; of `tables` else."""
+    """Render `data` if `output` is "json" or "yaml", and otherwise render `tables` as aligned text."""
     if output == "json":
         import json
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 async def partitions_of(
     admin: Admin, topic: str, numbers: Iterable[int] | None = None
 ) -> list[TopicPartition]:
-    """The partitions of a topic, or those numbers of them. Raises CommandError for one that it does not have."""
+    """Return all partitions of a topic, or those in `numbers`. Raises CommandError for one that does not exist."""
     from odradek.client.records import TopicPartition
 
     count = (await admin.get_topic(topic)).partition_count
@@ -38,7 +38,7 @@ async def offset_bounds(
 
 
 def position_of(spec: OffsetSpec) -> Position:
-    """Convert a spec that is not relative to the client's `Position`."""
+    """Convert a parsed --offset argument to a `Position`. It must not be a distance such as +10 or -10."""
     from odradek.client.records import Position
 
     assert not spec.is_relative, spec
@@ -52,7 +52,7 @@ def position_of(spec: OffsetSpec) -> Position:
 async def positions_of(
     admin: Admin, specs: Mapping[TopicPartition, OffsetSpec]
 ) -> dict[TopicPartition, Position]:
-    """Convert specs to positions. Only relative ones are looked up; the consumer resolves the others."""
+    """Convert parsed --offset arguments to positions. Only distances such as -10 need a look-up in the cluster."""
     from odradek.client.records import Position
 
     far = {tp: spec for tp, spec in specs.items() if spec.is_relative}
@@ -66,7 +66,7 @@ async def positions_of(
 async def resolve_offsets(
     admin: Admin, specs: Mapping[TopicPartition, OffsetSpec]
 ) -> dict[TopicPartition, int]:
-    """Resolve specs to offsets. A time after the newest record gives the end offset."""
+    """Resolve parsed --offset arguments to offsets. A time after the newest record gives the end offset."""
     from odradek.client.records import Position
 
     positions = await positions_of(admin, specs)

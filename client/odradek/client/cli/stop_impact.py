@@ -29,8 +29,8 @@ class StopImpact(NamedTuple):
 def impact_of(
     node: int, down: Collection[int], groups: Iterable[RaftGroupFact], partitions: Iterable[PartitionFact]
 ) -> StopImpact:
-    """Find what stops working without the node. Partitions without a replica on it do not count, whatever their state.
-    A replica or a voter that is catching up does not count as a substitute."""
+    """Find the Raft groups that lose their majority if `node` stops, and its partitions that go offline or below
+    min.insync.replicas. Replicas and voters that are still catching up do not count as available."""
     gone = {node, *down}
     impact = StopImpact(
         [one.name for one in groups if 2 * len(set(one.current) - gone) <= len(one.voters)], [], []
@@ -46,6 +46,6 @@ def impact_of(
 
 
 def lagging_voters(groups: Sequence[RaftGroupFact], down: Collection[int]) -> list[int]:
-    """The voters that run, and are behind the leader of any group."""
+    """Return the ids of the running voters that lag behind the leader in any Raft group."""
     behind = {voter for one in groups if one.current for voter in one.voters if voter not in one.current}
     return sorted(behind - set(down))

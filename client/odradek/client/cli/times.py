@@ -21,15 +21,15 @@ ALLOWED: Final = (
     " or the s, ms, us or ns since 1970"
 )
 
-#: Numbers below are seconds since 1970: as milliseconds they would be in January 1970 to April 1971.
+#: Smaller numbers are read as seconds since 1970: as milliseconds they would be before April 1971.
 #: A thousand times this separates milliseconds from microseconds, and so on.
 _FIRST_MILLISECONDS: Final = 40_000_000_000
 #: As seconds, smaller numbers are before September 2001.
 _SMALL: Final = 1_000_000_000
 #: The numbers that are read as seconds even with `small_is_ms`.
 LIKE_SECONDS: Final = range(_SMALL, _FIRST_MILLISECONDS)
-#: Numbers of today's length in any unit end in November 2286. No record is as new as those with one digit more: to
-#: trim a topic up to there would delete everything.
+#: November 2286. A later time is taken for a typo with one digit too many, because trimming a topic up to that
+#: time would delete every record.
 _DIGIT_TOO_MANY_MS: Final = 10**13
 _FRACTION: Final = re.compile(r"([0-9]+)\.([0-9]+)")
 _DATE_AND_SIGN: Final = re.compile(r"(\d{4}-\d\d-\d\d|\d{8})[+-]")
@@ -63,7 +63,7 @@ def parse_time_ms(text: str, now_ms: int, *, small_is_ms: bool = False) -> int:
 
 
 def parse_timestamp_ms(text: str, now_ms: int) -> int:
-    """The timestamp of a record that is written. `-1` is Kafka's mark of a record without one."""
+    """Parse the timestamp of a record to produce into ms. `-1` is Kafka's value for no timestamp."""
     text = text.strip()
     if text[1:].isdecimal():
         text = text.removeprefix("+")
@@ -109,7 +109,7 @@ def _number_ms(text: str, now_ms: int, small_is_ms: bool) -> int:
 
 
 def _fraction_ms(whole: str, fraction: str, now_ms: int) -> int:
-    """The milliseconds in the fraction of a timestamp. Only a fraction of a second is large enough to count."""
+    """Parse an epoch time with a decimal fraction into ms. The fraction is ignored unless the unit is seconds."""
     if len(whole.lstrip("0")) < len(str(_SMALL)):
         raise ValueError(f"'{whole}.{fraction}' is not a time: write {ALLOWED}")
     time_ms = _number_ms(whole, now_ms, small_is_ms=False)

@@ -1,6 +1,6 @@
 """Validates the consumer's settings, and builds the Subscribe or Assign request that opens its stream.
 
-Only `Assign` can carry the positions of partitions that an earlier stream read. After `Subscribe`, `state` seeks.
+On a reconnect, Assign carries the consumer's positions. Subscribe cannot, so `ConsumerState` restores them with seeks.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class ConsumerConfig:
         return bool(self.group_id)
 
     def first_request(self, positions: Mapping[TopicPartition, Position]) -> pb.ConsumeRequest:
-        """Build the request that opens a stream. `positions` are those of partitions that were read before."""
+        """Build the Subscribe or Assign request that opens a stream. On a reconnect, Assign resumes at `positions`."""
         reset, isolation = OFFSET_RESETS[self.offset_reset], isolation_of(self.isolation_level)
         if self.partitions is None:
             subscribe = pb.Subscribe(

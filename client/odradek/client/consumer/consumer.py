@@ -38,8 +38,8 @@ from odradek.client.serializers import converter_of, deserialized
 Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
 
 IDLE_RELEASE_S: Final = 5.0
-"""How long a rebalance waits for a program that asks for more records, which it may need to reach its next commit. The
-limit does not apply to a program that is known to process records in the background."""
+"""How long the consumer holds up a rebalance for uncommitted records while the program keeps polling, perhaps to fill a
+batch before it commits. The limit does not apply to a program that is known to process records in the background."""
 SLOW_REBALANCE_S: Final = 10.0
 """A consumer that holds up a rebalance for so long logs a warning."""
 
@@ -94,8 +94,8 @@ class Consumer(Generic[V, K]):
     * `exactly_once` (False): only `transact` or `Producer.transaction` commits. It reads only committed records.
     * `session_timeout_ms` (10000): after the node that serves this member dies, the group removes it after so long.
     * `rebalance_timeout_ms` (60000): how long a rebalance waits until the records that were handed out are
-      acknowledged or committed. The consumer hands out no further records meanwhile. If it is not given, a program that
-      asks for more records gets only 5 s, unless it has acknowledged or committed from another task before.
+      acknowledged or committed. The consumer hands out no further records meanwhile. If it is not given, the wait is
+      only 5 s for a program that keeps polling, unless it has acknowledged or committed from another task before.
     * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes may be on their way to this consumer or
       wait in it.
     * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_deserializer`.
@@ -104,7 +104,7 @@ class Consumer(Generic[V, K]):
       for it; if they were lost without a warning, with the lost ones. Then `on_assigned` gets the new assignment.
     * `security`: TLS and the login, as a `Security`.
 
-    When its node fails, the consumer continues at another one, behind the last record that it handed out.
+    When its node fails, the consumer continues at another one, after the last record that it handed out.
     """
 
     _stream: ReconnectingStream | None = None
@@ -231,7 +231,7 @@ class Consumer(Generic[V, K]):
             await self._wait(left_ms)
 
     def _begin_read(self) -> int:
-        """Start a `poll` or iteration step: with `auto_commit`, acknowledge earlier records. Returns the time."""
+        """Begin a `poll` or `__anext__`: with `auto_commit`, acknowledge earlier records. Returns the time in ms."""
         if asyncio.get_running_loop() is not self._loop:
             check_loop(self._loop)
         now_ms = steady_ms()
@@ -266,7 +266,7 @@ class Consumer(Generic[V, K]):
             return []
         records, state = [first], self._state
         if self._of_key or self._of_value:
-            with suppress(DeserializationError):  # the record stays, and the next call raises for it
+            with suppress(DeserializationError):  # the bad record stays buffered, and the next call raises
                 while len(records) < most and (record := state.peek()) is not None:
                     records.append(deserialized(record, self._of_key, self._of_value))
                     state.take()
@@ -297,12 +297,11 @@ class Consumer(Generic[V, K]):
     async def commit(
         self, offsets: Mapping[TopicPartition, int] | None = None, *, timeout_ms: int | None = None
     ) -> None:
-        """Commit offsets and wait for the answer. `offsets` are those of the next records to read.
+        """Commit offsets, and wait for the result. Each of `offsets` is the offset of the next record to read.
 
-        Without `offsets`: the acknowledged records. With `auto_commit=False`, and if `acknowledge` was never called:
-        all records that were handed out. Raises CommitFailedError, ClosedError, and InvalidRequestError without a
-        group. Raises CallTimeoutError after `timeout_ms`; the offsets may still be committed later.
-        """
+        By default this commits the acknowledged records; or all records handed out, if `auto_commit` is off and
+        `acknowledge` was never called. Raises CommitFailedError, ClosedError, or InvalidRequestError without a group.
+        Raises CallTimeoutError after `timeout_ms`; the offsets may still be committed later."""
         self._check_group()
         self._note_background_work()
         self._check_open()
@@ -312,11 +311,10 @@ class Consumer(Generic[V, K]):
         await self._outcome("commit", promise, timeout_ms)
 
     async def transact(self, records: Iterable[OutputRecord]) -> bool:
-        """With `exactly_once`: write `records`, and commit all that was handed out, in one transaction.
+        """Write `records` and commit the offsets of all consumed records in one transaction. Needs `exactly_once`.
 
-        False: a rebalance or a broken stream came between. The consumer continues at the committed offsets, so the
-        input comes again unless its output is written. The same holds after an error, such as InvalidRecordError.
-        """
+        Returns False if a rebalance or a broken stream interfered. After that, or an error such as InvalidRecordError,
+        the consumer rewinds to the committed offsets: it delivers the input again unless the transaction did commit."""
         self._check_open()
         state, promise = self._exactly_once(), asyncio.get_running_loop().create_future()
         claim, is_committed = state.claim(), False
@@ -342,9 +340,9 @@ class Consumer(Generic[V, K]):
     async def seek(
         self, tp: TopicPartition, position: Position | int, *, timeout_ms: int | None = None
     ) -> int:
-        """Continue a partition from another position, and return its offset.
+        """Move the consumer to another position in a partition, and return the resulting offset.
 
-        Raises InvalidRequestError if the partition is not assigned. If it does not hold the offset and `offset_reset`
+        Raises InvalidRequestError if the partition is not assigned. If the offset is out of range and `offset_reset`
         is "none", this and all further reading raise OffsetOutOfRangeError. Raises CallTimeoutError after `timeout_ms`;
         the seek still takes effect when a node answers.
         """
@@ -356,12 +354,12 @@ class Consumer(Generic[V, K]):
         return promise.result()
 
     def pause(self, *tps: TopicPartition) -> None:
-        """Stop these partitions until `resume` or until they are assigned again. Raises InvalidRequestError."""
+        """Pause these partitions until `resume` or their next assignment. Raises InvalidRequestError if unassigned."""
         self._state.pause(tps)
         self._send_due()
 
     def resume(self, *tps: TopicPartition) -> None:
-        """Continue paused partitions where they stopped. Raises InvalidRequestError."""
+        """Resume paused partitions at their positions. Raises InvalidRequestError if one is not assigned."""
         self._state.resume(tps)
         self._send_due()
 
@@ -375,10 +373,8 @@ class Consumer(Generic[V, K]):
         return self._state.progress(tp).position
 
     def high_watermark(self, tp: TopicPartition) -> int:
-        """One more than the newest readable offset, as of the last records that came; -1 before the first.
-
-        Raises InvalidRequestError if the partition is not assigned.
-        """
+        """Return the offset after a partition's newest readable record, as of the latest fetch; -1 before the first.
+        Raises InvalidRequestError if the partition is not assigned."""
         return self._state.progress(tp).high_watermark
 
     # -- waiting
@@ -437,7 +433,7 @@ class Consumer(Generic[V, K]):
                 outcome = callback(event.partitions)
                 if inspect.isawaitable(outcome):
                     await outcome
-        except Exception as error:  # the next call for records raises it
+        except Exception as error:  # the next `poll` or iteration raises it
             self._callback_error = error
         except asyncio.CancelledError as cancelled:
             self._callback_error = RuntimeError(f"on_{event.kind} ended with CancelledError")

@@ -1,7 +1,7 @@
 """The state machine of a consumer with `exactly_once`, whose offsets are committed only by transactions.
 
-Positions do not outlive an assignment: each one begins at the committed offsets, because another member may have
-processed records meanwhile. Records that were handed out before it can no longer be committed.
+Every new assignment resets the positions to the committed offsets, because another member may have processed records
+meanwhile. Records that the program got under an earlier assignment can no longer be committed.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class OffsetClaim(NamedTuple):
 
 
 class ExactlyOnceState(ConsumerState):
-    """Adds transactional commits to `ConsumerState`. From `claim` to `settle`, records and rebalances wait."""
+    """The state of an exactly-once consumer. While a transaction commits, it holds back records and rebalances."""
 
     def __init__(self, config: ConsumerConfig) -> None:
         super().__init__(config)
@@ -59,7 +59,8 @@ class ExactlyOnceState(ConsumerState):
         return not self._is_claiming and not self._handed
 
     def claim(self) -> OffsetClaim | None:
-        """Take the offsets for a transaction; None if another member may own them now. Always call `settle` next."""
+        """Return the consumed offsets for a transaction to commit, or None if another member may own them now. The
+        consumer then holds back records until the caller calls `settle`."""
         if self._is_claiming:
             raise RuntimeError("the records of this consumer are being committed by another transaction")
         self._is_claiming = True
@@ -76,7 +77,7 @@ class ExactlyOnceState(ConsumerState):
         return OffsetClaim(self._config.group_id or "", self._member_id, self._generation, inputs, offsets)
 
     def settle(self, *, is_committed: bool) -> bool:
-        """End the claim after its transaction. Returns True if a new stream must rewind to the committed offsets."""
+        """Resume after a transaction ends. Returns True if the stream must be reopened at the committed offsets."""
         must_rewind = self._is_outdated or (not is_committed and (self._is_claiming or bool(self._handed)))
         self._is_claiming = self._is_outdated = False
         self._handed.clear()
@@ -86,7 +87,7 @@ class ExactlyOnceState(ConsumerState):
     def transact(
         self, claim: OffsetClaim | None, records: Iterable[OutputRecord], promise: Future[bool]
     ) -> None:
-        """Queue a Transact request. `promise` gets whether it was committed, or an error that a retry would repeat."""
+        """Queue a Transact request. The future gets whether it committed, or an error if a retry would not help."""
         outputs = _outputs_of(records)
         if claim is not None and claim.inputs:
             self._transacted = promise
@@ -125,7 +126,7 @@ class ExactlyOnceState(ConsumerState):
 
     def _on_assigned(self, assigned: pb.Assigned) -> None:
         self._is_outdated |= self._is_claiming or bool(self._handed)
-        # The node may still carry out a seek of the last assignment, which a resume has sent.
+        # A seek that was sent for the previous assignment, to resume a partition, may still take effect.
         self._is_outdated |= self._is_assigned and bool(self._seeks)
         for request_id, (tp, promise) in list(self._seeks.items()):
             if promise is None:

@@ -24,8 +24,8 @@ _NO_GAP: Final = range(0)
 
 
 class TopicPartitionState:
-    """Tracks the consumer's offsets in one assigned partition. `position` is the next offset to hand out, `fetched` the
-    next to arrive, and `acknowledged` the next to process (None after the start or a seek)."""
+    """Tracks the consumer's offsets in one assigned partition. `position` is the next offset to return to the program,
+    `fetched` the next one expected from the node, and `acknowledged` the one to commit (None after a start or seek)."""
 
     __slots__ = (
         "acknowledged",
@@ -45,7 +45,7 @@ class TopicPartitionState:
         self.fetched = position
         self.acknowledged: int | None = None
         self.gap = _NO_GAP
-        """The last offsets without records that the position has passed: markers, aborted or compacted records."""
+        """The latest range of offsets that the position skipped: transaction markers, aborted or compacted records."""
         self.high_watermark = -1
         self.is_paused = False
         self.has_dropped = False
@@ -61,7 +61,7 @@ class TopicPartitionState:
         return None if self.position == UNKNOWN else Position.at(self.position)
 
     def past_gap(self, offset: int) -> int:
-        """The end of the gap if `offset` lies in it. The consumer has no record to process there."""
+        """Advance `offset` to the end of the latest skipped range (markers, aborted records) if it lies in it."""
         return self.gap.stop if offset in self.gap else offset
 
     def skip_to(self, offset: int) -> None:
@@ -167,7 +167,7 @@ class FetchBuffer:
         self._count = self.size_bytes = 0
 
     def peek(self) -> ConsumerRecord | None:
-        """The record that `take` returns next."""
+        """Return the next buffered record without removing it."""
         if not self._chunks:
             return None
         chunk = self._chunks[0]

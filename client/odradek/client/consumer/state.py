@@ -3,14 +3,15 @@
 It does no I/O, and `now_ms` comes from one monotonic clock. Inputs are the program's calls and the node's responses.
 Outputs are requests (`take_requests`), rebalance events (`take_events`), and the futures of commits and seeks.
 
-Positions outlive streams. A member that is still in the same generation continues after the last record that it handed
-out; after a rebalance, not before the group's committed offset. No record is skipped: if the node would begin
-elsewhere, it gets a seek.
+Positions survive a reconnect. A member that is still in the same generation continues after the last record that it
+handed out to the program. After a rebalance it continues there or at the group's committed offset, whichever is later.
+If the new stream would begin elsewhere, the consumer sends a seek, so no record is skipped.
 
-Flow control: credit for records and bytes that were handed out or dropped is granted again, half a window at a time.
+Flow control: the node may send only as many records and bytes as the consumer has granted (its credit). The consumer
+grants more whenever half of that limit has been handed out or dropped.
 
-Rebalance: between `Revoking` and `Assigned` no record is handed out. The node gets `Release` when the records that were
-handed out before are done. So the group waits for the work in progress, and not for the buffer.
+Rebalance: between `Revoking` and `Assigned` no record is handed out. The consumer sends `Release` when the program has
+finished the records that it already has. So the group waits for the work in progress, and not for the buffer.
 """
 
 from __future__ import annotations
@@ -64,12 +65,12 @@ class ConsumerState:
         self._unsent_since_ms: int | None = None
         self._has_acknowledged = False
         self._commits_handed = False
-        """The program commits all that was handed out, so it cannot work on records in the background."""
+        """The program calls `commit()` by hand for all it has read, so it cannot have work in the background."""
         self._commits: dict[int, tuple[dict[TopicPartition, int], Future[Any]]] = {}
         self._seeks: dict[int, tuple[TopicPartition, Future[Any] | None]] = {}
         self._last_id = 0
 
-    # -- what callers see and ask for
+    # -- methods for `Consumer`
 
     @property
     def assignment(self) -> frozenset[TopicPartition]:
@@ -83,11 +84,11 @@ class ConsumerState:
         return found
 
     def peek(self) -> ConsumerRecord | None:
-        """The record that `take` returns next."""
+        """Return the next record without removing it; None if none is buffered, or during a rebalance."""
         return None if self._is_revoking else self._buffer.peek()
 
     def take(self) -> ConsumerRecord | None:
-        """The next record. None: there is none at the moment."""
+        """Remove and return the next record; None if none is buffered, or during a rebalance."""
         taken = None if self._is_revoking else self._buffer.take()
         if taken is None:
             return None
@@ -104,13 +105,13 @@ class ConsumerState:
                 self._seek(progress, Position.at(offset))
 
     def is_finished(self, *, wants_more: bool) -> bool:
-        """Whether the program has no record in progress. `wants_more`: it waits for the next one."""
+        """Return whether the program has finished all records that it got. `wants_more`: it is polling again."""
         if wants_more and self._commits_handed and not self._has_acknowledged:
             return True
         return all((one.acknowledged or 0) >= offset for one, offset in self._handed.items())
 
     def release(self) -> None:
-        """Let the rebalance continue, if one waits. The last acknowledgements go first, so that they are committed."""
+        """If a rebalance waits for this consumer, queue its last acknowledgements and then the Release request."""
         if self.owes_release:
             self.owes_release = False
             if self._unsent:
@@ -142,8 +143,8 @@ class ConsumerState:
             self._unsent_since_ms = now_ms
 
     def commit(self, offsets: Mapping[TopicPartition, int] | None, promise: Future[Any]) -> None:
-        """Commit `offsets`, or else the acknowledged records, or else (if the program never acknowledges) all that were
-        handed out. `promise` gets None or CommitFailedError."""
+        """Queue a commit of `offsets`; by default of the acknowledged records, or of all that were handed out if the
+        program never acknowledges. The future `promise` completes with None or CommitFailedError."""
         if offsets is None:
             self._commits_handed = not self._config.auto_commit
             wanted = {
@@ -175,7 +176,7 @@ class ConsumerState:
         return None if offset is None else progress.past_gap(offset)
 
     def seek(self, tp: TopicPartition, position: Position, promise: Future[Any]) -> None:
-        """Move a partition to `position`. `promise` gets the offset. Raises InvalidRequestError if not assigned."""
+        """Queue a seek, whose future gets the resulting offset. Raises InvalidRequestError if `tp` is not assigned."""
         progress = self.progress(tp)
         progress.acknowledged, progress.gap = None, range(0)
         self._unsent.pop(progress, None)
@@ -226,7 +227,7 @@ class ConsumerState:
         return self._config.first_request({tp: at for tp, at in positions.items() if at is not None})
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
-        """Drop the buffer and unsent requests of a stream that ended. True: `error` concerns only a transaction."""
+        """Drop the buffer and unsent requests of an ended stream. Returns whether only a transaction failed."""
         self._buffer.clear()
         self._outbox.clear()
         self._credit_due = self._used_bytes = 0
@@ -263,7 +264,7 @@ class ConsumerState:
                 self._buffer.move(moved, response.reset.offset)
 
     def _on_skipped(self, skipped: pb.Skipped) -> None:
-        """Advance over offsets without records. If all records are done, acknowledge the gap, so that the lag is 0."""
+        """Advance over offsets without records, and acknowledge them if all before is done, so that the lag is 0."""
         progress = self._partitions.get(TopicPartition(skipped.topic, skipped.partition))
         if progress is not None:
             self._buffer.skip(progress, skipped)
@@ -305,7 +306,7 @@ class ConsumerState:
         if is_first:
             self._repeat_requests()
         if fresh and self._config.is_member and self._config.offset_reset == "latest":
-            # Otherwise, if this stream broke before the first commit, the next would begin behind what came meanwhile.
+            # Commit the start offsets now, or a reconnect would reset to "latest" again and skip records.
             self._outbox.append(_commit_request(self._next_id(), fresh))
         if is_news or not self._partitions:
             self._events.append(RebalanceEvent("assigned", tuple(starts)))
@@ -338,7 +339,7 @@ class ConsumerState:
             self._seek(progress, Position.at(progress.position))
 
     def _repeat_requests(self) -> None:
-        """Ask again for what an earlier stream has not confirmed."""
+        """After a reconnect, resend the seeks and commits that the previous stream did not confirm."""
         asked = {request.seek.request_id for request in self._outbox if request.HasField("seek")}
         for progress in self._partitions.values():
             if progress.seek is not None and progress.seek[0] not in asked:

@@ -33,10 +33,10 @@ CLOSE_TIMEOUT_S: Final = 10.0
 """How long `close` waits for the node to commit and to leave the group."""
 RETRIES_MAX: Final = 5
 CREATION_S: Final = 2.0
-"""A topic that does not exist for so long is reported: the producer that creates it often starts a moment later."""
+"""How long to wait before warning of a missing topic: the producer that creates it often starts a moment later."""
 _LOOK_UP_TIMEOUT_MS: Final = 5_000
 _EXPIRED: Final = "the login has expired"
-"""The message with which a node ends a stream whose login it had accepted."""
+"""The error message with which a node ends a stream when the client's credentials expire."""
 _EXPIRIES_MAX: Final = 8
 """Retries in a row after an expired login, about 3 s: a program may get its next token a moment late."""
 _AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
@@ -71,7 +71,7 @@ class ReconnectingStream:
         self._look_up: asyncio.Task[None] | None = None
 
     def wake(self) -> None:
-        """Send the state's requests if any are due, or else set a timer for its next deadline."""
+        """Wake the writer task if the consumer has requests to send, or else set a timer for when it will."""
         if self._state.has_requests_due or self._is_closing:
             self._awake.set()
         elif self._timer is None and (deadline := self._state.next_deadline()) is not None:
@@ -182,7 +182,7 @@ class ReconnectingStream:
         self._look_up = asyncio.get_running_loop().create_task(self._learn_addresses())
 
     async def _write(self, stream: Stream) -> None:
-        """Send the requests of the state while the stream is open. The reader notices its end."""
+        """Write the consumer's queued requests to the stream until it ends. The reading task handles its errors."""
         try:
             while True:
                 self._awake.clear()
@@ -199,7 +199,7 @@ class ReconnectingStream:
 
     async def _learn_addresses(self) -> None:
         """Learn the addresses of the nodes from Metadata, and warn of subscribed topics that do not exist."""
-        # Ask only for the consumer's own topics: any other may be a denial in the audit log. A pattern lists all.
+        # Name only the consumer's own topics, since others could cause denials in the audit log. A pattern needs all.
         named = self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
         try:
             missing = await self._find(named)

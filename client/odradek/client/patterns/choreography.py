@@ -76,7 +76,7 @@ class SagaEvent(NamedTuple):
 
 
 Emitted: TypeAlias = Iterable[tuple[str, Any]]
-"""Types and data of the events that follow."""
+"""What a reaction returns: the type and data of each event to publish next."""
 React: TypeAlias = Callable[[SagaEvent], Awaitable[Emitted | None] | Emitted | None]
 
 
@@ -197,7 +197,7 @@ class Participant:
                 "the reaction to %s of %s failed, and is not retried: %s", cause.type, cause.saga_id, text
             )
             if reaction.failure is not None:
-                # An id of its own: the first events may have been published.
+                # The failure event needs a distinct id: some of the reaction's events may have been published.
                 (failure,) = follow_ups(
                     cause, f"{self._name}/failure", [_failure(reaction.failure, cause, text)]
                 )

@@ -46,7 +46,7 @@ def retry_topic(topic: str, group_id: str) -> str:
 
 
 def attempts_of(record: ConsumerRecord) -> int:
-    """How often a record was tried before; 0 for one that never failed."""
+    """Return how many attempts at a record have failed, from its headers; 0 if none has."""
     return number_of(record.headers, ATTEMPTS) or 0
 
 
@@ -86,7 +86,7 @@ def as_first_read(record: ConsumerRecord) -> ConsumerRecord:
 
 
 def redriven_headers(record: ConsumerRecord) -> tuple[Header, ...]:
-    """Return the headers of a dead letter that is sent back: without its failure, and with one more redrive."""
+    """Return the headers for resending a dead letter: the failure headers removed, the redrive count raised by one."""
     redrives = (number_of(record.headers, REDRIVES) or 0) + 1
     return (*without(record.headers, (*_OF_FAILURE, REDRIVES)), field(REDRIVES, redrives))
 

@@ -22,7 +22,7 @@ class DedupWindow:
         return seen_ms is not None and now_ms - seen_ms < self.max_age_ms
 
     def add(self, key: bytes, at_ms: int, now_ms: int | None = None) -> None:
-        """Remember a key that was seen at `at_ms`, which is now unless `now_ms` says otherwise."""
+        """Remember a key that was seen at `at_ms`, and evict those that are too old at `now_ms` or exceed the count."""
         now_ms = at_ms if now_ms is None else now_ms
         self._seen_ms.pop(key, None)
         self._seen_ms[key] = at_ms

@@ -1,13 +1,13 @@
 """The record format of event sourcing, and the fold that computes the state of aggregates from these records.
 
-A record is a commit: the events that one command led to, all or none, as the log writes no two records atomically.
+All events of one command go into a single record, called a commit, because two records are not written atomically.
 
     key      the id of the aggregate (so: one partition, one order)
     value    JSON: [{"type": "deposited", "data": {"amount": 5}}, ...]
     headers  commit_id: unique; expected_version: how many events the aggregate had when the command was decided
 
-The log's order resolves conflicts: a commit counts if its `expected_version` is the number of events that counted
-before it. Otherwise it lost a race, and every reader skips it.
+The log's order resolves conflicts: a commit is accepted if its `expected_version` equals the number of the aggregate's
+accepted events before it. Otherwise another writer came first, and every reader skips the commit.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class Aggregate(Generic[S]):
     from_json: Callable[[Any], S] = _same
 
     def fold(self, events: Sequence[Event], state: S | None = None) -> S:
-        """The state after these events."""
+        """Apply events to a state in order, and return the resulting state."""
         state = self.initial if state is None else state
         for event in events:
             state = self.evolve(state, event)
@@ -140,7 +140,7 @@ class EventFold(Generic[S]):
         self._aggregates: dict[str, Versioned[S]] = {}
         self._changed: set[str] = set()
         self.lost_count = 0
-        """The number of commits that were skipped because they lost a race."""
+        """The number of commits that were skipped because of a version conflict."""
 
     def get(self, aggregate_id: str) -> Versioned[S]:
         """Return the state of an aggregate; the initial one at version 0 if it has no events."""
@@ -151,15 +151,16 @@ class EventFold(Generic[S]):
         self._aggregates[aggregate_id] = versioned
 
     def check(self, commit: Commit) -> None:
-        """Raise what `apply` would raise for this commit, and change nothing."""
+        """Apply a commit's events to a copy of the state, so that `evolve` raises before they are written."""
         state = self.get(commit.aggregate_id).state
         with suppress(TypeError, copy.Error, RecursionError):
             state = copy.deepcopy(state)  # an `evolve` that changes its argument would apply the events twice
-        # As readers will see them: JSON makes lists of tuples, and text of the keys of a dict.
+        # Use the events as readers will see them: JSON turns tuples into lists, and dict keys into strings.
         self._aggregate.fold(_events_of(commit.value), state)
 
     def apply(self, record: ConsumerRecord) -> tuple[Commit, list[StoredEvent] | None] | None:
-        """Apply a record, and return its commit and events (None if it lost a race); None if it is no new commit."""
+        """Apply a record of the event topic, and return its commit with the accepted events (None after a version
+        conflict). Returns None for a record that is not a commit, or was already applied."""
         commit = Commit.of(record)
         if commit is None:
             return None
@@ -193,7 +194,7 @@ class EventFold(Generic[S]):
         return commit, stored
 
     def take_changed(self) -> dict[str, Versioned[S]]:
-        """The aggregates that changed since this was last asked."""
+        """Return the aggregates that changed since the previous call, for the next snapshot."""
         changed, self._changed = self._changed, set()
         return {aggregate_id: self._aggregates[aggregate_id] for aggregate_id in changed}
 

@@ -15,8 +15,8 @@ and all readers skip its record. So versions have no gaps, and a rule for one ag
 with any number of writers. Events that `evolve` cannot apply are not written: the command raises its error.
 
 Not guaranteed: rules across aggregates (use `saga`). `get` may return an older state than other processes have (call
-`catch_up` first); a command never counts on an older state. One writer for a partition has no conflicts, and is
-fastest, but the store does not stop a second one. After an error that leaves the outcome open
+`catch_up` first); a command that was decided on an older state is never accepted. One writer for a partition has no
+conflicts, and is fastest, but the store does not stop a second one. After an error that leaves the outcome open
 (DeliveryTimeoutError.is_unknown), look at the state before you decide again. The store needs every commit, or a
 snapshot that covers it: keep the retention of the topic unlimited (it is created so) and its number of partitions, and
 do not compact it.
@@ -110,22 +110,22 @@ class EventStore(Generic[S]):
 
     @property
     def lost_count(self) -> int:
-        """Commits in the log that lost a race, of those that were read."""
+        """The number of commits read so far that were skipped because of a version conflict."""
         return self._fold.lost_count
 
     def get(self, aggregate_id: str) -> Versioned[S]:
-        """State and version as far as the log was read. ValueError: not in the partitions of this store."""
+        """Return an aggregate's state and version as read so far. Raises ValueError outside this store's partitions."""
         self._partition_of(aggregate_id)
         return self._fold.get(aggregate_id)
 
     async def catch_up(self) -> None:
-        """Read all that was written before this call."""
+        """Wait until the store has read all events that were written before this call."""
         if self._follower is None:
             raise ClosedError(_NOT_OPEN)
         await self._follower.catch_up()
 
     async def append(self, aggregate_id: str, events: Sequence[Event], expected_version: int) -> Committed:
-        """Add events to an aggregate that is at `expected_version`. ConflictError: it was not; OdradekError."""
+        """Append events to an aggregate. Raises ConflictError if it is not at `expected_version`, or OdradekError."""
         if self._writer is None or self._follower is None:
             raise ClosedError(_NOT_OPEN)
         if not events:
@@ -155,10 +155,10 @@ class EventStore(Generic[S]):
     async def execute(
         self, aggregate_id: str, decide: Callable[[S], Sequence[Event]], *, attempts: int = _ATTEMPTS
     ) -> Committed | None:
-        """Decide on the state, and commit; after a conflict decide again, `attempts` times in all.
+        """Call `decide` with an aggregate's state, and append the events that it returns. After a version conflict,
+        repeat that with the new state, up to `attempts` times in all.
 
-        None: `decide` returned no events. Raises the errors of `decide` and `evolve`, ConflictError, OdradekError.
-        """
+        Returns None for no events. Raises the errors of `decide` and `evolve`, ConflictError or OdradekError."""
         turn = self._turns.setdefault(aggregate_id, asyncio.Lock())
         for attempt in range(1, attempts + 1):
             # The lock keeps this store's commands on one aggregate from conflicting with each other.
@@ -178,7 +178,7 @@ class EventStore(Generic[S]):
         """Save the aggregates that changed since the last snapshot, with the read positions. Returns their number."""
         if self._snapshots is None or self._follower is None:
             raise ValueError("snapshot() needs an open store that was created with snapshots=...")
-        # No await between the two: states may be ahead of positions, not behind.
+        # Capture positions and states without an await between them: a position must never be ahead of the states.
         positions = {tp.partition: max(0, self._follower.position(tp)) for tp in self._follower.partitions}
         changed = self._fold.take_changed()
         states = {

@@ -1,6 +1,6 @@
 """Calls the handlers of a program: an `async def` on the event loop, a plain function in a thread.
 
-Invariant: a call raises CancelledError only if its caller is cancelled. A handler that ends with it has failed.
+Invariant: a call raises CancelledError only if its caller is cancelled. If a handler raises it, that is a failure.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ class HandlerRunner:
         self._threads = ThreadPoolExecutor(concurrency, "odradek handler")
         self._need_loop: list[Callable[[Any], Any]] = []
         self.in_thread: set[asyncio.Task[Any] | None] = set()
-        """The tasks that wait for a thread. Cancelling one does not stop its handler."""
+        """The tasks whose handler is running in a thread. Cancelling such a task does not stop the handler."""
 
     async def call(self, handler: Callable[[T], Any], argument: T, timeout_ms: int | None = None) -> Any:
-        """The result of the handler. `timeout_ms` limits what is awaited: a thread cannot be interrupted."""
+        """Run a handler and return its result. `timeout_ms` limits only async work: threads cannot be interrupted."""
         if is_async(handler) or handler in self._need_loop:
             returned = handler(argument)
         else:
@@ -71,7 +71,7 @@ class HandlerRunner:
             self.in_thread.discard(task)
             if timer is not None:
                 timer.cancel()
-        # Such as `lambda record: asyncio.gather(...)`, which programs for earlier releases may use.
+        # A plain function needs the event loop, as `lambda record: asyncio.gather(...)` in older programs.
         if handler not in self._need_loop:
             self._need_loop.append(handler)
             log.warning(
@@ -115,7 +115,7 @@ def is_async(handler: Callable[..., Any]) -> bool:
 
 
 async def result_of(returned: object) -> Any:
-    """The result of a function that may be `async`, given what the call returned."""
+    """Await a function's return value if it is awaitable, and return the result."""
     return await returned if isinstance(returned, Awaitable) else returned
 
 

@@ -8,7 +8,7 @@ from odradek.client.records import Header, Headers
 
 
 def text_of(headers: Headers, name: str) -> str | None:
-    """The text of the last header of that name. None: there is none, or one without a value."""
+    """Return the value of the last header with this name as text; None if it is missing or null."""
     for found, value in reversed(headers):
         if found == name:
             return None if value is None else value.decode(errors="replace")
@@ -16,7 +16,7 @@ def text_of(headers: Headers, name: str) -> str | None:
 
 
 def number_of(headers: Headers, name: str) -> int | None:
-    """The number in a header; None also for what is no number."""
+    """Return the value of a header as an int; None if it is missing or not a number."""
     text = text_of(headers, name)
     try:
         return None if text is None else int(text)
@@ -29,6 +29,5 @@ def field(name: str, value: str | int) -> Header:
 
 
 def without(headers: Headers, names: Iterable[str]) -> tuple[Header, ...]:
-    """The headers that have none of these names."""
     dropped = frozenset(names)
     return tuple(header for header in headers if header[0] not in dropped)

@@ -8,10 +8,10 @@ The key of a record is its header `message_id`, else its topic, partition and of
 that is delivered twice, but not one that was published twice. The key is stored after the handler has returned.
 
 Guaranteed: a record is skipped if its key is in the store. Of two records with the same key at the same time, the
-second is handled only if the first failed. A store that is not open refuses before the handler runs.
+second is handled only if the first failed. A store that is not open raises before the handler runs.
 
-Not guaranteed: once, if the process dies after the handler returns and before the key is stored: the record is then
-handled again. Nor anything after a key has left the store: keep keys for longer than records may be repeated.
+Not guaranteed: a record is handled again if the process dies between the handler's return and storing the key, or if
+its key has expired from the store. So keep keys for longer than records may be repeated.
 
 Stores: `MemorySeenStore` keeps keys in the process. `TopicSeenStore` keeps them in a topic. It reads the topic when it
 is opened, and then follows the keys of other processes with a delay of a few milliseconds. Call `catch_up` when
@@ -81,7 +81,7 @@ class IdempotentHandler:
         await self.attempt(record, None)
 
     async def attempt(self, record: ConsumerRecord, timeout_ms: int | None) -> None:
-        """Handle a record within the `attempt_timeout_ms` of a `WorkQueue`. The timeout cannot end a plain function."""
+        """Handle a record for a `WorkQueue`, unless it is a duplicate. `timeout_ms` interrupts only async handlers."""
         if is_async(self._handler):
             async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
                 await self._once(record, self._handler)
@@ -170,7 +170,7 @@ class TopicSeenStore:
         await self._open.aclose()
 
     async def contains(self, key: bytes) -> bool:
-        """Look up a key. Raises TypeError or ClosedError if `add` would, so that the handler does not start."""
+        """Return whether a key is stored. Raises TypeError or ClosedError early, before the handler would run."""
         if not isinstance(key, bytes):
             raise TypeError(f"the key of a record must be bytes, not {type(key).__name__}")
         if self._window.contains(key, self._clock.now_ms()):
@@ -179,7 +179,7 @@ class TopicSeenStore:
         return False
 
     async def add(self, key: bytes) -> None:
-        """Store a key, and wait until it is in the topic. After an OdradekError only this process knows it."""
+        """Store a key, and wait until it is in the topic. If that raises, the key is still kept in this process."""
         now_ms = self._clock.now_ms()
         self._window.add(key, now_ms)
         await self._open_writer().publish(self._topic, None, key, timestamp_ms=now_ms)

@@ -3,7 +3,7 @@
 A group commits one offset for each partition: everything before it is done. Records that are handled side by side
 finish in any order, so what may be acknowledged is the last record of the finished prefix.
 
-Invariant: `finish` never returns a record behind one of its partition that began and has not finished.
+Invariant: `finish` never returns a record while an earlier record of the same partition is still in progress.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class InFlight:
         self._tickets: dict[TopicPartition, deque[Ticket]] = {}
 
     def __len__(self) -> int:
-        """Records that began and are not acknowledged, among them those that finished out of turn."""
+        """Count the unacknowledged records, including finished ones that wait for an earlier record."""
         return sum(map(len, self._tickets.values()))
 
     def begin(self, record: ConsumerRecord) -> Ticket:
@@ -53,6 +53,6 @@ class InFlight:
         return last
 
     def keep_only(self, partitions: Collection[TopicPartition]) -> None:
-        """Forget the records of all other partitions: their new owners read the unfinished ones again."""
+        """Forget the records of revoked partitions, those not in `partitions`. Their new owners read them again."""
         for tp in [tp for tp in self._tickets if tp not in partitions]:
             del self._tickets[tp]

@@ -1,7 +1,7 @@
 """The interfaces through which patterns reach a cluster, and `Cluster`, which implements them with the client.
 
-Every pattern takes `servers`: "host:port,...", or
-anything that is a `Log`: a `Cluster` with settings of one's own, or a log in memory in a test.
+The `servers` argument of every pattern is either "host:port,..." or an object that implements `Log`, such as a
+`Cluster` with custom client settings, or an in-memory fake in a test.
 
     queue = WorkQueue(Cluster("localhost:50051", producer={"compression": "zstd"}), "emails", "mailers", handler)
 """
@@ -81,7 +81,7 @@ class Log(Protocol):
     async def create_topic(
         self, topic: str, *, partition_count: int | None = None, configs: Mapping[str, str] | None = None
     ) -> None:
-        """Create a topic, unless it exists, with whatever settings."""
+        """Create a topic if it does not exist. An existing topic is left as it is, even if its settings differ."""
 
     async def bounds(self, topic: str) -> dict[TopicPartition, Bounds]:
         """Return the start and end offsets of all partitions of a topic. Raises UnknownTopicError."""
@@ -125,7 +125,7 @@ class Cluster:
                 await result_of(ours(partitions))
 
             settings["on_revoked"] = both
-        # Given explicitly, the timeout also holds for handlers in the background before the first acknowledgement.
+        # An explicit rebalance timeout turns off the consumer's shorter wait, which would cut off running handlers.
         chosen = {
             "rebalance_timeout_ms": REBALANCE_TIMEOUT_MS,
             "isolation_level": "read_committed",
@@ -165,7 +165,7 @@ def log_of(servers: str | Log) -> Log:
 async def read_to(reader: Reader, ends: Mapping[TopicPartition, int]) -> AsyncIterator[list[ConsumerRecord]]:
     """Yield batches of records until the reader has reached the offsets `ends`. A few later records may be included.
 
-    TimeoutError: none came for half a minute, although the log said that there are more.
+    Raises TimeoutError if no record arrives for 30 s before those offsets are reached.
     """
     quiet = 0
     while not all(tp in reader.assignment and reader.position(tp) >= end for tp, end in ends.items()):

@@ -6,7 +6,7 @@ speed. To divide records among workers, use `WorkQueue`, or a `Consumer` in a gr
 How: publish with `Producer.publish`. A subscriber without a name reads alone and commits nothing: with "latest" it gets
 the records that are published while it runs (after `ready`), with "earliest" also all that the topic holds. A
 subscriber with a `name` is a consumer group of its own: it continues at its committed offsets after a restart, and
-`start` counts only the first time. Two processes with the same name share the records.
+`start` applies only the first time. Two processes with the same name share the records.
 
 Guaranteed: the order of each partition, and so of each key. The subscriber reads the next record after the handler has
 returned. With a name, every record is handled at least once. An error of the handler ends `run`, and the record is not

@@ -2,8 +2,8 @@
 
 When: a question about many aggregates (who owes us money?), in any number of processes.
 
-How: `project` is a plain function that gets each event that counts and changes the view. The view is anything in
-memory. It is built from the first event whenever the model is opened.
+How: `project` is a plain function that is called with each accepted event, and updates the view. The view is anything
+in memory. It is built from the first event whenever the model is opened.
 
 Guaranteed: each event once, in the order of its aggregate. After `wait_for(committed)` the view contains the events of
 that command, so that you read your own writes. After `catch_up` it contains all events that were written before.
@@ -44,7 +44,8 @@ class RecordLocation(Protocol):
 
 
 class ReadModel:
-    """Feeds a topic's events to `project`, until that raises. Entering it (`async with`) reads all earlier events."""
+    """Keeps a view up to date by calling `project` for each event of a topic. An error in `project` stops it. Entering
+    it (`async with`) replays all earlier events."""
 
     def __init__(self, servers: str | Log, topic: str, project: Callable[[StoredEvent], None]) -> None:
         if is_async(project):

@@ -8,7 +8,7 @@ headers, without the headers of their failure. It writes letters that `predicate
 letter topic again, with their timestamp, so that the next redrive finds them. After `limit` letters it ends and leaves
 the rest untouched.
 
-Guaranteed: at least once. A letter that was not sent back is still behind the committed offset of the group.
+Guaranteed: at least once. A letter that was not sent back is still at or after the group's committed offset.
 
 Not guaranteed: exactly once (a redrive that dies, or two at the same time, may send a letter twice). Order. All
 consumer groups of the topic get the letter again, not only the one that failed, unless `to` names another topic. The
@@ -79,7 +79,7 @@ async def redrive(
 def _plan(
     letters: Iterable[ConsumerRecord], to: str | None, predicate: Predicate | None, left: int | None
 ) -> list[tuple[ConsumerRecord, str | None]]:
-    """Pair each letter with its target topic (None: back to the dead letters), until `left` letters have a target."""
+    """Pair each dead letter with its target topic, or None if `predicate` rejects it. Stops after `left` targets."""
     plan: list[tuple[ConsumerRecord, str | None]] = []
     for letter in letters:
         if left == 0:

@@ -36,16 +36,16 @@ class RetryPolicy:
             )
 
     def delay_ms(self, attempts: int, error: BaseException, random: Random) -> int | None:
-        """The wait after `attempts` failed attempts (1, 2, ...). None: give up."""
+        """Return the backoff after `attempts` failed attempts (1, 2, ...), or None if there is to be no retry."""
         assert attempts >= 1, attempts
         if attempts >= self.max_attempts or isinstance(error, Reject):
             return None
-        # The exponent is bounded: a float overflows long after the greatest delay was reached.
+        # Cap the exponent to avoid a float overflow. The maximum delay is reached long before the cap.
         delay = min(self.first_delay_ms * self.factor ** min(attempts - 1, 64), self.max_delay_ms)
         return round(delay * (1 + self.jitter * (2 * random.random() - 1)))
 
     def on_failure(self, work: str, attempts: int, error: BaseException, random: Random) -> int | None:
-        """Log a failed attempt and what happens next, and return `delay_ms` for it."""
+        """Log a failed attempt, and return the backoff in ms before the next one, or None to give up."""
         delay_ms = self.delay_ms(attempts, error, random)
         if isinstance(error, Reject):
             log.info("%s was rejected: %s", work, error)

@@ -100,7 +100,7 @@ class Saga:
 
 
 async def start_saga(writer: Writer, topic: str, saga_id: str, data: Any = None) -> None:
-    """Start a saga from any process: some runner of the topic takes it up. Starting it again does nothing."""
+    """Write a saga's start entry from any process, for a `SagaRunner` to execute. A repeated start is ignored."""
     await writer.publish(topic, SagaEntry(0, Kind.STARTED, data=data).to_json(), saga_id.encode())
 
 
@@ -197,7 +197,7 @@ class SagaRunner:
             instance.changed.set()
 
     async def start(self, saga_id: str, data: Any = None) -> None:
-        """Start a saga. Once this returns, the start is in the log and some runner takes it. Raises OdradekError."""
+        """Write a saga's start entry; the runner that owns its partition executes it. Raises OdradekError."""
         await start_saga(self._open_writer(), self._topic, saga_id, data)
 
     async def outcome(self, saga_id: str) -> Outcome:
@@ -218,7 +218,7 @@ class SagaRunner:
         }
 
     async def retry_stuck(self, saga_id: str) -> None:
-        """Continue the compensation of a stuck saga. Raises KeyError for a saga that is not here."""
+        """Retry the compensation of a stuck saga. Raises KeyError if this runner does not own the saga."""
         instance = self._instances[saga_id]
         if instance.state.outcome is Kind.STUCK:
             await self._write(instance, SagaEntry(instance.state.next_number, Kind.RETRIED))
@@ -231,7 +231,7 @@ class SagaRunner:
             self._release_if_idle()
 
     def _release_if_idle(self) -> None:
-        release = getattr(self._reader, "release", None)  # the reader of a program's own `Log` may have none
+        release = getattr(self._reader, "release", None)  # a custom `Log`'s reader may lack this method
         if release is not None and not self._stable.is_set() and not self._attempt_count:
             release()
 
@@ -294,7 +294,7 @@ class SagaRunner:
             instance.task = self._group.create_task(self._go(instance))
 
     async def _go(self, instance: _SagaInstance) -> None:
-        """Run step by step, as the log requires, also after entries that another runner wrote first."""
+        """Drive a saga to its end. Its log decides each next step, even if another runner wrote the last entry."""
         try:
             async with self._slots:
                 while not self._stopping.is_set() and (what := instance.state.next()) is not None:
@@ -309,7 +309,7 @@ class SagaRunner:
     async def _carry_out(
         self, instance: _SagaInstance, number: int, what: RunStep | CompensateStep | EndSaga
     ) -> None:
-        """Make attempts until the entry with this number is in the log, or until `stop`."""
+        """Run a saga's next action with retries, until its outcome is in the log as entry `number`, or until `stop`."""
         for attempt in itertools.count(1):
             while not self._stable.is_set():
                 await self._stable.wait()

@@ -1,7 +1,7 @@
 """The state machine of one saga, which replays the entries of the saga's log and says what to do next.
 
-Entries are numbered 0, 1, 2, ... within their saga. One with a number that is not the next is passed over: it was
-written twice, or by a runner that did not know that another had taken its place; the first in the log counts.
+Entries are numbered 0, 1, 2, ... within their saga. The first entry with each number wins, and any that is out of
+sequence is skipped: it was written twice, or by a runner that had not noticed that it was replaced.
 
     started(data) -> done(step, result)* -> completed
                                          -> failed(step, error) -> undone(step)* in reverse -> compensated

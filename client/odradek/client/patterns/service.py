@@ -22,7 +22,7 @@ class Service(Protocol):
         """Work until `stop` is called and the records in progress are finished. Cancelling it abandons them."""
 
     async def ready(self) -> None:
-        """Return when the service reads: it gets all records that are written later. Or when it is stopped."""
+        """Wait until the service is consuming, and so will get every record written from now on, or has stopped."""
 
     def stop(self) -> None:
         """Start no further records. Can be called before `run`."""
@@ -30,7 +30,7 @@ class Service(Protocol):
 
 @asynccontextmanager
 async def running(*services: Service) -> AsyncIterator[None]:
-    """Run services beside a block, and stop them at its end."""
+    """Run services in the background while an `async with` block executes, and stop them when it ends."""
     try:
         async with asyncio.TaskGroup() as group:
             for service in services:
@@ -47,7 +47,6 @@ async def running(*services: Service) -> AsyncIterator[None]:
 
 
 def first_of(failed: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The first error in a group of errors."""
     error: BaseException = failed
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]

@@ -7,7 +7,7 @@ When: reading all events at the start takes too long. `SnapshotTopic` keeps snap
     positions   for each partition the offset before which the states cover every commit
 
 Guaranteed: positions are written after their states, so the result of `load` is always a safe start. A state may
-already cover commits behind a position; its offset tells.
+already include commits after its partition's position; the replay skips those by the state's own offset.
 
 Not guaranteed: that snapshots fit after `evolve` has changed. Use another topic then, and begin from the events.
 """

@@ -107,7 +107,7 @@ class TopicFollower:
                     promise.set_exception(error)
 
     def _on_assigned(self, _: object) -> None:
-        """Update the positions: if reading begins after the last record, no record would trigger that."""
+        """Refresh the positions after an assignment, since a partition that starts at its end delivers no record."""
         self._advance()
 
     def _advance(self) -> None:

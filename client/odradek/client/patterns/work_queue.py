@@ -104,7 +104,7 @@ class WorkQueue:
     ) -> None:
         try:
             check_settings("WorkQueue", settings, WorkQueueSettings.__annotations__)
-        except TypeError as error:  # earlier releases ignored it, and their programs have to run
+        except TypeError as error:  # only warn: earlier releases ignored unknown settings
             log.warning("%s", error)
         self._log = log_of(servers)
         self._topic = topic
@@ -112,7 +112,7 @@ class WorkQueue:
         self._handler = handler
         self._retry = settings.get("retry", RetryPolicy())
         self._attempt_timeout_ms = settings.get("attempt_timeout_ms")
-        if type(handler) is IdempotentHandler:  # only it knows whether the work runs in a thread
+        if type(handler) is IdempotentHandler:  # it applies the timeout to the handler that it wraps
             self._handler = partial(handler.attempt, timeout_ms=self._attempt_timeout_ms)
             self._attempt_timeout_ms = None
         self._clock = settings.get("clock") or SystemClock()
@@ -125,7 +125,7 @@ class WorkQueue:
         self._slots = asyncio.Semaphore(concurrency)
         self._stopping = asyncio.Event()
         self._leaving = asyncio.Event()
-        """Ends the wait of the retries in memory, at a rebalance or at `stop`."""
+        """Set at a rebalance or at `stop`, to wake the retries that wait in memory for their due time."""
         self._newest_retried: dict[TopicPartition, int] = {}
         self._writer: Writer | None = None
         self._fresh = WorkerLane(
@@ -187,7 +187,7 @@ class WorkQueue:
                     return True
         if self._stopping.is_set() and record.offset > self._newest_retried.get(tp, -1):
             return False
-        # Publish the retry again: left unacknowledged, it would make the next worker repeat the finished records behind
+        # Publish the retry again: left unacknowledged, it would make the next worker repeat the finished records after
         # it.
         await self._writer.publish(record.topic, record.value, record.key, headers=record.headers)
         return True
@@ -195,7 +195,7 @@ class WorkQueue:
     async def _attempt(self, record: ConsumerRecord, attempts: int) -> None:
         try:
             await self._runner.call(self._handler, record, self._attempt_timeout_ms)
-        except StoreNotOpenError:  # every record would become a dead letter
+        except StoreNotOpenError:  # stop the worker, or every record would become a dead letter
             raise
         except Exception as error:  # whatever a handler raises is a failed attempt
             await self._put_aside(record, attempts + 1, error)

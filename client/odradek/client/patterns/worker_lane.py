@@ -1,6 +1,6 @@
 """The consume loop of `WorkQueue`, `Subscriber`, `Responder` and `Participant`.
 
-A record is acknowledged when it and all before it in its partition are finished. An error of the handler ends the lane,
+A record is acknowledged when it and all before it in its partition are finished. An error of the handler ends the loop,
 and the next reader of the partition gets the unfinished records again.
 """
 
@@ -24,7 +24,7 @@ Handle: TypeAlias = Callable[[ConsumerRecord], Awaitable[bool]]
 
 
 class WorkerLane:
-    """Runs a consumer, and handles up to `window` records or `window_bytes` at once. A window of 1 keeps order."""
+    """Runs a consume loop that handles up to `window` records or `window_bytes` at once; in order if `window` is 1."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class WorkerLane:
             self._room -= 1
             self._room_bytes -= len(record.value or b"")
             group.create_task(self._work(reader, ticket))
-            # A rebalance waits for every record that was read, so the lane reads only what it can start.
+            # A rebalance waits for every record that was read, so read only as many as can start now.
             while self._room <= 0 or self._room_bytes <= 0:
                 self._finished.clear()
                 await self._finished.wait()

@@ -104,17 +104,16 @@ class RecordAccumulator:
         self.failure: BaseException | None = None
         """The error of the first record that failed in the current transaction."""
         self.unreachable = ""
-        """For the message of a timeout: the addresses that do not answer."""
+        """The addresses that do not answer, as text for the message of a delivery timeout."""
 
     # -- records in
 
     def append(
         self, topic: str, partition: int | None, entry: Entry, size: int, promise: Promise, now_ms: int
     ) -> bool:
-        """Take a record of at most `size` bytes. True: there may be something new to do (a batch began or is full).
+        """Add a record to a batch. Returns True if a batch was opened or filled, so that the sender should wake up.
 
-        Raises what the partitioner raises, and has not taken the record then.
-        """
+        If the partitioner raises, the error propagates and the record is not added."""
         known = self._topics.get(topic)
         if known is None:
             self._waiting.setdefault(topic, []).append(WaitingRecord(partition, entry, size, promise, now_ms))
@@ -228,7 +227,7 @@ class RecordAccumulator:
     # -- batches out
 
     def flush(self) -> int:
-        """Close all open batches, so that none lingers. Returns a mark for `is_flushed`."""
+        """Close all open batches, so that none lingers. Returns the newest batch id, to pass to `is_flushed`."""
         for queue in self._active:
             self._close(self._topics[queue.topic], queue)
         return max((batch.id for queue in self._active for batch in queue.batches()), default=-1)
@@ -243,7 +242,7 @@ class RecordAccumulator:
         return bool(self._waiting)
 
     def drain(self, now_ms: int) -> list[ProduceCall]:
-        """The calls to make now. Each ends with `on_success` or `on_failure` for each batch, and `on_call_ended`."""
+        """Return the Produce calls to send now. The sender must report each batch's outcome and each call's end."""
         self._expire(now_ms)
         if self.failure is not None:
             self.fail_all(
@@ -318,7 +317,7 @@ class RecordAccumulator:
         self._calls[node_id] -= 1
 
     def on_success(self, batch: ProducerBatch, base_offset: int, log_append_time_ms: int) -> None:
-        """Complete a batch that was written. `base_offset` is -1 if the partition no longer knows its offset."""
+        """Complete a batch that was written. `base_offset` is -1 if the leader no longer has a duplicate's offset."""
         if batch.queue not in self._active:  # after `fail_all`
             return
         self.has_written = True
@@ -327,7 +326,7 @@ class RecordAccumulator:
         self._free(batch)
 
     def on_failure(self, batch: ProducerBatch, error: OdradekError, now_ms: int) -> None:
-        """Retry, split or fail a batch after an error, as `outcomes` classifies it."""
+        """Retry, split or fail a batch, depending on its Produce error."""
         queue = batch.queue
         if queue not in self._active:
             return
@@ -439,7 +438,7 @@ class RecordAccumulator:
             del self._waiting[topic]
 
     def on_denied(self, error: OdradekError) -> None:
-        """Fail all records that do not wait behind a batch in flight, because the cluster denies this client access."""
+        """Fail all pending records because access was denied, except in partitions that have a batch in flight."""
         for topic in list(self._waiting):
             self._fail_waiting(topic, len(self._waiting[topic]), error)
         for queue in list(self._active):

@@ -1,9 +1,9 @@
 """The producer's queue of batches for one partition, and their sequence numbers.
 
 Invariants: at most one batch of a partition is in flight, and batches are sent in the order in which they were opened.
-A batch keeps its producer id, sequence and bytes while it is unknown whether it was written. Sequences have no gap: a
-batch that was certainly not written gives its numbers back. After one that may have been written, the partition
-continues with a new producer id, so that the leader takes no later batch for a duplicate (KIP-98).
+A batch keeps its producer id, sequence and bytes while it is unknown whether it was written. Sequences have no gap: if
+a failed batch was certainly not written, the next batch reuses its numbers. If it may have been written, the partition
+switches to a new producer id, so that the leader cannot mistake a later batch for a duplicate (KIP-98).
 """
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ class PartitionQueue:
         return [*first, *self.closed, *last]
 
     def number(self, batch: ProducerBatch, identity: BatchIdentity | None) -> None:
-        """Give the batch its identity and sequence, once. `identity` is used if the partition has none yet."""
+        """Assign a batch its producer id, epoch and sequence, once. A partition without an id adopts `identity`."""
         if batch.base_sequence != NO_SEQUENCE:
             return
         if self.identity is None:
@@ -175,7 +175,7 @@ class PartitionQueue:
         self.forget_numbers(batch)
 
     def forget_numbers(self, batch: ProducerBatch) -> None:
-        """Take back the sequence of the newest numbered batch, or drop the producer id if it may be written."""
+        """Clear a failed batch's sequence for reuse. If it may have been written, drop the producer id instead."""
         if batch.base_sequence == NO_SEQUENCE:
             return
         if batch.is_unknown:

@@ -20,7 +20,7 @@ MAX_AGE_MS: Final = 300_000
 _BACKOFF_MS: Final = 25
 _BACKOFF_MAX_MS: Final = 400
 _FORGET_MS: Final = 2_000
-"""The backoff between refreshes starts again after a pause of this length."""
+"""The refresh backoff is reset when no refresh was needed for this long."""
 
 
 @dataclass(slots=True)
@@ -95,7 +95,7 @@ class ProducerMetadata:
         self._stale[topic] = None
 
     def on_hint(self, topic: str, partition: int, leader_id: int, leader_epoch: int) -> bool:
-        """Apply the current leader from an error response. Returns True if it is newer, and its address is known."""
+        """Apply the leader hint of a Produce error, if its epoch is newer and its address known. Returns True then."""
         known = self._topics.get(topic)
         if known is None or leader_id not in self._addresses:
             return False
@@ -165,7 +165,7 @@ class ProducerMetadata:
             index, epoch = partition.partition, partition.leader_epoch
             if epoch < known.epochs.get(index, -1):
                 continue
-            # The same leader in a newer epoch is news too: it may have been elected again.
+            # A new epoch counts as a leader change even for the same broker: it may have been re-elected.
             if known.leaders.get(index) != partition.leader_id or known.epochs.get(index) != epoch:
                 update.moved.append((topic.name, index))
             known.leaders[index] = partition.leader_id

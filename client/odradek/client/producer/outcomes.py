@@ -1,8 +1,7 @@
-"""Classifies Produce errors: whether to retry a batch, whether it may be written, and whether its leader moved.
+"""Classifies Produce errors: whether to retry a batch, whether it may have been written, and whether its leader moved.
 
-A gRPC status says nothing about what the node did before it, unless the node rejected the request itself. Source: the
-retriable errors of Apache Kafka's producer.
-"""
+After a failed gRPC call the batch may have been written, unless the node itself rejected the request. Source: the
+retriable errors of Apache Kafka's producer."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ class BatchAction(Enum):
 
 
 class BatchOutcome(NamedTuple):
-    """The handling of an error. `is_unknown`: the batch may be written. `is_misdirected`: the leader may have moved."""
+    """How to handle a Produce error. `is_unknown`: the batch may have been written. `is_misdirected`: wrong leader."""
 
     action: BatchAction
     is_unknown: bool = False
@@ -104,9 +103,10 @@ def batch_outcome(error: OdradekError) -> BatchOutcome:
 
 
 def is_worth_splitting(entries: Sequence[Entry], error: OdradekError) -> bool:
-    """False if all records have the same fault: to find that out by halves would take two calls for each."""
+    """Return whether splitting a rejected batch may save some records; False if they all have the same defect, which
+    halving the batch down to single records would take two calls per record to find out."""
     if error.reason == "INVALID_RECORD":  # no key in a compacted topic
         return len({key is None for _, key, _, _ in entries}) > 1
-    if error.reason == "INVALID_TIMESTAMP":  # all times in microseconds or nanoseconds count as one
+    if error.reason == "INVALID_TIMESTAMP":  # all timestamps in us or ns are equally invalid
         return len({min(timestamp, _YEAR_10000_MS) for timestamp, *_ in entries}) > 1
     return len(entries) > 1

@@ -149,7 +149,8 @@ class Producer(Generic[V, K]):
         self._transactions: ProducerTransactions | None = None
         self._is_in_transaction = False
         self._open: object = None if chosen.transactional_id else True
-        """None while no record may be sent. Otherwise a token, which is a new object for each transaction."""
+        """A token that identifies the open transaction (True without transactions); None while no record may be
+        sent."""
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
         self._is_ended = False
@@ -231,7 +232,7 @@ class Producer(Generic[V, K]):
         return promise
 
     async def _buffer(self, record: Checked, promise: Promise) -> None:
-        """The part of `send` that needs the event loop. `sync.Producer` runs `_check` in the thread of its caller."""
+        """Wait for room in the buffer, and add a validated record. This is the part of `send` that needs the loop."""
         sender, accumulator = self._sender, self._accumulator
         if sender is None or self._is_closed or self._open is None:
             raise self._why_not()
@@ -248,7 +249,7 @@ class Producer(Generic[V, K]):
             accumulator.note_failure(error)
             self._on_progress()
             raise
-        # A caller that sends in a loop never waits: these turns let the event loop send the batches.
+        # A caller that sends in a tight loop never blocks, so yield here to let the event loop send the batches.
         if has_work:
             sender.wake()
             await asyncio.sleep(0)
@@ -291,8 +292,8 @@ class Producer(Generic[V, K]):
     async def transaction(self, consumer: Consumer[Any, Any] | None = None) -> AsyncIterator[None]:
         """Commit the records that are sent in the block. An exception, a cancellation or a failed record aborts them.
 
-        `consumer` has `exactly_once=True`. The transaction commits all records that it has handed out since its last
-        one. After an abort it reads them again.
+        With a `consumer`, which needs `exactly_once=True`, the transaction also commits the offsets of the records
+        consumed since the previous transaction. After an abort the consumer delivers those records again.
 
         Raises TransactionAbortedError if the next transaction may succeed, and the error of a record that the cluster
         rejects. After FencedError and CommitUnknownError the producer can only be closed.
@@ -327,7 +328,7 @@ class Producer(Generic[V, K]):
         self._open = object()
 
     async def _end(self, consumer: Consumer[Any, Any] | None, error: BaseException | None) -> None:
-        """Commit the transaction, or abort it if `error` ended the block. Raises only what replaces `error`."""
+        """Commit the transaction, or abort it if its block raised `error`. The caller re-raises `error` itself."""
         assert self._transactions is not None
         self._open, cause, is_committed = None, error, False
         try:
@@ -342,7 +343,7 @@ class Producer(Generic[V, K]):
             if error is not None and (
                 error is failed or (failed and isinstance(error, TransactionAbortedError))
             ):
-                cause, error = failed, None  # the block has waited for a record
+                cause, error = failed, None  # the block awaited a failed record
             self._accumulator.fail_all(
                 TransactionAbortedError("TRANSACTION_ABORTABLE", "the transaction was aborted")
             )

@@ -1,8 +1,7 @@
 """The producer's I/O: sends the Produce, Metadata and InitProducerId calls.
 
-A step runs after each event and deadline, and starts the calls that `accumulator` and `metadata` say are due. Every
-call is a task that reports its outcome and schedules the next step.
-"""
+After each event and deadline the sender runs one step: a callback that starts the calls which the record accumulator
+and the metadata cache have ready. Every call is a task that reports its outcome and schedules the next step."""
 
 from __future__ import annotations
 
@@ -69,7 +68,7 @@ class Sender:
         """The error of a bug in this client, after which the sender has stopped."""
 
     def wake(self) -> None:
-        """Schedule a step, which starts the calls that are due."""
+        """Schedule a callback on the event loop that starts the calls which are due."""
         if not self._is_scheduled and not self._is_closed:
             self._is_scheduled = True
             self._loop.call_soon(self._on_due)
@@ -116,7 +115,7 @@ class Sender:
         deadlines = [self._accumulator.next_deadline(now_ms), self._cluster.next_deadline()]
         known = [deadline for deadline in deadlines if deadline is not None]
         if known:
-            # One ms more: the clock of the loop is finer than this one, and a step too early would do nothing.
+            # Add 1 ms: deadlines are in whole ms, and a timer that fired slightly early would find nothing due.
             wait_ms = max(0, min(known) - now_ms) + 1
             self._timer = self._loop.call_later(wait_ms / 1000, self._on_due)
 
@@ -200,7 +199,7 @@ class Sender:
                 self._accumulator.on_denied(error)
             elif (
                 self._cluster.last_error is None and error.reason != "UNAVAILABLE"
-            ):  # the connection logs that
+            ):  # `ClusterConnection` logs that
                 names, addresses = ", ".join(topics), ", ".join(self._connection.addresses)
                 log.warning("looking up topic %s at %s failed, retrying: %s", names, addresses, error)
             self._cluster.on_failed(steady_ms(), error)

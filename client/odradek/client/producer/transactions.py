@@ -1,8 +1,8 @@
 """The producer's calls to its transaction coordinator, and the errors that the program gets from them.
 
 A commit without an answer is repeated and never followed by an abort (KAFKA-17754). If its outcome stays unknown, the
-producer is finished. An abort without an answer is harmless, because the producer never commits that transaction.
-The producer repeats the abort before the next transaction.
+producer cannot be used any more. An abort without an answer is harmless, because the producer never commits that
+transaction. The producer repeats the abort before the next transaction.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ ABORT: Final = Rpc(
 ABORT_TIMEOUT_MS: Final = 5_000
 """An abort holds up an exception or a cancellation for at most so long."""
 _TIMED_OUT: Final = ("INVALID_PRODUCER_EPOCH", "PRODUCER_FENCED")
-"""The errors of a write and of a commit after the transaction timed out. A fenced producer also fails to abort."""
+"""The errors of a write or commit after a transaction timeout. Real fencing differs in that the abort fails too."""
 
 
 class ProducerTransactions:
@@ -59,7 +59,7 @@ class ProducerTransactions:
         self._owes_abort = False
         self.fatal: OdradekError | None = None
         """Why the producer cannot be used any more."""
-        # Consumers wait for the open transaction of the previous instance, until this ends it.
+        # Initialize at once: that aborts the previous instance's open transaction, which blocks consumers.
         self._starting = asyncio.gather(self._take_id(), return_exceptions=True)
 
     async def close(self) -> None:
@@ -98,7 +98,7 @@ class ProducerTransactions:
         await self._connection.call(SEND_OFFSETS, request, timeout_ms=self._patience_ms)
 
     async def commit(self) -> None:
-        """Commit the transaction. After an error that has not set `fatal`, it is certainly not committed."""
+        """Commit the transaction. If this raises and the producer is still usable, it was certainly not committed."""
         request, deadline_ms = (
             pb.CommitTransactionRequest(transaction=self._current),
             steady_ms() + self._patience_ms,
@@ -142,7 +142,7 @@ class ProducerTransactions:
         self._owes_abort = False
 
     def explain(self, cause: BaseException) -> BaseException:
-        """After `abort`, convert the error of a record or call to the one that the program gets."""
+        """Convert the error that caused an abort to the exception that the program's `transaction` block raises."""
         if self.fatal is not None:
             return self.fatal
         if not isinstance(cause, OdradekError):

@@ -36,14 +36,14 @@ C = TypeVar("C", bound=Closable)
 T = TypeVar("T")
 P = ParamSpec("P")
 Reply = SimpleQueue[tuple[Any, BaseException | None]]
-"""Takes the result or the error of one call. Ctrl-C can leave the lock of a Future held, which would block the loop."""
+"""Carries a call's result or error to its thread. Not a Future, whose lock Ctrl-C can leave held, blocking the loop."""
 
 
 class BackgroundLoop:
     """Runs the clients' event loop in a daemon thread, which starts with the first call."""
 
     def __init__(self, inherited: BackgroundLoop | None = None) -> None:
-        # Collecting the clients of the parent process would touch its connections.
+        # After a fork, keep the parent's clients alive: garbage-collecting them would touch its connections.
         self._inherited = inherited
         self.lock = threading.RLock()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -87,7 +87,7 @@ class BackgroundLoop:
             self.loop.call_soon_threadsafe(self._begin, function, reply)
             result, error = reply.get()
         except BaseException:
-            # After Ctrl-C this reaches the loop before anything else that the caller does.
+            # After Ctrl-C, this cancellation reaches the loop before the caller's next call.
             self.loop.call_soon_threadsafe(self._cancel, reply)
             raise
         if error is not None:
@@ -105,7 +105,7 @@ class BackgroundLoop:
     def close(
         self, client: C, how: Callable[[C], Coroutine[Any, Any, None]] | None = None
     ) -> asyncio.Task[None]:
-        """On the loop: begin to close a client. All callers get the same task, so that each can wait for its end."""
+        """Start closing a client, and return the task, which all callers share. Call this on the background loop."""
         if client not in self._closing:
             self.clients.discard(client)
             task = self._closing[client] = asyncio.create_task(client.close() if how is None else how(client))
@@ -168,7 +168,7 @@ class BlockingClient(Generic[C]):
             _background.loop.call_soon_threadsafe(_background.close, self._client)
 
     def start(self) -> None:
-        """Start at once. Otherwise the first call does it."""
+        """Start the client now, instead of at its first call."""
         self._started()
 
     def close(self) -> None:

@@ -24,7 +24,7 @@ _ITERATION_POLL_MS: Final = 60_000
 
 @dataclass(slots=True)
 class _Taken:
-    """The records or the callback that one poll took. They are put back if the calling thread is interrupted."""
+    """Holds the records or the rebalance callback from one poll, to put back if the calling thread is interrupted."""
 
     records: list[ConsumerRecord[Any, Any]] = field(default_factory=list)
     callback: Callable[[], object] | None = None
@@ -109,7 +109,8 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
                 background.loop.call_soon_threadsafe(client.called_back.set)
 
     def transact(self, records: Iterable[OutputRecord]) -> bool:
-        """See `odradek.client.Consumer.transact`. A generator of records runs in the calling thread."""
+        """Write `records` and commit the consumed offsets in one transaction, as `odradek.client.Consumer.transact`
+        does. If `records` is a generator, it runs in the calling thread."""
         try:
             listed = list(records)
         except BaseException:
@@ -119,7 +120,6 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
 
     @property
     def assignment(self) -> frozenset[TopicPartition]:
-        """The partitions that this consumer reads."""
         return frozenset(self._run(lambda client: client.assignment))
 
     stop = blocking(consumer.Consumer.stop)

@@ -1,7 +1,7 @@
 """The producer for code without asyncio.
 
-The thread of the caller checks and serializes a record, and puts it into a queue. The event loop takes many records
-from there at a time: a switch between threads for each would cost more than all the rest.
+The thread of the caller checks and serializes a record, and puts it into a queue. The event loop drains the queue in
+bulk, because a thread switch for each record would cost more than all other work on it.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ log = logging.getLogger(__name__)
 
 
 class _Delivery(Future[RecordMetadata]):
-    """The future of one record, which a waiting thread cannot use in a way that blocks the event loop.
+    """The future that the synchronous `send` returns for one record.
 
-    Ctrl-C or a signal handler can leave the lock of a Future held. So waiting does not use that lock.
-    """
+    Threads wait on a separate lock, because Ctrl-C or a signal handler can leave the Future's own lock held, which
+    would block the event loop when it completes the future."""
 
     def __init__(self, report: Callable[[BaseException | None], None] | None) -> None:
         super().__init__()
@@ -73,7 +73,7 @@ class _Delivery(Future[RecordMetadata]):
         def guarded(future: Future[RecordMetadata]) -> None:
             try:
                 fn(future)
-            except SystemExit as error:  # Future logs an Exception, but this would end the loop
+            except SystemExit as error:  # Future only logs an Exception; this one would stop the event loop
                 raise RuntimeError("the callback of a delivery cannot exit the program") from error
 
         super().add_done_callback(guarded)
@@ -111,7 +111,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
         return future
 
     def drain(self) -> asyncio.Future[None]:
-        """Move the queue into the buffer. Cancelling the future does not stop that, so that no record is dropped."""
+        """Move the queued records into the producer's buffer. This survives cancellation, so no record is dropped."""
         task = asyncio.create_task(self._drain())
         self._drains.add(task)
         task.add_done_callback(self._drains.discard)
@@ -203,7 +203,7 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
 
     @contextmanager
     def transaction(self, consumer: Consumer[Any, Any] | None = None) -> Iterator[None]:
-        """See `odradek.client.Producer.transaction`. It takes the records of all threads."""
+        """Run the block as a transaction, as the asyncio producer does. It includes what any thread sends meanwhile."""
         if consumer is not None:
             consumer.start()
         inner = None if consumer is None else consumer._client

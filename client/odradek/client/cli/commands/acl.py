@@ -125,7 +125,7 @@ def _acls(options: argparse.Namespace) -> list[Acl]:
 
 
 def _check_operations(acls: list[Acl]) -> Iterator[NameProblem]:
-    """Find ACLs whose operation does not apply to their resource type. That is an error only if it holds for all."""
+    """Find ACLs whose operation does not apply to their resource type: a warning, or an error if all are like that."""
     odd = [acl for acl in acls if acl.operation not in ("all", *_CHECKED[acl.resource_type])]
     for acl in odd:
         known = _CHECKED[acl.resource_type]
@@ -158,7 +158,7 @@ async def _add(options: argparse.Namespace) -> int:
 
 
 async def _delete(options: argparse.Namespace) -> int:
-    """Delete ACLs. Even impossible names are accepted, because other tools may have stored them."""
+    """Delete ACLs. Their names are not validated first, because other tools may have stored invalid ones."""
     from odradek.client.cli.rendering import Table
 
     acls = _acls(options)

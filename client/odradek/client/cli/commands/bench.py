@@ -161,7 +161,7 @@ class _Load:
 
 
 def _values(size: int) -> list[bytes]:
-    """Some different values that compress about as well as JSON does: half of each is random digits."""
+    """Generate 64 record values that compress about as well as JSON does: half of each is random digits."""
     from random import Random
 
     random = Random(7)

@@ -108,7 +108,7 @@ def _fill_reassign(verbs: Verbs) -> None:
 
 
 def node_rows(cluster: Cluster) -> list[dict[str, Any]]:
-    """The nodes, as verbs print them."""
+    """Build one output row for each broker of the cluster."""
     return [
         {
             "node": node.node_id,
@@ -156,7 +156,7 @@ async def _partitions(options: argparse.Namespace) -> int:
         for topic in options.topics or [""]:
             try:
                 async for one in admin.list_partitions(topic, only_unhealthy=options.unhealthy):
-                    rows.append(  # noqa: PERF401  what came before an error is shown
+                    rows.append(  # noqa: PERF401  rows that arrived before an error are still shown
                         {
                             "topic": one.topic,
                             "partition": one.partition,
@@ -228,7 +228,6 @@ async def _reassign(options: argparse.Namespace) -> int:
 
 
 def _show_outcomes(options: argparse.Namespace, outcomes: list[PartitionOutcome]) -> int:
-    """Show the outcome for each partition, one line each."""
     rows = [
         {
             "topic": one.topic,

@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 
 _POLL_RECORDS = 500
 _POLL_MS = 500
-#: With -e: a member of a group that has no partitions after so many polls leaves them to the others.
+#: With -e, a group member that still has no partitions after this many empty polls exits.
 _IDLE_POLLS_UNASSIGNED = 40
-#: With -e: a command that gets no records for so many polls fails. A new leader is there much sooner.
+#: With -e, the command fails after this many polls without progress. A leader election takes much less time.
 _IDLE_POLLS = 60
 
 _EXAMPLES = r"""  odradek consume orders -e                                all records, then stop
@@ -93,7 +93,7 @@ def fill(parser: CommandParser) -> None:
 
 
 def printer_of(template: str) -> RecordPrinter:
-    """A printer for the argument of -f. Raises ValueError."""
+    """Return the function that formats a record for -f, which is `json` or a template. Raises ValueError."""
     if template != "json":
         return compile_format(template)
     from odradek.client.cli.json_lines import as_json_line
@@ -146,7 +146,7 @@ async def _consume(options: argparse.Namespace) -> int:
                 return exits.OK
             if spec.kind == "offset":
                 await _check_starts(admin, list(positions), spec.value)
-            # An offset that is named and missing is an error; other positions have a next record.
+            # An explicit offset that is out of range is an error; other start positions fall back to the oldest record.
             reads = {
                 "partitions": positions,
                 "offset_reset": "none" if spec.kind == "offset" else "earliest",
@@ -185,7 +185,7 @@ def _acknowledge(consumer: Consumer, records: list[ConsumerRecord]) -> None:
 
 
 def _membership(options: argparse.Namespace, spec: OffsetSpec) -> dict[str, Any]:
-    """The arguments of a consumer in a group."""
+    """Build the `Consumer` settings for reading as a member of a consumer group."""
     topics = {"topic_pattern": "|".join(options.topics)} if options.regex else {"topics": options.topics}
     return {
         **topics,
@@ -196,7 +196,7 @@ def _membership(options: argparse.Namespace, spec: OffsetSpec) -> dict[str, Any]
 
 
 async def _partitions(admin: Admin, options: argparse.Namespace) -> list[TopicPartition]:
-    """The partitions that are read. Raises CommandError if there are none."""
+    """Look up the partitions that the command's arguments select. Raises CommandError if none match."""
     from odradek.client.cli.resolving import partitions_of
 
     topics = options.topics
@@ -226,7 +226,7 @@ async def _ends(
 
 
 async def _check_starts(admin: Admin, partitions: list[TopicPartition], offset: int) -> None:
-    """Raises CommandError for partitions whose records at the offset are deleted."""
+    """Raise CommandError if `offset` is below the log start offset of any of the partitions."""
     from odradek.client.records import Position
 
     starts = await admin.list_offsets(dict.fromkeys(partitions, Position.earliest()))
@@ -238,8 +238,8 @@ async def _check_starts(admin: Admin, partitions: list[TopicPartition], offset: 
 async def _not_at_end(
     admin: Admin, positions: dict[TopicPartition, Position], ends: dict[TopicPartition, int], spec: OffsetSpec
 ) -> dict[TopicPartition, Position]:
-    """Resolve positions to fixed offsets, and keep the partitions that have records before their end. Warns of
-    partitions that end before a named offset."""
+    """Resolve start positions to offsets, and drop the partitions that have nothing to read before their end offset.
+    Warns if an explicit start offset is beyond the end of a partition."""
     from odradek.client.records import Position
 
     offsets = {tp: one.value for tp, one in positions.items() if one.kind == "offset"}
@@ -257,7 +257,8 @@ async def _print_records(
     ends: dict[TopicPartition, int] | None,
     output: TrackedOutput[ConsumerRecord] | None,
 ) -> None:
-    """Print records until -n or the offsets `ends` are reached. Acknowledge those that were read from `output`."""
+    """Print records until the count of -n or the offsets `ends` are reached. With an `output` that tracks stdout,
+    acknowledge the records that the downstream process has read."""
     printer = (lambda record: pretty(record).encode()) if options.pretty else options.format
     left = options.num
     idle, passed = 0, 0

@@ -231,7 +231,7 @@ async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding])
             continue
         try:
             async with asyncio.timeout(DIAL_TIMEOUT_S):
-                # The first call opens the connection: its round trip would say little.
+                # The first call also opens the connection, so only the second one is timed.
                 await admin.get_cluster(address)
                 before = time.time() * 1000
                 answer = await admin.get_cluster(address)

@@ -109,7 +109,7 @@ async def _list(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         try:
             async for group in admin.list_groups(options.state):
-                rows.append(  # noqa: PERF401  what came before an error is shown
+                rows.append(  # noqa: PERF401  rows that arrived before an error are still shown
                     {
                         "group": group.group_id,
                         "state": group.state,
@@ -254,7 +254,7 @@ async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
 async def _offset_specs(
     admin: Admin, options: argparse.Namespace, spec: OffsetSpec
 ) -> dict[TopicPartition, OffsetSpec]:
-    """Choose the partitions whose offsets change, and map each to `spec`."""
+    """Map each partition of the -t topics, or else each one with a committed offset, to the new position `spec`."""
     chosen = await _chosen(admin, options.topic)
     if not options.topic:
         chosen = await _read_by(admin, options.group)

@@ -68,7 +68,7 @@ def fill(parser: CommandParser) -> None:
         type=argument(unescape),
         help="each line is a key, this text, and a value",
     )
-    # As kcat reads it. To argparse, -K= has an empty value.
+    # As in kcat, -K= makes "=" the key delimiter. argparse alone would read it as -K with an empty value.
     parser.add_argument("-K=", dest="key_delimiter", action="store_const", const=b"=", help=argparse.SUPPRESS)
     parser.add_argument(
         "-H", "--header", metavar="NAME=VALUE", type=argument(parse_header), action="append", default=[],
@@ -190,8 +190,8 @@ async def _produce(options: argparse.Namespace) -> int:
 
 
 async def _check_topic(options: argparse.Namespace, topic: str, partition: int | None) -> bool:
-    """Whether the topic is compacted. Raises CommandError if the topic, or this partition of it, does not exist and
-    writing does not create it: the producer would wait for it."""
+    """Check that the topic and partition exist or will be auto-created, and return whether the topic is compacted.
+    Raises CommandError otherwise, because the producer would keep waiting for them."""
     from odradek.client.cli.resolving import partitions_of
     from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import AccessDeniedError, UnknownTopicError
@@ -203,7 +203,7 @@ async def _check_topic(options: argparse.Namespace, topic: str, partition: int |
             return "compact" in (await admin.get_topic(topic)).configs.get("cleanup.policy", "")
         except UnknownTopicError:
             values = []
-            with suppress(AccessDeniedError):  # to write needs no permission on the cluster
+            with suppress(AccessDeniedError):  # a producer may lack permission to read broker configs
                 resource = ConfigResource.node((await admin.get_cluster()).answered_by)
                 values = [config.value async for config in admin.list_configs(resource, [setting])]
             if "false" in values:
@@ -224,8 +224,8 @@ class _PartitionChecker:
         self._moved: set[str] = set()
 
     async def checked(self, record: InputRecord) -> InputRecord:
-        """Return the record with the topic and partition to send it to. Raises CommandError if %p names a missing
-        partition. A line of JSON only tells where the record was, so its key then chooses another partition."""
+        """Return the record with the topic and partition to send it to. A partition that does not exist raises
+        CommandError if it came from %p. If it came from a JSON line, the record is partitioned by its key instead."""
         options = self._options
         is_json = options.format == "json"
         if is_json:
@@ -261,7 +261,7 @@ async def _partition_count(options: argparse.Namespace, topic: str) -> int:
             return (await admin.get_topic(topic)).partition_count
         with suppress(TopicExistsError):
             return (await admin.create_topic(topic)).partition_count
-        # Another client was faster.
+        # Another client created the topic first.
         return (await admin.get_topic(topic)).partition_count
 
 
@@ -297,7 +297,7 @@ async def _send_all(
     checker: _PartitionChecker,
     written: _Written,
 ) -> None:
-    """Send everything, until the input ends or a record is refused."""
+    """Send the input records until the input ends or a record is rejected."""
     from odradek.client.errors import OdradekError
 
     key = None if options.key is None else options.key.encode(errors="surrogateescape")

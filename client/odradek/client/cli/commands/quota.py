@@ -79,7 +79,7 @@ async def _set(options: argparse.Namespace) -> int:
 
 
 async def _delete(options: argparse.Namespace) -> int:
-    """Delete quotas. The name as it was typed is tried first, because other tools may have stored any name."""
+    """Delete quotas. If no quota has the user name exactly as typed, a `User:` prefix is removed from it."""
     entity, values = _entity(options), dict.fromkeys(options.names)
     async with open_admin(options) as admin:
         if any(_problems(entity)) and entity not in [quota.entity async for quota in admin.list_quotas()]:
@@ -100,7 +100,7 @@ def _entity(options: argparse.Namespace) -> QuotaEntity:
 
 
 def _meant(entity: QuotaEntity) -> QuotaEntity:
-    """Strip `User:` from the user of an entity, so that it is written as for `odradek acl`."""
+    """Strip `User:` from the entity's user, so that quota commands accept a principal as `odradek acl` does."""
     user = name_checks.without_type(entity.user or "")
     return entity._replace(user="" if user == _DEFAULT else user) if user else entity
 

@@ -59,7 +59,7 @@ async def _list(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         try:
             async for one in admin.list_transactions(options.state):
-                rows.append(_row(one))  # noqa: PERF401  what came before an error is shown
+                rows.append(_row(one))  # noqa: PERF401  rows before an error are still shown
         except Exception as error:
             if not rows:
                 raise
@@ -96,7 +96,7 @@ async def _abort(options: argparse.Namespace) -> int:
                 try:
                     rows.append(_details(await admin.get_transaction(name)))
                 except OdradekError as error:
-                    if error.reason != "TRANSACTIONAL_ID_NOT_FOUND":  # the abort reports that
+                    if error.reason != "TRANSACTIONAL_ID_NOT_FOUND":  # the abort itself reports an unknown id
                         raise
             lost = Table(rows, ("transactional_id", "state", "started", "partitions"))
             confirm(options, lost, "Abort these transactions, and fence their producers?")

@@ -74,7 +74,7 @@ def _new_password(name: str) -> str:
 
 
 async def _super_users(admin: Admin) -> set[str]:
-    """The super users with a usable SCRAM password; without an authorizer, all users. Raises OdradekError."""
+    """Return the super users that can log in with SCRAM; without an authorizer, all who can. Raises OdradekError."""
     from odradek.client.descriptions import ConfigResource
     from odradek.proto.kafka.config_types import trim
 
@@ -91,7 +91,8 @@ async def _super_users(admin: Admin) -> set[str]:
 
 
 async def _lockout(admin: Admin, names: set[str], own: str | None) -> tuple[str, bool]:
-    """The warning for deleting `names`, and whether that may lock everybody out. `own` is the command's user."""
+    """Check whether deleting the users `names` leaves a super user who can log in. Returns a warning (or ""), and
+    whether everybody may be locked out. `own` is the user that runs the command."""
     from odradek.client.errors import OdradekError
 
     way_back = "until a controller restarts with odradek.scram.recovery.users (docs/operate/recovery.md)."
