@@ -107,7 +107,7 @@ def cause_of(innermost: FrameType) -> Cause:
             name, context = APIS[route.api.key].name, route.context
         elif isinstance(request, Message):
             name = type(request).__name__.removesuffix("Request")
-        elif hasattr(method, "shape"):
+        elif hasattr(method, "bytes_max"):
             name = f"gRPC {method.name}"
         if hasattr(context, "client_host"):
             client = f" of client {context.client_id!r:.100} at {context.client_host}"

@@ -1,4 +1,5 @@
 import asyncio
+import sys
 import time
 from collections import Counter
 
@@ -6,6 +7,7 @@ import pytest
 from tests.support.clients import wire
 
 from odradek.node.partition.replicas import Replicas
+from odradek.node.requests.router import Router
 from odradek.node.runtime import long_turns
 from odradek.testing import Broker
 
@@ -35,3 +37,15 @@ async def test_a_long_turn_is_counted_and_logged_with_its_request(name, ask, mon
             await asyncio.sleep(2 * long_turns.TICK_S)
     assert long_turns.COUNTS[name] >= 1
     assert f"ms of CPU): {name} of client 'wire' at 127.0.0.1, in " in caplog.text
+
+
+async def test_a_long_turn_of_a_grpc_call_is_counted_under_its_method(monkeypatch):
+    def sampled(*arguments):
+        causes.append(long_turns.cause_of(sys._getframe()).name)
+        return handle_locally(*arguments)
+
+    causes, handle_locally = [], Router.handle_locally
+    async with Broker() as broker, broker.admin() as admin:
+        monkeypatch.setattr(Router, "handle_locally", sampled)
+        await admin.create_topic("t")
+    assert "gRPC CreateTopic" in causes
