@@ -13,7 +13,7 @@ _ENTRY_OVERHEAD_BYTES: Final = 64
 
 
 class Applier:
-    """Feeds a state machine from a backlog of entries and snapshots, one `step` at a time.
+    """Applies a backlog of Raft entries and snapshots to a state machine, a short piece of work per call of `step`.
 
     `index` is the last entry that is applied completely. An exception of the state machine becomes an ApplyError, which
     stops the group.
@@ -37,7 +37,7 @@ class Applier:
         self.backlog.append(self._restore(index, data))
 
     def step(self) -> None:
-        """Do one step of the backlog, which must not be empty."""
+        """Apply the next entry of the backlog, or the next part of a large entry or snapshot. There must be one."""
         try:
             next(self.backlog[0])
         except StopIteration:
@@ -50,7 +50,7 @@ class Applier:
             raise ApplyError(self._group_id, self.index) from error
 
     def snapshot(self) -> Iterator[bytes]:
-        """Yield a snapshot of the state machine in pieces. It shows the state at the first step."""
+        """Yield a snapshot of the state machine in pieces. It has the state at the time the first piece is pulled."""
         assert not self.is_within_entry, self.index
         index, self.log_bytes = self.index, 0
         try:

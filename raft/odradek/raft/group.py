@@ -1,9 +1,9 @@
-"""One Raft group on this node: does the I/O that the core's `Ready` asks for, and completes the callers' futures.
+"""Runs one Raft group on this node: does the writes and sends that the Raft core asks for, and completes futures.
 
-A message that needs durability is sent only after its write and all earlier ones are synced. A received snapshot is
-stored before it is restored, and before any later write. The state machine learns of a lost leadership before entries
-of the next leader are applied, and of a gained one after all older entries. It works in slices, and the group answers
-its peers meanwhile.
+A vote or acknowledgement is sent only after its write and all earlier ones are synced. A received snapshot is stored
+before it is restored, and before any later write. The state machine is told of a lost leadership before entries of the
+next leader are applied, and of a gained one after all older entries. Applying yields to the event loop, so the group
+keeps answering its peers.
 """
 
 import asyncio
@@ -47,12 +47,12 @@ class HostContext:
     snapshots: RaftSnapshotStore
     snapshot_queue: SnapshotQueue
     run: Callable[[Steps[None]], asyncio.Future[None]]
-    """Run steps in slices until the host ends."""
+    """Runs a generator in short pieces between other work of the event loop, until it ends or Raft stops."""
     send: Callable[[int, int, Message], None]
     """Queues a message (to, group id, message), which is sent at the end of this turn of the event loop."""
     now_ms: Callable[[], int]
     wake: Callable[["RaftGroup"], None]
-    """Schedules one call of the group's `process`."""
+    """Schedules the group to do its pending I/O in the next turn of the event loop."""
     on_membership: Callable[["RaftGroup"], None]
     snapshot_log_bytes: int
     trailing_log_bytes: int
@@ -65,11 +65,11 @@ class RaftGroup:
         self.group_id = group_id
         self.raft = raft
         self.is_urgent = False
-        """If the user sets it, entries are applied ahead of other long work."""
-        # Set by the host: the deadline under which the group is in its heap.
+        """If set, applying this group's entries has priority over other work that `common/slices` schedules."""
+        # The deadline for which `GroupDeadlines` has queued this group.
         self.scheduled_ms: int | None = None
         self._applied = Applier(group_id, machine)
-        self.may_apply = False  # see `load`; to reset it pauses the machine
+        self.may_apply = False  # set by `load`; while False, no entries are applied
         self.commit_at_start = raft.log.commit
         self._is_applying = False
         self._context = context
@@ -115,16 +115,15 @@ class RaftGroup:
         return self._applied.index
 
     def propose(self, data: bytes) -> asyncio.Future[int]:
-        """Replicate `data`. The future gives its index when a quorum holds it durably and the machine has
-        applied it.
+        """Replicate `data`. The future gives its index once it is committed and applied on this node.
 
-        It fails with NotLeaderError (nothing happened, or leadership was lost and the outcome is open),
+        It fails with NotLeaderError (nothing happened, or leadership was lost and the outcome is unknown),
         ProposalTooLargeError, ProposalQueueFullError or RaftStoppedError.
         """
         return self.propose_many((data,))
 
     def propose_many(self, proposals: Sequence[bytes]) -> asyncio.Future[int]:
-        """Replicate several proposals in order, next to each other; one future, for the last index."""
+        """Replicate several proposals as consecutive entries. The future gives the index of the last one."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         error = self._refusal(proposals)
         if error is not None:
@@ -156,10 +155,10 @@ class RaftGroup:
         return None if proposals else ValueError("nothing to propose")
 
     def read_index(self, *, applied: bool = True) -> asyncio.Future[int]:
-        """Return a future that is done once the local state machine has everything acknowledged before this call.
+        """Begin a linearizable read: the future is done once this node has applied all that was committed before now.
 
-        It works on every member, and gives the index. Without `applied` it is done when a quorum has confirmed the
-        leader. It fails with NotLeaderError if no leader confirmed it in time (try again), or RaftStoppedError.
+        It works on every member, and gives the commit index. With `applied=False` it waits only until a quorum has
+        confirmed the leader. It fails with NotLeaderError if that times out (try again), or RaftStoppedError.
         """
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._failure is not None:
@@ -192,10 +191,10 @@ class RaftGroup:
     def change_membership(self, voters: Iterable[int], learners: Iterable[int] = ()) -> asyncio.Future[None]:
         """Change the members to exactly these voters and learners. The future is done when that is committed.
 
-        A leader that is no longer a voter has handed over by then. Add new voters as learners first, until `status()`
-        shows that they have caught up: a voter that is behind is as bad as one that is down. Fails with
-        MembershipChangeError during another change or a transfer, NotLeaderError (check `membership`: the change may
-        still happen), RaftStoppedError, or ValueError for no voters or a voter that is a learner too.
+        A leader that is no longer a voter has stepped down by then. Add new voters as learners first, until they have
+        caught up: a voter that is behind is as bad as one that is down. Fails with MembershipChangeError during another
+        change or a leadership transfer, NotLeaderError (the change may still happen), or RaftStoppedError. Raises
+        ValueError if there are no voters, or a node is both voter and learner.
         """
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         target = Configuration(frozenset(voters), frozenset(), frozenset(learners))
@@ -226,8 +225,8 @@ class RaftGroup:
         return self.raft.is_membership_committed
 
     def claim_leadership(self) -> None:
-        """Campaign at once, as if the leader had asked this node to succeed it: for a member that has to change the
-        membership. A node that lacks entries is not elected; without a known leader nothing happens."""
+        """Start an election at once, as if the leader had transferred its leadership to this node, which needs it to
+        change the members. A node that lacks entries is not elected. Without a known leader nothing happens."""
         raft = self.raft
         if self._failure is None and raft.leader_id not in (NO_NODE, raft.node_id):
             self.receive(TimeoutNow(raft.leader_id, raft.node_id, raft.term))
@@ -296,7 +295,7 @@ class RaftGroup:
         self._context.wake(self)
 
     def process(self) -> None:
-        """Do everything that the core asks for now. Raises DiskError, ApplyError."""
+        """Do the writes, sends and applying that the Raft core has pending. Raises DiskError, ApplyError."""
         if self._failure is not None:
             return
         # A change may be complete because it removed this node: that comes before the loss of the leadership.
@@ -319,7 +318,7 @@ class RaftGroup:
         self._applied.add_snapshot(index, data)
 
     def load(self, *, at_once: bool = False) -> None:
-        """Start to apply the snapshot and the committed entries. With `at_once` it raises `ApplyError.reason`."""
+        """Start to apply the stored snapshot and committed entries. `at_once` restores the snapshot in this call."""
         try:
             while at_once and self._applied.backlog:
                 self._applied.step()

@@ -54,20 +54,19 @@ class HostSettings:
     raft: RaftConfig = field(default_factory=RaftConfig)
     segment_bytes: int = DEFAULT_SEGMENT_BYTES
     segments_max: int = 4
-    """With more files than this, the groups with entries in the oldest file take a snapshot. The log may always be half
-    as large as the snapshots, so that their cost per entry does not grow with the state."""
+    """With more write-ahead log files than this, the groups with entries in the oldest one take a snapshot. That waits
+    until the log is half as large as all snapshots, so that a large state is not rewritten too often."""
     snapshot_log_bytes: int = 4 * MIB
     """A group takes a snapshot after this much log, or after the size of its last snapshot if that is more."""
     trailing_log_bytes: int = 1 * MIB
     """How much log before a snapshot stays in memory for slow followers. A group with one member keeps none."""
     threaded: bool = True
-    """Whether syncs run in threads. Without, as an in-memory disk needs, a `SteppedFlusher` replaces the flusher."""
+    """Whether syncs run in threads. An in-memory disk needs False, which runs them on the event loop."""
 
 
 def has_history(disk: Disk, path: str) -> bool:
-    """Whether a host with its files at `path` ever had an entry in one of its groups. Raises DiskError.
-
-    Damage counts as an entry: only a log that is provably empty has no history."""
+    """Whether the Raft directory at `path` has a snapshot or a log entry of any group. A corrupt file counts as having
+    entries, so False means that the log is provably empty. Raises DiskError."""
     return bool(_files(disk, f"{path}/snapshots", ".snap")) or any(
         not is_blank(disk.read(file)) for file in _files(disk, f"{path}/wal", ".wal")
     )
@@ -120,15 +119,15 @@ class RaftHost:
         self._deadlines: GroupDeadlines | None = None
         self._context: HostContext | None = None
         self.sync_durations: dict[str, Durations] = {}
-        """How long syncs took, by what was synced."""
+        """The durations of Raft's fsyncs, for the write-ahead log and for snapshots."""
         self._flusher_factory = flusher if self.settings.threaded else SteppedFlusher
         self._flushers: list[Flusher] = []
         self._lock: Lock | None = None
         self.history = History()
-        """The cluster history that the log belongs to, read by `start`."""
+        """Identifies the lineage of this log, which `--force-voters` branches. Peers compare it when they connect."""
         self.given_up = ""
-        """Why the cluster continued without this log, if it did; read by `start`. `only_here` makes the log valid
-        again."""
+        """The error message if the cluster continued without this node (`--force-voters` elsewhere), otherwise
+        empty."""
         self._is_forced = False
 
     # -- for the node
@@ -178,8 +177,8 @@ class RaftHost:
         )
 
     def _new_flusher(self, name: str) -> Flusher:
-        """Create an isolated flusher, so that a vote or a commit waits neither for a snapshot nor for partition
-        logs."""
+        """Create a flusher (it runs fsyncs) for one kind of Raft file, so that it never waits for other files'
+        syncs."""
         flusher = self._flusher_factory(name, self._post, self._fail, is_isolated=True)
         self.sync_durations[name] = flusher.durations
         self._flushers.append(flusher)
@@ -197,12 +196,12 @@ class RaftHost:
     ) -> RaftGroup:
         """Open a Raft group from the disk, or create it. A group whose only voter is this node leads after one write.
 
-        The state machine gets the last snapshot at once, and later entries when they are known to be committed. Without
-        `load` the group votes and replicates, but the state machine gets nothing until `RaftGroup.load`.
+        The state machine gets the last snapshot at once, and later entries when they are known to be committed. With
+        `load=False` the group votes and replicates, but applies nothing until `RaftGroup.load` is called.
 
-        `voters` found the group once all of them are up, and are ignored if the disk has a configuration. A node that
-        is not among them waits until the leader adds it. Without `may_found` this node only joins an existing group.
-        `only_here` makes this node the only member: what only the others have is lost, and they may never rejoin.
+        `voters` are the initial voters, ignored if the disk names any; the first election needs all of them. Another
+        node waits until the leader adds it, and so does any node with `may_found=False`. `only_here` makes this node
+        the only member (`--force-voters`): entries that only the others have are lost, and their logs may never rejoin.
 
         Raises DiskError, and ApplyError or LaterReleaseError when the state machine refuses its snapshot.
         """
@@ -219,7 +218,7 @@ class RaftHost:
                 self._disk.remove(f"{self.path}/{GIVEN_UP_FILE}")
                 self._disk.sync_dir(self.path)
         elif context.wal.is_blank and may_found and not self.history.ids and set(voters) == {self.node_id}:
-            # Why: other nodes may found clusters alone under the same cluster id, and be told to be one cluster later.
+            # A random id tells this cluster from others that single nodes started under the same cluster id.
             self.history.adopt(founded_alone(self._random))
         raft = Raft(
             self.node_id,
@@ -270,7 +269,7 @@ class RaftHost:
         return log, hard_state, snapshot, data
 
     def _begin_history(self, given_up: frozenset[int]) -> None:
-        """Start a new cluster history, once for all groups, and durably before any of them drops its other members."""
+        """Extend the log's lineage id before `--force-voters` drops members, so that their logs are refused later."""
         if self._is_forced:
             return
         self._is_forced = True
@@ -346,7 +345,7 @@ class RaftHost:
             self._loop.call_soon(self._turn)
 
     def _turn(self) -> None:
-        """Process every woken group, then write the entries of all of them at once."""
+        """Run the pending work of all scheduled Raft groups, then write all their entries in one write."""
         self._turn_scheduled = False
         self._guard(self._process)
 
@@ -399,7 +398,7 @@ class RaftHost:
         return slices.run(self._guarded(steps))
 
     def _guarded(self, steps: Steps[None]) -> Steps[None]:
-        """Run steps until the host stops. An ApplyError stops the group, and any other exception the host."""
+        """Run a generator until Raft stops. A state machine's error stops its Raft group, and any other error all."""
         try:
             for _ in steps:
                 yield
@@ -411,8 +410,7 @@ class RaftHost:
             self._fail(error)
 
     def _guard(self, callback: Callable[[], object]) -> None:
-        """Run a callback unless the host has stopped. Any exception, a disk error or a broken invariant, stops the
-        host."""
+        """Run a callback unless Raft has stopped. Any exception stops all Raft groups of this node."""
         if self._context is None or self.failure is not None:
             return
         try:
@@ -438,7 +436,7 @@ class RaftHost:
             self._on_failure(error)
 
     def _give_up(self, reason: str) -> None:
-        """Stop because the cluster continued without this log. The reason is stored: its sender may be down later."""
+        """Stop Raft because the cluster continued without this node. The reason is stored for later starts."""
         self._guard(lambda: self._write(GIVEN_UP_FILE, reason))
         self._fail(GivenUpError(reason))
 

@@ -20,7 +20,6 @@ class MemoryNetwork:
         self._hosts[host.node_id] = host
 
     def disconnect(self, node_id: int) -> None:
-        """Drop the messages for this node from now on."""
         self._hosts.pop(node_id, None)
 
     def cut(self, *sides: set[int]) -> None:

@@ -13,7 +13,7 @@ Batch = Sequence[tuple[int, Message]]
 
 
 class Relay(Protocol):
-    """Carries the gRPC transport's connections for a node whose port serves another protocol too."""
+    """Tunnels Raft's gRPC connections through a port that also serves another protocol, such as Kafka's."""
 
     def caller(self, peer: str) -> tuple[str, str]:
         """Return the real address of a gRPC peer, and the reason to refuse it (empty if there is none)."""
@@ -33,16 +33,16 @@ class StateMachine(Protocol):
     """
 
     def apply(self, index: int, data: bytes) -> Iterator[None] | None:
-        """Apply one committed proposal. Indexes grow, not always by one. It may return an iterator of steps
-        (`odradek.common.slices`), between which the only possible call is the loss of leadership."""
+        """Apply one committed proposal. Indexes increase, but may skip. A slow apply may return a generator, and the
+        event loop runs whenever that yields. Meanwhile the only possible call is `on_leadership`, to report a loss."""
 
     def snapshot(self) -> bytes | Iterator[bytes]:
         """Return the whole state. A large one comes as an iterator of pieces, between which the event loop may run.
         Entries that are applied meanwhile must not change the pieces."""
 
     def restore(self, data: bytes) -> Iterator[None] | None:
-        """Replace the whole state by that of a snapshot. An iterator does it in steps, between which the event loop
-        turns: the new state is in force after the last one, and nothing is applied before."""
+        """Replace the whole state by that of a snapshot. A slow restore may return a generator that yields to the event
+        loop. The new state takes effect when that ends, and no entry is applied before."""
 
     def on_leadership(self, is_leader: bool, term: int) -> None:
         """Note that this node has gained or lost the leadership. At a gain, all commits of earlier terms are applied.
@@ -68,7 +68,7 @@ class NotAskedError(ConnectionError):
 
 
 class CannotBeAskedError(NotAskedError):
-    """The other node has an earlier release, which takes no requests beside Raft's messages."""
+    """The other node runs an earlier release, whose Raft transport cannot carry Kafka requests."""
 
 
 class RaftError(Exception):
@@ -103,11 +103,11 @@ class TransferError(RaftError):
 
 
 class RaftStoppedError(RaftError):
-    """The host or the group stopped, by request or by a failure (`__cause__`)."""
+    """The Raft group has stopped on this node, because of a shutdown or a failure. `__cause__` says which."""
 
 
 class GivenUpError(Exception):
-    """The cluster went on without the log of this node, which may not take part any more."""
+    """The cluster continued without this node (`--force-voters` on another), so its Raft log may never rejoin."""
 
 
 class LaterReleaseError(Exception):

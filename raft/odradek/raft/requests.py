@@ -25,7 +25,7 @@ class PendingRequests:
         # Reads without an index yet, by id; and with one, waiting for it to be applied.
         self._reads: dict[int, list[asyncio.Future[int]]] = {}
         self._reads_at: list[tuple[int, int, list[asyncio.Future[int]]]] = []
-        self._confirmations: set[asyncio.Future[int]] = set()  # reads that do not wait for the machine
+        self._confirmations: set[asyncio.Future[int]] = set()  # reads that are done before they are applied
         self._change: tuple[Configuration, asyncio.Future[None]] | None = None
         # A leadership transfer: the successor, the term that ends, and the caller's future.
         self._transfer: tuple[int, int, asyncio.Future[None]] | None = None
@@ -136,7 +136,6 @@ class PendingRequests:
 
 
 def stopped(group_id: int, failure: BaseException) -> RaftStoppedError:
-    """Return the error for a request to a group that has stopped."""
     error = RaftStoppedError(f"group {group_id} has stopped")
     error.__cause__ = failure
     return error

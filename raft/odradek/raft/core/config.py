@@ -17,8 +17,8 @@ class RaftConfig:
     election_timeout_ms: int = 500
     heartbeat_interval_ms: int = 100
     leader_lost_delay_ms_max: int = 50
-    """A follower whose connection to the leader broke campaigns within this time, and again after one to two times
-    it, until an election timeout has passed or a leader is heard."""
+    """The longest wait before a follower starts an election after its connection to the leader broke. It retries after
+    one to two times this, until a leader contacts it or an election timeout has passed."""
     append_bytes_max: int = 1 * MIB
     """The limit for the entries of one message. A larger entry is sent alone."""
     inflight_appends_max: int = 64
@@ -27,14 +27,14 @@ class RaftConfig:
     uncommitted_bytes_max: int = 64 * MIB
     """Memory for the entries of a group that wait for a quorum or for this node's disk."""
     apply_bytes_max: int = 8 * MIB
-    """The limit for the committed entries in one `Ready`."""
+    """The most bytes of committed entries that the core hands out to be applied at one time."""
     reads_waiting_max: int = 100_000
-    """The limit for reads that wait at the leader. The reads of one node in one turn of the loop count as one."""
+    """The most linearizable reads that may wait at the leader. One node's reads in one event loop turn count as one."""
     snapshot_chunk_bytes: int = 512 * KIB
     snapshot_bytes_max: int = 1024 * MIB
     """A snapshot above this size causes a warning, because a follower that installs it holds it in memory."""
     may_found: bool = True
-    """Whether this node takes part in founding a group. Otherwise it only joins an existing one."""
+    """Whether this node may take part in the first election of a new Raft group. If not, it only joins one."""
 
     def __post_init__(self) -> None:
         if not 0 < self.heartbeat_interval_ms < self.election_timeout_ms:

@@ -1,17 +1,17 @@
 """Detects that a node's Raft log has lost durable data, and decides when that node may vote again.
 
-A group is *damaged* on a node if acknowledged entries or a vote may be missing. A torn tail that was never synced is no
-damage. A disk that was replaced by an empty one shows no loss: `election` handles that case.
+A Raft group is *damaged* on a node if acknowledged entries or a vote may be missing. A torn tail that was never synced
+does not count. A disk that was replaced by an empty one shows no loss: `election` handles that case.
 
-1. `RecoveredGroup` collects what the write-ahead log still has of a group, and finds out whether something is missing.
-2. A damaged group starts empty, even without its snapshot. The rest of its log may end with entries that a later leader
-   replaced, and a leader that does not know of the loss could append to them.
-3. Until it is refilled, the node does not vote, campaign or acknowledge. It answers each message of the leader with
-   "log lost" and with how far it is refilled (`following`).
-4. The leader sends the whole log again. Once no forgotten promise of the node can matter (`may_count_again`), the
-   leader tells it that an entry of the current term is committed (`is_refilled`), and the node counts again.
-5. A single voter has no leader to refill it. It does not start (`node/quorum/quorum`) until the operator restores the
-   log, or continues with what is left (`only_here` of `RaftHost.open_group`).
+1. Recovery collects what the write-ahead log still has of the group, and finds out whether something is missing.
+2. A damaged group starts empty, and ignores its snapshot too. What is left of its log may end with entries that a later
+   leader replaced, and a leader that is unaware of the loss could append to them.
+3. The node does not vote, campaign or acknowledge. It answers the leader with "log lost" and with how much of the log
+   it has received again, and the leader resends the whole log.
+4. Once no older leader can form a majority with a vote or acknowledgement that the node has forgotten, the leader sends
+   it a commit index of the current term. From then on the node counts towards majorities again.
+5. A single voter has no leader to resend its log. It refuses to start until the operator restores the log, or chooses
+   to continue with what is left (`--force-voters`).
 """
 
 from collections.abc import Callable, Sequence
@@ -43,7 +43,7 @@ class EntryRun(NamedTuple):
         return self.prev_term if position == 0 else None
 
     def after(self, index: int, term: int) -> LogView:
-        """Return the log that follows a snapshot. It is empty if this run, written for a deposed leader, conflicts."""
+        """Return the entries after the snapshot at (`index`, `term`) as a log; none if this run conflicts with it."""
         fits = self.term_at(index) == term
         return LogView(index, term, self.entries[index - self.prev_index :] if fits else [])
 
@@ -54,7 +54,7 @@ class RecoveredGroup:
 
     hard_state: HardState = field(default_factory=HardState)
     run: EntryRun = field(default_factory=lambda: EntryRun(0, 0, []))
-    # Runs that ended where entries are missing.
+    # Earlier runs of entries, each cut off from the next by lost entries.
     former: list[EntryRun] = field(default_factory=list)
     # Invariant: the log once durably ended here. Ending earlier means loss, unless a snapshot makes up for it.
     expected_last: int = 0
@@ -86,9 +86,9 @@ class RecoveredGroup:
     # -- replaying the write-ahead log
 
     def add(self, first_index: int, prev_term: int, entries: Sequence[Entry], commit: int) -> None:
-        """Append entries, or replace those from `first_index` on. Without entries, truncate the log there.
+        """Replay a write of entries, which replace the log from `first_index` on. Without entries it truncates there.
 
-        If they fit, nothing before them is missing: logs that agree on the term at one index agree up to there.
+        If the preceding entry has `prev_term`, none before it is missing (Raft's log matching property).
         """
         before = first_index - 1
         if before != self.run.last_index or prev_term != self.last_term:
@@ -101,7 +101,7 @@ class RecoveredGroup:
         self.commit = max(min(self.commit, before), commit)
 
     def _go_back(self, index: int, term: int) -> None:
-        """End the log at `index`, in the newest run that has this entry, or in a new one."""
+        """Truncate the log after the entry (`index`, `term`). If no recovered run has that entry, start a new run."""
         runs = [*self.former, self.run]
         fitting = [run for run in runs if run.term_at(index) == term]
         self.run = fitting[-1] if fitting else EntryRun(index, term, [])
@@ -109,8 +109,8 @@ class RecoveredGroup:
         del self.run.entries[index - self.run.prev_index :]
 
     def add_hard_state(self, state: HardState, last_index: int) -> None:
-        """Replay a hard state. `last_index` is where the log ended then. It does not prove that no entries are lost:
-        older entries that they replaced may end at the same index."""
+        """Replay a write of the term and vote, at which the log ended at `last_index`. A log that reaches this index
+        may still have lost entries: the older ones that they replaced may end there too."""
         self.hard_state = state
         self.hard_state_lost = False
         self.expected_last = last_index
@@ -140,8 +140,8 @@ class RecoveredGroup:
         )
 
     def restored(self, snapshot: SnapshotMeta | None, *, only_here: bool) -> tuple[LogView, HardState]:
-        """Return the log and hard state with which the group starts. A damaged group must not use `snapshot` either.
-        With `only_here` no other node will refill it, so it gets the most complete log that is left."""
+        """Return the log and hard state with which the Raft group starts: an empty log if it has lost synced data. With
+        `only_here` this node is the only member and no leader can resend the log, so it keeps the best one left."""
         index, term = (snapshot.index, snapshot.term) if snapshot is not None else (0, 0)
         if not self.is_damaged(index):
             return self.run.after(index, term), self.hard_state
@@ -156,16 +156,16 @@ class RecoveredGroup:
 
 
 def is_refilled(log: LogView, told_commit: int, term: int) -> bool:
-    """Whether a damaged log is complete again: it has a committed entry of the leader's `term`, and every entry that
-    was ever acknowledged precedes that one."""
+    """Whether a follower that lost its log has it all again: the leader's commit index `told_commit` points to an entry
+    of the leader's `term` in this log. Every entry that was ever acknowledged precedes that one."""
     return log.term_at(told_commit) == term
 
 
 def may_count_again(configuration: Configuration, lost: int, is_holder: Callable[[int], bool]) -> bool:
-    """Whether voter `lost`, which lost its log, may count again: no older leader can use a promise that it forgot.
+    """Whether the voter `lost`, which lost its log, may safely count towards majorities again.
 
-    `is_holder` is true for a voter that lost nothing and has an entry of the current term from after the loss. Every
-    majority that relies on such a promise must include one of these voters.
+    It may have forgotten votes and acknowledgements. So every majority that used one must include a voter that would
+    reject an older leader: one that lost nothing and has a current-term entry from after the loss (`is_holder`).
     """
     halves = (configuration.incoming, configuration.outgoing)
     return all(_shuts_out(half, lost, is_holder) for half in halves if half)

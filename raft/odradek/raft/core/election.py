@@ -1,13 +1,14 @@
 """The rules of Raft elections: when to campaign, whom to vote for, and who has won. `raft` changes roles and terms.
 
 * A member votes once per term. The caller makes the vote durable before the response is sent.
-* A member that heard a leader within the election timeout votes for no other. So a node that was cut off, or removed,
-  cannot disturb a working group.
-* A log that began empty, and that no leader has filled since, may be on a new disk that replaces one with acknowledged
-  entries. Such a voter could help to elect a leader without these entries, so its vote counts only if every voter
-  grants its own. So all voters found a group together, and after the loss of a disk the most complete log wins.
+* A member that had contact with a leader within the election timeout votes for no other. So a node that was cut off, or
+  removed, cannot disturb a working Raft group.
+* A voter whose log began empty, and has not caught up since, may have a replaced disk and lack entries that it
+  acknowledged. Its vote counts only if the election is unanimous. So a group's first election needs all voters, and
+  after the loss of a disk the most complete log wins.
 * The timeout doubles when a term ends before its leader was stable, because the voters may be too slow for it.
-  Pre-votes keep their pace: a late response to one is good for the next, and no timeout helps without a majority.
+  Pre-votes do not back off: a late response also counts for the next pre-vote, and without a majority waiting is
+  futile.
 
 Source: Raft thesis 3.4, 3.6, 4.2.3, 9.6.
 """
@@ -24,8 +25,8 @@ from odradek.raft.core.types import NO_NODE, HardState, Random
 BACK_OFF_MAX: Final = 16
 """The longest election timeout, as a multiple of the configured one."""
 HOLD_TIMEOUTS: Final = 4
-"""A leader is stable once it was heard without a gap for the current timeout plus this many configured timeouts. A
-shorter time would not do: even a leader that no quorum answers lasts so long."""
+"""A leader counts as stable after unbroken contact for the current election timeout plus this many configured ones. A
+shorter time would not do: even a leader that no quorum answers stays in office that long."""
 
 
 class ElectionState:
@@ -55,7 +56,7 @@ class ElectionState:
         self.timeout_ms = self._base_ms = config.election_timeout_ms
         # Since when elections run with this timeout; None while there is a stable leader.
         self._trial_ms: int | None = None
-        # When leader and quorum last heard of each other, and since when they do so without a gap.
+        # The last contact between the leader and its quorum, and the start of the current period of unbroken contact.
         self._heard_ms = self._steady_ms = now_ms
         self._lost_delay_ms_max = config.leader_lost_delay_ms_max
         # The leader whose connection broke, and when; NO_NODE once any leader was heard.
@@ -77,18 +78,18 @@ class ElectionState:
         self.deadline_ms = now_ms + self._random.randrange(self.timeout_ms, 2 * self.timeout_ms)
 
     def on_new_term(self, now_ms: int, *, is_transfer: bool) -> None:
-        """Note an election by any node, and back off if the previous one failed. A leadership transfer is no
-        failure."""
+        """Note that a new term began, and double the election timeout if the last term had no stable leader. A
+        leadership transfer does not count as a failed election."""
         self._contact_ms = None
         self._steady_ms = now_ms
         if self._trial_ms is None or is_transfer:
             self._trial_ms = now_ms
-        elif now_ms >= self._trial_ms + self.timeout_ms:  # after a hint, terms may follow each other sooner
+        elif now_ms >= self._trial_ms + self.timeout_ms:  # a broken connection can end a term sooner
             self._trial_ms = now_ms
             self.timeout_ms = min(2 * self.timeout_ms, BACK_OFF_MAX * self._base_ms)
         self._may_give_way = self.timeout_ms > self._base_ms
         if self._may_give_way:
-            self.reset_deadline(now_ms)  # the candidate's request may come long after the news of its term
+            self.reset_deadline(now_ms)  # the VoteRequest may arrive long after this node saw its term
 
     @property
     def is_leader_unproven(self) -> bool:
@@ -96,7 +97,7 @@ class ElectionState:
         return self._trial_ms is not None
 
     def on_heard(self, heard_ms: int) -> None:
-        """Note when this node last heard its leader or, as the leader, a quorum. A stable leader ends the back-off."""
+        """Note contact with the leader or, on the leader, with a quorum. Lasting contact resets the grown timeout."""
         if heard_ms >= self._heard_ms + self._base_ms:
             self._steady_ms = heard_ms
         self._heard_ms = heard_ms
@@ -113,8 +114,8 @@ class ElectionState:
         self.reset_deadline(now_ms)
 
     def on_leader_lost(self, leader_id: int, now_ms: int) -> None:
-        """Campaign soon, because the leader seems to be gone. Its lease ends on this node, but not yet on the
-        others."""
+        """Start an election soon, because the connection to the leader broke. This node may now vote for another
+        candidate, while other voters may still refuse to."""
         self._contact_ms = None
         self._lost_leader_id, self._lost_ms = leader_id, now_ms
         self.deadline_ms = min(self.deadline_ms, now_ms + self._random.randrange(0, self._lost_delay_ms_max))
@@ -135,14 +136,13 @@ class ElectionState:
         timeout_ms = self._base_ms if is_pre_vote else self.timeout_ms
         self.deadline_ms = now_ms + self._random.randrange(timeout_ms, 2 * timeout_ms)
         if self._lost_leader_id != NO_NODE and now_ms < self._lost_ms + self._base_ms:
-            # Why again so soon: the others may hear of the loss a little later, or have asked at the same time.
+            # Retry soon: the other voters may notice the lost leader a little later, or have campaigned at once too.
             delay_ms = self._lost_delay_ms_max
             self.deadline_ms = min(self.deadline_ms, now_ms + self._random.randrange(delay_ms, 2 * delay_ms))
 
     def give_way(self, now_ms: int) -> None:
-        """Withdraw this node's pre-vote after failed elections, in favour of a pre-candidate with a lower id. Both
-        would win their pre-votes and then split the votes. Only once per term, because the other may get no
-        responses."""
+        """Abandon this node's pre-vote in favour of a rival with a lower id, if earlier elections failed. Otherwise
+        both would win their pre-votes and split the real vote. Done once per term: the rival may get no responses."""
         if self._may_give_way:
             self._may_give_way = False
             self._votes.clear()
@@ -160,7 +160,7 @@ class ElectionState:
         return configuration.vote_result(self._votes, self._incomplete)
 
     def needed_incomplete(self, configuration: Configuration) -> frozenset[int]:
-        """After a won election, return the voters with incomplete logs if their votes were needed to win."""
+        """After a won election, return the voters that may have lost entries, if their votes were needed to win."""
         votes = {voter: granted for voter, granted in self._votes.items() if voter not in self._incomplete}
         is_needed = configuration.vote_result(votes) != VoteResult.WON
         return frozenset(self._incomplete) if is_needed else frozenset()
@@ -172,19 +172,19 @@ def is_up_to_date(log: LogView, last_index: int, last_term: int) -> bool:
 
 
 def accepts_log(config: RaftConfig, log: LogView, request: PreVoteRequest | VoteRequest) -> bool:
-    """Whether the candidate's log is recent enough for this node's vote. A candidate without a log founds a group."""
+    """Whether the candidate's log is recent enough for this node's vote. An empty log needs `config.may_found`."""
     is_allowed = request.last_index > 0 or config.may_found
     return is_allowed and is_up_to_date(log, request.last_index, request.last_term)
 
 
 def may_found(config: RaftConfig, node_id: int, configuration: Configuration) -> bool:
-    """Whether this node may campaign without a log. Only the lowest id does: such an election needs all voters anyway,
-    and several candidates would split the votes."""
+    """Whether this node may start a new Raft group's first election, with an empty log. Only the lowest id may: that
+    election needs all voters anyway, and several candidates would split the votes."""
     return config.may_found and node_id == min(configuration.voters)
 
 
 def may_vote(hard_state: HardState, leader_id: int, candidate: int) -> bool:
-    """Whether this node is undamaged and free to vote for `candidate`: the term has no other vote and no leader."""
+    """Whether this node may vote for `candidate`: it lost no data, and knows no other vote or leader in this term."""
     if hard_state.damaged:
         return False
     return hard_state.vote == candidate or (hard_state.vote == NO_NODE and leader_id == NO_NODE)

@@ -1,7 +1,7 @@
 """The follower's side of Raft replication: applies the leader's messages to the log, and builds the responses.
 
-A committed entry is never dropped, and a follower acknowledges only the index that the request proved. `raft` and
-`election` decide whom to follow, and `damage` when a damaged log is complete again. Source: Raft thesis 3.5, 5.1.
+A committed entry is never dropped, and a follower acknowledges only entries that the request showed to match the
+leader's. `raft` decides whom to follow, and `damage` when a lost log is complete again. Source: Raft thesis 3.5, 5.1.
 """
 
 from dataclasses import replace
@@ -30,8 +30,8 @@ FollowerResponse = AppendAccepted | AppendRejected | HeartbeatResponse | Snapsho
 class FollowerState:
     """Handles the appends, heartbeats and snapshot chunks that a Raft follower gets from its leader.
 
-    `snapshot` is the newest one on disk, `installed` a received one that waits for the next `Ready`. `HardState`
-    explains `damaged` and `incomplete`.
+    `snapshot` is the newest one on disk, and `installed` a received one that is not stored yet. `damaged`: this node
+    lost synced data. `incomplete`: its log began empty and has not caught up with a leader yet.
     """
 
     __slots__ = (
@@ -74,7 +74,7 @@ class FollowerState:
 
     @property
     def can_vote(self) -> bool:
-        """Whether this node can store a vote, and has forgotten none."""
+        """Whether this node may vote: its disk accepts writes, and it has not lost data that may include a vote."""
         return self.is_writable and not self.damaged
 
     def drop_incoming(self) -> None:
@@ -84,9 +84,9 @@ class FollowerState:
     def answer(self, message: LeaderMessage) -> FollowerResponse | None:
         """Handle a message of the current leader, and return the response.
 
-        An `AppendAccepted` vouches for the disk, so it is sent after the next sync. Other responses are sent at once,
-        even in a term that is not durable yet. A `HeartbeatResponse` says that this node has voted for no newer leader,
-        which a crash cannot change: votes are sent only when they are durable.
+        An `AppendAccepted` promises that the entries are on disk, so the caller sends it after the next sync. Other
+        responses are sent at once, even if the term is not synced yet. A `HeartbeatResponse` only states that this node
+        has voted for no newer leader. A crash cannot make that false, because votes are synced before they are sent.
         """
         if isinstance(message, Heartbeat):
             return self._answer_heartbeat(message)
@@ -165,7 +165,7 @@ class FollowerState:
             self._membership.compact(self._log.base_index)
 
     def take_installed(self) -> InstalledSnapshot | None:
-        """Return the received snapshot that has to be stored and restored, only once."""
+        """Remove and return the snapshot received from the leader, if any, for the caller to store and restore."""
         installed, self.installed = self.installed, None
         return installed
 
@@ -175,7 +175,7 @@ def answer_append(
 ) -> AppendAccepted | AppendRejected:
     """Merge a leader's append into the log, or reject it with a hint where the two logs may agree.
 
-    The accepted index is what the request proves, not the end of this log: later entries may be an older leader's.
+    It acknowledges only up to the request's last entry or the commit index: later entries may be an older leader's.
     """
     sender, to, term = message.to, message.sender, message.term
     known = log.commit - message.prev_index
@@ -201,8 +201,8 @@ def answer_append(
 
 
 def _agrees_with_committed(log: LogView, message: AppendRequest) -> bool:
-    """Whether the append matches the committed entries. It differs only if a minority continued the group (`only_here`
-    of `RaftHost.open_group`) and a member of the former majority returns."""
+    """Whether a leader's append matches the entries that this node has committed. It can differ only if a minority
+    continued alone (`--force-voters`) and a member of the former majority returns."""
     terms = [message.prev_term, *(entry.term for entry in message.entries)]
     committed = terms[: log.commit - message.prev_index + 1]
     return all(log.term_at(index) in (None, term) for index, term in enumerate(committed, message.prev_index))

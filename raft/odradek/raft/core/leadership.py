@@ -116,7 +116,7 @@ class LeaderState:
         return True
 
     def change_membership(self, voters: Iterable[int], learners: Iterable[int], now_ms: int) -> bool:
-        """Begin a membership change, or return False during another one or a transfer. Raises ValueError if invalid."""
+        """Begin to change the voters and learners. Return False if a change or a leadership transfer is under way."""
         membership = self._membership
         configuration = membership.configuration
         if (
@@ -157,7 +157,7 @@ class LeaderState:
     # -- transfer
 
     def begin_transfer(self, to: int, now_ms: int) -> bool:
-        """Begin a leadership transfer. Return False if `to` is no incoming voter, or during a transfer to another."""
+        """Begin to transfer the leadership. Return False if `to` is not a voter, or another transfer is under way."""
         if self.transfer_to != NO_NODE:
             return self.transfer_to == to
         if to not in self._membership.configuration.incoming or to not in self.replication.progress:
@@ -184,8 +184,8 @@ class LeaderState:
                 self._passed_over.clear()
 
     def handover(self) -> Iterator[TimeoutNow]:
-        """Yield the TimeoutNow that makes a successor campaign: for the target of a transfer once it has caught up, or
-        for the most up-to-date voter if this leader has removed itself."""
+        """Yield the TimeoutNow message that makes a successor start an election. It goes to the target of a leadership
+        transfer once that has caught up, or to the most up-to-date voter if this leader has removed itself."""
         progress, to = self.replication.progress, self.transfer_to
         if self.is_over:
             successors = sorted(self._membership.configuration.incoming)

@@ -33,7 +33,7 @@ class LogView:
         # Invariant: everything up to here survives a crash, and no write under way can change it.
         self.durable_index = base_index + len(entries)
         self._handed_out = self.durable_index
-        # Writes handed out and not yet confirmed: (number, last index that this write makes durable).
+        # Writes given to the caller and not synced yet: (write number, last index that the write makes durable).
         self._writes: deque[tuple[int, int]] = deque()
 
     @property
@@ -52,7 +52,7 @@ class LogView:
         return self.base_term if at == -1 else None
 
     def entries(self, first: int, last: int, bytes_max: int) -> list[Entry]:
-        """Return the entries `first` (above the base) to `last`, up to `bytes_max` but at least one."""
+        """Return the entries with indexes `first` to `last`, cut off at `bytes_max` but always at least one."""
         start, stop = first - self.base_index - 1, last - self.base_index
         assert 0 <= start <= stop <= len(self._entries), (first, last, self.base_index, len(self._entries))
         chosen = self._entries[start:stop]
@@ -67,7 +67,6 @@ class LogView:
         return self._entries
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Append entries that this node creates as the leader."""
         self._entries.extend(entries)
 
     def merge(self, prev_index: int, entries: Sequence[Entry]) -> int | None:
@@ -85,7 +84,6 @@ class LogView:
         return None
 
     def _truncate(self, index: int) -> None:
-        """Drop `index` and what follows."""
         assert index > self.commit, f"truncation at {index} would drop committed entries up to {self.commit}"
         if index > self.last_index:
             return
@@ -107,8 +105,7 @@ class LogView:
         return True
 
     def take_unwritten(self, number: int) -> tuple[int, list[Entry]]:
-        """Return (first index, entries) of the entries that are not written yet, and register them as write
-        `number`."""
+        """Return (first index, entries) for the caller to write to disk. `on_durable` confirms them by `number`."""
         first = self._handed_out + 1
         entries = self._entries[self._handed_out - self.base_index :]
         if entries:
@@ -135,7 +132,7 @@ class LogView:
         return first, entries
 
     def last_possible_match(self, index: int, term: int) -> tuple[int, int]:
-        """Return the last (index, term) at which two logs may agree: not after `index`, with a term up to `term`."""
+        """Return (index, term) of the last entry that may match a peer's log, whose entry at `index` has `term`."""
         index = min(index, self.last_index)
         while index > self.base_index:
             own = self._entries[index - self.base_index - 1].term
@@ -162,7 +159,7 @@ class LogView:
         assert term is not None
         del self._entries[: index - self.base_index]
         self.base_index, self.base_term = index, term
-        # A write under way may end below the new base: the snapshot vouches for it now.
+        # The snapshot makes these entries durable, even if their own write is not synced yet.
         self.durable_index = max(self.durable_index, index)
         self._handed_out = max(self._handed_out, index)
 

@@ -20,7 +20,7 @@ MEMBERS_MAX: Final = 1000
 
 
 class MembershipHistory:
-    """Tracks the configurations (voters and learners) in one Raft log. `is_recorded`: `base` came from the disk."""
+    """Tracks how the voters and learners change along one Raft log, starting from the configuration `base`."""
 
     __slots__ = ("_base", "_changes", "configuration", "index", "is_recorded")
 
@@ -78,8 +78,8 @@ class MembershipHistory:
 
 
 def changed(current: Configuration, voters: Iterable[int], learners: Iterable[int]) -> Configuration:
-    """Return the first configuration of a change. Raises ValueError without voters, or for a voter that is a
-    learner."""
+    """Return the configuration that starts a membership change: a joint one (old and new) if the voters differ. Raises
+    ValueError if there are no voters, or a node is both voter and learner."""
     assert not current.is_joint, current
     target = Configuration(frozenset(voters), frozenset(), frozenset(learners))
     if target.incoming == current.incoming:
@@ -89,14 +89,14 @@ def changed(current: Configuration, voters: Iterable[int], learners: Iterable[in
 
 
 def left(joint: Configuration) -> Configuration:
-    """Return the configuration that follows a joint one and ends the change."""
+    """Return the configuration that ends a change of voters: only the new voters of the joint one, and its learners."""
     assert joint.is_joint, joint
     return Configuration(joint.incoming, frozenset(), joint.learners)
 
 
 def make_only_member(node_id: int, log: LogView, term: int, snapshot: SnapshotMeta | None) -> frozenset[int]:
-    """Append a configuration with this node as the only member, which is in force at once, unless the log has it.
-    Return the members that this removes. `term` is the newest term that this node knows."""
+    """Make this node the only member of its Raft group (`--force-voters`), by appending a configuration entry if
+    needed. Return the members that this removes. `term` is the newest term that this node has seen."""
     alone = Configuration(frozenset({node_id}))
     membership = MembershipHistory(
         snapshot.configuration if snapshot is not None else alone, snapshot is not None

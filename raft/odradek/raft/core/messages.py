@@ -23,7 +23,7 @@ class PreVoteRequest:
 
 @dataclass(frozen=True, slots=True)
 class PreVoteResponse:
-    """Says whether the sender would grant its vote. `incomplete`: its log began empty and is not filled yet."""
+    """Says whether the sender would vote for the candidate. `incomplete`: its log began empty and has not caught up."""
 
     sender: int
     to: int
@@ -47,8 +47,7 @@ class VoteRequest:
 
 @dataclass(frozen=True, slots=True)
 class VoteResponse:
-    """Grants or refuses a vote, once that is durable. `incomplete`: the voter's log began empty and is not filled
-    yet."""
+    """Grants or refuses a vote, after it is synced. `incomplete`: the voter's log began empty and has not caught up."""
 
     sender: int
     to: int
@@ -99,8 +98,8 @@ class AppendRejected:
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """Tells a follower that the leader is alive, with a `commit` index up to what that follower is known to have.
-    `read_round` is the newest round of reads for which a quorum has to confirm the leader; 0 before the first."""
+    """Tells a follower that the leader is alive. `commit` is the commit index, capped at what that follower has.
+    `read_round` numbers the latest batch of linearizable reads, which waits for a quorum's responses; 0 if none."""
 
     sender: int
     to: int
@@ -111,8 +110,8 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatResponse:
-    """Answers a heartbeat with its `read_round`, or tells a stale leader the newer term. `in_memory_index` is how far a
-    follower with an unwritable disk has followed, otherwise 0."""
+    """Answers a heartbeat and echoes its `read_round`, or tells a stale leader the newer term. `in_memory_index` is the
+    commit index of a follower that cannot write to its disk and keeps entries in memory, otherwise 0."""
 
     sender: int
     to: int

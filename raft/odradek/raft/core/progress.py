@@ -87,7 +87,7 @@ class PeerProgress:
         return self.probe_sent
 
     def on_sent(self, last_index: int, size: int, commit: int) -> None:
-        """Note a sent append with `size` bytes of entries up to `last_index` (next_index - 1 if it is empty)."""
+        """Note that an append was sent to the follower, with `size` bytes of entries that end at `last_index`."""
         self.sent_commit = max(self.sent_commit, commit)
         if self.state == ProgressState.REPLICATE:
             if last_index >= self.next_index:
@@ -114,10 +114,10 @@ class PeerProgress:
         return news
 
     def on_rejected(self, prev_index: int, next_index: int) -> bool:
-        """Go back to `next_index`, because the follower lacks `prev_index`. Return False for a stale response.
+        """Rewind to `next_index` after the follower rejected an append at `prev_index`. Return False if that is stale.
 
-        Responses arrive late and twice. While pipelining, only a rejection above `match_index` can be real; while
-        probing, only that of the one probe in flight.
+        Responses may be late or duplicated. While appends are pipelined, only a rejection above `match_index` is
+        current. While they are sent one at a time, only the rejection of the last one is.
         """
         if self.state == ProgressState.REPLICATE:
             if prev_index <= self.match_index:
@@ -130,8 +130,8 @@ class PeerProgress:
         return True
 
     def on_log_lost(self, prev_index: int, recovery_index: int) -> None:
-        """Forget the progress of a follower that reports a lost log, in response to a message about `prev_index`. It
-        counts again some time after it has the entry `recovery_index`."""
+        """Reset the progress of a follower that reports that it lost its log, and probe it again at `prev_index`. It
+        does not count towards a quorum at least until it has the entry `recovery_index`."""
         self.match_index = self.held_index = 0
         self.next_index = prev_index + 1
         self.recovery_index = recovery_index
@@ -141,8 +141,8 @@ class PeerProgress:
     def on_refilled(
         self, prev_index: int, hint_index: int, is_held: bool, next_index: int, last_index: int
     ) -> None:
-        """Note that a follower that lost its log is refilled up to `hint_index`. `is_held`: that entry is the
-        leader's."""
+        """Note that a follower that lost its log has received it again up to `hint_index`, and choose what to send
+        next. `is_held`: its entry at that index matches the leader's."""
         if is_held:
             self.held_index = max(self.held_index, hint_index)
         if self.snapshot is not None and hint_index >= self.snapshot.index:
@@ -155,7 +155,7 @@ class PeerProgress:
         self.probe_sent = next_index > last_index
 
     def on_uncounted(self, index: int) -> None:
-        """Continue after `index` without counting it: the follower has it only in memory, or had it before a loss."""
+        """Send the entries after `index` next, but leave `match_index`: the follower's copy is not safely on disk."""
         if self.snapshot is not None:
             if index >= self.snapshot.index:
                 self._enter(ProgressState.PROBE)
@@ -165,12 +165,12 @@ class PeerProgress:
             self.probe_sent = False
 
     def on_recovered(self) -> None:
-        """End the recovery of a follower that lost its log. The next append tells it that it counts again."""
+        """Let a follower that lost its log count towards a quorum again. The next append tells it so."""
         self.held_index = self.recovery_index = 0
         self.probe_sent = False
 
     def on_heartbeat_response(self) -> None:
-        """Allow one more message: the follower is alive, and those in flight may be lost."""
+        """Let the leader send one more append to the follower, which is alive: those in flight may have been lost."""
         self.probe_sent = False
         if self.state == ProgressState.REPLICATE and self._inflight:
             self._inflight_bytes -= self._inflight.popleft()[1]

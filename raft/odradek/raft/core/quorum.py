@@ -22,7 +22,7 @@ def quorum_size(voters: int) -> int:
 
 
 def quorum_value(values: Iterable[int]) -> int:
-    """The largest value that a quorum has reached (one value per voter). `values` must not be empty."""
+    """Return the largest value that a majority has reached, given one value per voter (at least one)."""
     ordered = sorted(values)
     return ordered[len(ordered) - quorum_size(len(ordered))]
 
@@ -30,10 +30,10 @@ def quorum_value(values: Iterable[int]) -> int:
 def vote_result(
     voters: frozenset[int], votes: Mapping[int, bool], incomplete: Collection[int] = ()
 ) -> VoteResult:
-    """Won when a quorum said yes, lost when that can no longer happen. Votes of non-voters do not count.
+    """Return the state of an election: won with a majority, lost when that is out of reach. Non-voters are ignored.
 
-    Those of `incomplete` voters, whose logs may lack what they acknowledged, count only when every voter said yes: then
-    the candidate's log is the best that exists.
+    `incomplete` voters may lack entries that they acknowledged, so their votes count only if the election is unanimous:
+    then the candidate's log is the best that exists.
     """
     yes = {voter for voter in voters if votes.get(voter, False)}
     missing = sum(1 for voter in voters if voter not in votes)
@@ -47,8 +47,8 @@ def vote_result(
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """The voters and learners of a Raft group. `outgoing` has the old voters during a joint configuration, and is
-    otherwise empty. `learners` get the log and never count; an outgoing voter may be one already."""
+    """The voters and learners of a Raft group. Learners get the log, but never count towards a quorum. During a change
+    of voters (joint consensus), `incoming` has the new ones and `outgoing` the old ones, which may be learners too."""
 
     incoming: frozenset[int]
     outgoing: frozenset[int] = frozenset()
@@ -83,7 +83,7 @@ class Configuration:
         return VoteResult.WON if result == other == VoteResult.WON else VoteResult.PENDING
 
     def quorum_value(self, value_of: Callable[[int], int]) -> int:
-        """Return the largest value, such as a log index or a time of contact, that a quorum of both halves has
-        reached."""
+        """Return the largest value, such as a log index, reached by a majority of the new voters and of the old
+        ones."""
         value = quorum_value(map(value_of, self.incoming))
         return min(value, quorum_value(map(value_of, self.outgoing))) if self.outgoing else value

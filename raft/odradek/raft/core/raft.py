@@ -1,8 +1,8 @@
 """One member of a Raft group as a pure state machine: its role, its term, and the dispatch of every input.
 
-Time comes in as `now_ms`, randomness from an injected `Random`, and all I/O goes out as a `Ready`. Invariants: the term
-never goes back; a term has one vote and at most one leader; `messages_after_durable` never vouch for state that is only
-in memory. Source: Ongaro's thesis, and etcd/raft for `Ready`.
+The caller supplies time and randomness, and does the I/O that each `Ready` (a batch of output) lists. Invariants: the
+term never decreases; a term has one vote and at most one leader; no vote or acknowledgement is sent before the state
+that it reports is synced. Source: Ongaro's thesis, and etcd/raft for `Ready`.
 """
 
 from collections import deque
@@ -51,8 +51,8 @@ from odradek.raft.core.types import NO_NODE, HardState, Random, Role, SnapshotMe
 class Raft:
     """Runs the Raft algorithm for one group on this node.
 
-    After each input, take `ready()` until it is None, and call `on_timer` at `next_deadline`. `log`, `hard_state` and
-    `snapshot` come from the disk. `voters` count only if those have no configuration, and need not include this node.
+    After each input, the caller does the I/O that `ready()` returns until that is None, and calls `on_timer` at
+    `next_deadline`. The initial `voters` apply only if the log and snapshot name none, and need not include this node.
     """
 
     def __init__(
@@ -108,12 +108,11 @@ class Raft:
 
     @property
     def term_start_index(self) -> int | None:
-        """On a leader, the index of its first entry. A state machine that has applied it has all earlier commits."""
+        """On a leader, the index of its term's first entry. Once that is applied, so are all earlier commits."""
         return self._leadership.replication.term_start_index if self._leadership is not None else None
 
     @property
     def snapshot(self) -> SnapshotMeta | None:
-        """The newest stored snapshot."""
         return self._following.snapshot
 
     @property
@@ -132,7 +131,6 @@ class Raft:
         return self.log.commit >= self._membership.index
 
     def configuration_at(self, index: int) -> Configuration:
-        """The configuration in force at `index`, for a snapshot there."""
         return self._membership.at(index)
 
     @property
@@ -170,15 +168,15 @@ class Raft:
     # -- inputs
 
     def propose(self, proposals: Sequence[bytes], now_ms: int) -> int | None:
-        """Append proposals and return the last index. None if not the leader, or beyond `uncommitted_bytes_max`."""
+        """Append proposals to the log, and return the last index. None if this node does not lead or refuses them."""
         self._check_quorum(now_ms)
         if self._leadership is None or not proposals or not self._leadership.propose(proposals):
             return None
         return self.log.last_index
 
     def change_membership(self, voters: Iterable[int], learners: Iterable[int], now_ms: int) -> bool:
-        """Begin a membership change, which is done when `configuration` is committed and not joint. Return False if
-        this node does not lead, or during another change or a transfer. Raises ValueError for an invalid target."""
+        """Begin to change the voters and learners, by joint consensus. Return False if this node is not the leader, or
+        another change or a leadership transfer is under way. Raises ValueError for an invalid set of members."""
         self._check_quorum(now_ms)
         return self._leadership is not None and self._leadership.change_membership(voters, learners, now_ms)
 
@@ -188,13 +186,13 @@ class Raft:
         return self._leadership is not None and self._leadership.begin_transfer(to, now_ms)
 
     def read(self, now_ms: int) -> int:
-        """Begin a linearizable read and return its id, which comes back in `Ready.reads`. Reads of one turn share an
-        id."""
+        """Begin a linearizable read, and return the id under which a later `ready()` reports its result. All reads
+        between two calls of `ready()` share an id."""
         self._check_quorum(now_ms)
         return self._reads.open(now_ms + self._election.timeout_ms)
 
     def on_timer(self, now_ms: int) -> None:
-        """Do what is due at `now_ms`; nothing when called early."""
+        """Run the election, heartbeats and timeouts that are due at `now_ms`. An early call does nothing."""
         self._reads.on_timer(now_ms)
         if self._leadership is not None:
             self._check_quorum(now_ms)
@@ -209,7 +207,7 @@ class Raft:
         self._election.reset_deadline(now_ms)
 
     def on_leader_lost(self, now_ms: int) -> None:
-        """Campaign soon, because the leader seems to be gone. Voters that still hear it refuse their votes."""
+        """Start an election soon, because the leader seems gone. Voters still in contact with it refuse their votes."""
         if self._leadership is None and self.leader_id != NO_NODE:
             self._reads.fail_all()
             self._election.on_leader_lost(self.leader_id, now_ms)
@@ -220,7 +218,7 @@ class Raft:
             self._election.on_voter_found(now_ms)
 
     def on_durable(self, number: int, now_ms: int) -> None:
-        """Note that the writes of all `Ready`s up to `number` are synced."""
+        """Note that the caller has synced the writes of all output batches (`Ready`) up to `number`."""
         self.log.on_durable(number)
         while self._hard_state_writes and self._hard_state_writes[0][0] <= number:
             self._durable = self._hard_state_writes.popleft()[1]
@@ -252,14 +250,14 @@ class Raft:
         self._following.on_snapshot_stored(snapshot, keep_from)
 
     def on_snapshot_unreadable(self, to: int) -> None:
-        """A chunk for `to` could not be read (its snapshot was replaced): start over with the newest."""
+        """Restart the snapshot transfer to follower `to`, because a newer snapshot replaced the one being sent."""
         if (replication := self.replication) is not None and to in replication.progress:
             replication.progress[to].abort_snapshot()
 
     # -- output
 
     def ready(self) -> Ready | None:
-        """Return the work that the caller has to do now, or None. Each part is returned only once."""
+        """Return what the caller has to write, send and apply now, or None. Nothing is returned twice."""
         chunks: list[ChunkToSend] = []
         if self._leadership is not None:
             self._collect_leader_output(self._leadership, chunks)
@@ -316,7 +314,7 @@ class Raft:
             self._become_follower(self._term, None)
 
     def _forward_reads(self) -> None:
-        """Send the reads of this turn to the leader. On the leader, answer those that a quorum has confirmed."""
+        """Ask the leader for the read index of new reads. On the leader, answer those that a quorum has confirmed."""
         read_id = self._reads.take_open()
         if self._leadership is not None:
             self._now.extend(self._leadership.serve_reads(read_id, self._reads))
@@ -348,8 +346,8 @@ class Raft:
         return True
 
     def _reject_older_term(self, message: Message) -> None:
-        """Answer a request of an older term with the current term. A stale leader is answered too: with pre-vote and
-        leases, a node whose term ran ahead could otherwise neither join the group nor end the older term."""
+        """Answer a request of an older term with the current term. A stale leader is answered too, so that it steps
+        down: voters ignore a node whose term ran ahead while they have a leader, so it could never rejoin otherwise."""
         header = self.node_id, message.sender, self._term
         if isinstance(message, FromLeader):
             self._now.append(HeartbeatResponse(*header))

@@ -23,7 +23,7 @@ class ReadResult:
 
 
 class ReadRounds:
-    """Has a quorum confirm the leader for linearizable reads, with one round of heartbeats for all reads of a turn."""
+    """Batches linearizable reads on the leader. A batch is served once a quorum answers a round of heartbeats."""
 
     __slots__ = ("_acknowledged", "_gathered", "_node_id", "_rounds", "_waiting", "_waiting_max", "number")
 
@@ -75,8 +75,7 @@ class ReadRounds:
 
 
 class PendingReads:
-    """Tracks this node's linearizable reads until the leader answers or they time out. Those of one turn share an
-    id."""
+    """Tracks this node's linearizable reads until the leader answers or they time out."""
 
     __slots__ = ("_deadlines", "_next_id", "_open", "_results")
 
@@ -88,7 +87,7 @@ class PendingReads:
         self._results: list[ReadResult] = []
 
     def open(self, deadline_ms: int) -> int:
-        """Begin a read, or join the one that began in this turn, and return its id."""
+        """Begin a read and return its id. It shares the id of a read that is not sent to the leader yet, if any."""
         if self._open is None:
             self._open = self._next_id
             self._next_id += 1

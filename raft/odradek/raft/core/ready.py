@@ -1,12 +1,12 @@
-"""The output of the Raft core: what its caller has to write, send and apply, in this order.
+"""The output of the Raft core: a `Ready` lists what its caller has to write, send and apply, in this order.
 
-1. Store `snapshot`, if any, durably, then restore the state machine from it. Nothing below may happen before.
-2. Append `entries` (they replace everything from `first_index` on) and `hard_state` to the disk, in the order of
-   `Ready.number`. Send `messages_now` and the chunks at any time, also before the sync.
+1. If it has a snapshot from the leader, store that durably and restore the state machine from it, before all else.
+2. Write its entries (they replace the log from `first_index` on), term and vote, after those of earlier `Ready`s. Send
+   `messages_now` and the snapshot chunks at any time, also before the sync.
 3. When this write **and all earlier ones** are synced, send `messages_after_durable` and call
    `Raft.on_durable(number)`. A `Ready` without a write also waits for the earlier writes.
-4. Apply `committed` in order. This need not wait for the write.
-5. Complete each of `reads` once its index is applied, or fail it.
+4. Apply the committed entries in order. This need not wait for the write.
+5. Complete each linearizable read once its index is applied, or fail it.
 
 A failed write is never retried: nothing more is sent for the group.
 """
@@ -33,7 +33,7 @@ class InstalledSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class ChunkToSend:
-    """Tells the caller to read `length` bytes at `offset` of the stored snapshot `index`, and to send them to `to`."""
+    """Tells the caller to send follower `to` the `length` bytes at `offset` of the snapshot taken at log `index`."""
 
     to: int
     term: int
@@ -56,9 +56,9 @@ class Ready(NamedTuple):
     number: int
     snapshot: InstalledSnapshot | None
     hard_state: HardState | None
-    """The hard state to write; None if only the commit index changed, which is no reason for a write."""
+    """The term and vote to write; None if they are unchanged. A new commit index alone causes no write."""
     commit: int
-    """The commit index to note beside `entries`."""
+    """The commit index, which is stored together with `entries`."""
     first_index: int
     prev_term: int
     """Term of the entry before `first_index`."""

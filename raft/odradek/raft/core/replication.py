@@ -1,8 +1,7 @@
 """The leader's side of Raft replication: chooses what each follower is sent, and computes the commit index.
 
-* The leader counts itself only up to what it has on its own disk. Learners and removed nodes never count.
-* Only entries of the leader's own term are committed by counting, and older ones with them (thesis figure 3.7, "Figure
-  8" of the paper).
+* The leader counts towards a quorum only for entries on its own disk. Learners and removed nodes never count.
+* A quorum commits only entries of the leader's own term, and with them all older ones (Figure 8 of the Raft paper).
 
 Source: Raft thesis 3.5, 3.6.2, 6.2 (check quorum), 10.2.1.
 """
@@ -105,7 +104,7 @@ class RaftReplicator:
         return self._log.commit
 
     def quorum_contact_ms(self, now_ms: int) -> int:
-        """Return the latest time since which a quorum has responded."""
+        """Return the latest time at or after which a majority of the voters has responded to this leader."""
         progress = self.progress
         return self._membership.configuration.quorum_value(
             lambda voter: progress[voter].contact_ms if voter in progress else now_ms
@@ -125,7 +124,7 @@ class RaftReplicator:
             self._forget_departed()
         for member, progress in self.progress.items():
             if progress.recovery_index:
-                # A recovering follower's heartbeat responses trigger no append, so a lost one is repeated here.
+                # A follower that lost its log sends no HeartbeatResponse, so allow the resend of an append here.
                 progress.probe_sent = False
             yield self._heartbeat(member, read_round)
 
@@ -192,7 +191,7 @@ class RaftReplicator:
         )
 
     def readmit_recovered(self) -> None:
-        """Let followers that lost their logs count again, once they are refilled and no older promise can matter."""
+        """Count followers that lost their logs towards a quorum again, once they have caught up and that is safe."""
         if self._log.commit < self.term_start_index:
             return  # they learn it from a committed entry of this term, and there is none yet
         for member, progress in self.progress.items():
@@ -208,11 +207,10 @@ class RaftReplicator:
         return not progress.recovery_index and progress.match_index >= index
 
     def on_rejected(self, message: AppendRejected) -> None:
-        """Find the last place at which both logs may agree, and continue from there."""
+        """Handle a rejected append: resume sending after the last entry at which the follower's log may match."""
         progress = self.progress[message.sender]
         index, _ = self._log.last_possible_match(message.hint_index, message.hint_term)
-        # Below the base the terms are gone; the follower's own hint is the best guess, and asks for a
-        # snapshot.
+        # The terms of compacted entries are unknown. A hint that points there is used as is, and leads to a snapshot.
         next_index = min(index, message.hint_index) + 1
         if message.log_lost:
             is_held = self._log.term_at(message.hint_index) == message.hint_term
@@ -222,8 +220,8 @@ class RaftReplicator:
             progress.on_rejected(message.prev_index, next_index)
 
     def on_heartbeat_response(self, sender: int, in_memory_index: int) -> None:
-        """Resend what may be lost, or probe the follower with an empty append. A follower with an unwritable disk
-        acknowledges nothing, but follows in memory and gets the next entries."""
+        """Handle a heartbeat response: if the follower is behind, send it an append, even an empty one. A follower that
+        cannot write acknowledges nothing, but reports `in_memory_index` and gets the entries after that."""
         progress = self.progress[sender]
         progress.on_heartbeat_response()
         if in_memory_index:

@@ -11,15 +11,15 @@ from odradek.raft.core.replication import RaftReplicator
 from odradek.raft.core.types import NO_NODE, Role
 
 CAUGHT_UP_MS: Final = 1_000
-"""A voter that had all committed entries so recently counts as current."""
+"""A voter that was caught up with the leader within this time still counts as caught up."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
     """The progress of one voter or learner, as the leader knows it.
 
-    Up to `match_index` its log equals the leader's and is durable. Times are on the clock of `now_ms`, and None if not
-    in this term. `answers`: it responded within the last election timeout.
+    Up to `match_index` its log equals the leader's and is synced. A time is None if the event has not happened in this
+    term. `answers`: the member responded within the last election timeout.
     """
 
     node_id: int

@@ -22,7 +22,7 @@ CONFIGURATION: Final = 2
 
 
 WAITING_ENTRY_BYTES: Final = 700
-"""The measured memory overhead of an entry that waits for a disk. The data of most entries is smaller."""
+"""The measured memory overhead in bytes of an entry that is not synced yet. Most entries have less data than this."""
 
 
 class Entry(NamedTuple):
@@ -36,9 +36,9 @@ class Entry(NamedTuple):
 class HardState(NamedTuple):
     """The state that a Raft member must keep across a crash: its term, its vote, and a lower bound of the commit index.
 
-    `damaged`: acknowledged entries were lost, and the node neither votes nor leads until a leader has refilled it.
-    `incomplete`: the log began empty, perhaps on a replaced disk, and no leader has filled it up to its own term yet.
-    Acknowledged entries may be missing, so this node's vote has less weight (`election`).
+    `damaged`: acknowledged entries were lost, and the node neither votes nor leads until a leader has resent them.
+    `incomplete`: the log began empty, perhaps on a replaced disk, and has no entry of a current leader's term yet.
+    Acknowledged entries may be missing, so this node's vote counts only in a unanimous election.
     """
 
     term: int = 0

@@ -17,13 +17,13 @@ _RETRY_FACTOR: Final = 10
 """The pause after an attempt that found the disk full, as a multiple of the time that the attempt took."""
 
 Write = Callable[[], Steps[None]]
-"""Begins to write a snapshot, from the start at each call."""
+"""A function that returns a generator which writes one snapshot. Each call starts the write from the beginning."""
 
 
 class SnapshotQueue:
     """Writes snapshots one at a time, and retries a write that found the disk full.
 
-    `run_later(seconds, steps)` runs steps in slices, `now` gives seconds, and `on_broken` gets a state machine's error.
+    `run_later` schedules the generator of a write after a delay in seconds. `on_broken` gets a state machine's error.
     """
 
     def __init__(
@@ -42,7 +42,6 @@ class SnapshotQueue:
         self._lacking_room: Write | None = None
 
     def add(self, write: Write) -> None:
-        """Do `write` after everything that was added before."""
         self._waiting.append(write)
         if len(self._waiting) == 1:
             self._begin(0)

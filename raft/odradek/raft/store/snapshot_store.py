@@ -75,8 +75,8 @@ class RaftSnapshotStore:
         data: Iterable[bytes],
         done: Callable[[SnapshotMeta], None],
     ) -> Iterator[None]:
-        """Store a snapshot in steps, from pieces of any size; `done` follows when it is durable. Raises DiskError;
-        after a DiskFullError nothing is left of it."""
+        """Write a snapshot file, yielding to the event loop between pieces, and call `done` once it is synced. Raises
+        DiskError; after a DiskFullError the partial file is removed."""
         name = self._name(group_id, index, term)
         self._disk.remove(f"{name}.tmp")
         file = self._disk.open(f"{name}.tmp", create=True)
@@ -92,7 +92,7 @@ class RaftSnapshotStore:
             file.append([encoded])
             header = _HEADER.pack(_MAGIC, group_id, index, term, size, crc, len(encoded), crc32c(encoded))
             file.pwrite(0, header + _CRC.pack(crc32c(header)))
-        except BaseException as error:  # also when the host ends
+        except BaseException as error:  # also GeneratorExit, at a shutdown
             file.close()
             if isinstance(error, DiskFullError):
                 self._disk.remove(f"{name}.tmp")
@@ -134,7 +134,7 @@ class RaftSnapshotStore:
 
 
 def _writes(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Regroup data into pieces of about `_WRITE_BYTES`. An empty piece is a step that only collects."""
+    """Regroup data into writes of about `_WRITE_BYTES`. An empty one only lets the caller yield to the event loop."""
     collected = bytearray()
     for piece in pieces:
         for start in range(0, len(piece), _WRITE_BYTES):

@@ -1,8 +1,8 @@
-"""Raft's write-ahead log: the entries and hard states of all groups of a node, with one fdatasync for all of them.
+"""Raft's write-ahead log: the entries, terms and votes of all Raft groups of a node, with one fdatasync for all.
 
 All appends between two `flush` calls are one write, and writes are confirmed in order once they are synced. A file is
-removed only when snapshots cover all its entries and a newer file durably repeats all hard states. After a failure
-nothing is written or confirmed.
+removed only when snapshots cover all its entries and a newer, synced file repeats every group's term and vote. After a
+failure nothing is written or confirmed.
 """
 
 from collections import deque
@@ -39,18 +39,17 @@ OnDurable = Callable[[int], None]
 
 @dataclass(slots=True)
 class _GroupState:
-    """The hard state and log end of one group, which the start of each write-ahead log file repeats."""
+    """The term, vote and log end of one Raft group, which are repeated at the start of each write-ahead log file."""
 
     hard_state: HardState
     last_index: int
     last_term: int
     snapshot_index: int = 0
     shortened_in: int = 0
-    """The last batch that truncated the group's log. Until it is durable, a crash may bring the old entries back."""
+    """The number of the last write that truncated the group's log. Until it is synced, a crash may undo that."""
 
     def parts(self, group_id: int) -> list[Part]:
-        """Return the log end, then the hard state: a crash between them must not leave a commit index beyond the
-        log."""
+        """Encode this state for the log. The log end comes first, so that no crash leaves a commit index beyond it."""
         end = end_part(group_id, self.last_index, self.last_term)
         return [end, hard_state_part(group_id, self.hard_state, self.last_index)]
 
@@ -59,8 +58,7 @@ _Confirmation = tuple[OnDurable, int]
 
 
 class Wal:
-    """The write-ahead log of all Raft groups of a node. Call `open`, `take_group` for each, then `append` and
-    `flush`."""
+    """The write-ahead log that all Raft groups of a node share, so that one write and one sync serve them all."""
 
     def __init__(self, disk: Disk, path: str, node_id: int, flusher: Flusher, segment_bytes: int) -> None:
         self._disk = disk
@@ -137,7 +135,7 @@ class Wal:
         self._durable_batch = self._batch
 
     def take_group(self, group_id: int) -> RecoveredGroup:
-        """Return what `open` recovered of a group. It is returned only once."""
+        """Return the recovered log, term and vote of a Raft group, and drop them here. Call it before any `append`."""
         record = self._records.pop(group_id, None)
         if record is None:
             record = RecoveredGroup(hard_state_lost=self._unknown_loss)
@@ -150,8 +148,8 @@ class Wal:
         return not self._unknown_loss and not any(state.last_index for state in self._states.values())
 
     def close(self) -> None:
-        """Write what is pending, and note every group's state, so that later damage to the last writes shows.
-        Raises DiskError."""
+        """Flush and close the log. It ends with every group's state, so that recovery can tell corruption of the last
+        writes from a torn tail. Raises DiskError."""
         if self._file is None:
             return
         self._parts.extend(self._state_parts())
@@ -160,8 +158,8 @@ class Wal:
         self._close_files()
 
     def halt(self, error: Exception) -> None:
-        """Stop writing after a failure. A failed sync is marked on disk, so that the next start distrusts the page
-        cache."""
+        """Stop writing after a failure. A failed sync leaves a marker file, so that the next start rewrites the log:
+        the page cache may show data that is not on disk."""
         if isinstance(error, DiskSyncError):
             mark_failed_sync(self._disk, self._path)
         self._parts.clear()
@@ -203,7 +201,7 @@ class Wal:
         self._confirmations.append((on_durable, number))
 
     def note_reset(self, group_id: int, index: int, term: int) -> None:
-        """Record that a group's log now ends at (`index`, `term`): a snapshot replaced it, or the rest is given up."""
+        """Record that a group's log now ends at (`index`, `term`), after a received snapshot or a loss of entries."""
         state = self._states[group_id]
         state.last_index, state.last_term, state.shortened_in = index, term, self._batch + 1
         self._parts.append(end_part(group_id, index, term))
@@ -293,7 +291,7 @@ class Wal:
         self._remove_covered()
 
     def _remove_covered(self) -> None:
-        """Remove the oldest file if nothing needs it, and look again when that is durable. Raises DiskError.
+        """Delete the oldest file if snapshots cover it, and try the next once the deletion is synced. Raises DiskError.
 
         Why one by one: removals that reach the disk out of order would look like a lost file.
         """
@@ -328,7 +326,7 @@ class Wal:
 
     @property
     def durable_batch(self) -> int:
-        """The number of the newest batch that is synced."""
+        """The number of the newest write that is synced. Each `flush` is one write."""
         return self._durable_batch
 
     @property

@@ -1,11 +1,10 @@
 """The file format of Raft's write-ahead log: a sequence of frames, each a header and a payload padded to 8 bytes.
 
-The header has: magic, payload length, batch, durable batch, last index, group, kind, the bytes of this batch that
-follow, the payload's CRC-32C, and its own CRC-32C, so that the group of a damaged payload is still known.
+A *batch* is the frames of one write to the file; batches are numbered without gaps. A header has: magic, payload
+length, its batch, the newest batch that was synced at the time, last index, Raft group, kind, the bytes left in the
+batch, the payload's CRC-32C, and its own CRC-32C, so that the group of a corrupt payload is still known.
 
-A *batch* is all that one append to the file wrote; batches are numbered without gaps. The durable batch is the newest
-one that was synced when the frame was written. A bad frame in a batch that a later frame calls durable is corruption.
-Any other bad frame is a write that a crash cut short.
+A bad frame is corruption if a later frame says that its batch was synced. Otherwise it is a write torn by a crash.
 """
 
 import struct
@@ -21,7 +20,7 @@ SEGMENT: Final = 1
 HARD_STATE: Final = 2
 ENTRIES: Final = 3
 CONTINUED: Final = 4
-"""The kind of the frame that ends a full file. It says that the first batch of the next file is durable."""
+"""The kind of the frame that ends a full log file. It says that the next file exists and its first write is synced."""
 
 ALIGNMENT: Final = 8
 HEADER: Final = struct.Struct("<IIQQQiIQI")
@@ -49,7 +48,7 @@ class WalFormatError(Exception):
 
 
 class Frame(NamedTuple):
-    """A decoded frame of the write-ahead log, with an intact header. `payload` is None if its CRC is wrong."""
+    """A decoded record of the write-ahead log, with an intact header. `payload` is None if its CRC is wrong."""
 
     batch: int
     durable: int
@@ -59,7 +58,6 @@ class Frame(NamedTuple):
     remaining: int
     payload: bytes | None
     end: int
-    """Position after the frame."""
 
 
 class HardStateRecord(NamedTuple):
@@ -70,7 +68,7 @@ class HardStateRecord(NamedTuple):
 
 
 class EntriesRecord(NamedTuple):
-    """The payload of an entries frame, which replaces a group's log from `first_index` on, or truncates it if empty."""
+    """A stored write of Raft entries. It replaces a group's log from `first_index` on, or truncates it if empty."""
 
     first_index: int
     prev_term: int
@@ -80,7 +78,7 @@ class EntriesRecord(NamedTuple):
 
 
 class Part(NamedTuple):
-    """A frame that waits to be written. The header fields of its batch are added by `encode_batch`."""
+    """A record that waits to be written to the write-ahead log. `encode_batch` adds its header."""
 
     group_id: int
     kind: int
@@ -93,7 +91,7 @@ def segment_part(node_id: int, number: int) -> Part:
 
 
 def check_segment(payload: bytes, node_id: int, number: int) -> None:
-    """Raises WalFormatError for a file of another format, node, or place in the sequence."""
+    """Check a log file's first record. Raises WalFormatError if it names another format, node or file number."""
     magic, owner, found = _SEGMENT.unpack(payload)
     if magic != _SEGMENT_MAGIC:
         raise WalFormatError(f"the write-ahead log has an unknown format {magic!r}")
@@ -118,7 +116,7 @@ def decode_hard_state(payload: bytes) -> HardStateRecord:
 def entries_parts(
     group_id: int, first_index: int, prev_term: int, entries: Sequence[Entry], commit: int
 ) -> list[Part]:
-    """Encode entries as one part per run with the same term and kind, which is nearly always a single part."""
+    """Encode Raft entries as write-ahead log records: one per run of the same term and kind, so nearly always one."""
     parts: list[Part] = []
     start = 0
     while start < len(entries):
@@ -158,7 +156,7 @@ def decode_entries(payload: bytes) -> EntriesRecord:
 
 
 def encode_batch(parts: Sequence[Part], batch: int, durable: int) -> list[bytes]:
-    """Encode parts as the buffers of one append to the file."""
+    """Encode records, with their headers, as the buffers of write number `batch`. `durable` is the last synced one."""
     remaining = sum(HEADER_SIZE + _padded(len(part.payload)) for part in parts)
     buffers: list[bytes] = []
     for part in parts:
@@ -173,8 +171,8 @@ def encode_batch(parts: Sequence[Part], batch: int, durable: int) -> list[bytes]
 
 
 def continued(batch: int) -> bytes:
-    """Encode the frame that ends a full file. It announces more of the durable `batch` with which the next file begins,
-    so that recovery notices the loss of that file."""
+    """Encode the record that ends a full log file. It says that write number `batch`, the first of the next file, is
+    synced and follows, so that recovery notices if that file is lost."""
     return _header(0, batch, batch, 0, 0, CONTINUED, 1, b"")
 
 

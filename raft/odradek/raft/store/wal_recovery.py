@@ -1,8 +1,8 @@
 """Rebuilds the Raft groups from the bytes of the write-ahead log, and tells a torn tail from corruption.
 
-A frame that a later frame calls durable is never dropped silently: every group that it may belong to is marked, and
-`core/damage` decides what follows. Files before a gap in the numbering are not read. Each file repeats the state of all
-groups, so only entries can be missing then, and that is detected.
+A bad record that a later one shows to have been synced is never dropped silently: every group that it may belong to is
+marked as having lost data (`core/damage`). Files before a gap in the numbering are not read. Each file repeats the
+term, vote and log end of all groups, so only entries can be missing then, and that is detected.
 """
 
 from collections.abc import Sequence
@@ -34,8 +34,8 @@ class WalSegment:
 
 @dataclass(slots=True)
 class Recovery:
-    """The result of reading the write-ahead log: the groups, and the `segments` to keep, in order. `unknown_loss`: a
-    lost part may have belonged to any group."""
+    """The result of reading the write-ahead log: the Raft groups, and the files to keep (`segments`), in order.
+    `unknown_loss`: data was lost whose group cannot be determined."""
 
     groups: dict[int, RecoveredGroup] = field(default_factory=dict)
     segments: list[WalSegment] = field(default_factory=list)
@@ -46,15 +46,15 @@ class Recovery:
 
 @dataclass(slots=True)
 class _Problem:
-    """A missing or damaged frame of `batch`. `frame` is set if its header is intact."""
+    """A missing or corrupt record in write number `batch` of the log. `frame` is set if its header is intact."""
 
     batch: int
     frame: Frame | None
 
 
 class _Scan:
-    """Replays the files of the write-ahead log, one whole batch at a time. After the first problem it holds back all
-    frames, until it is clear which were durable."""
+    """Replays the files of the write-ahead log, one complete write at a time. After the first bad record it buffers the
+    rest, because only later records show whether that is a torn tail or corruption."""
 
     def __init__(self, recovery: Recovery, node_id: int, durable: int) -> None:
         self._recovery = recovery
@@ -95,8 +95,8 @@ class _Scan:
         self._waiting.append((segment, position, _Problem(batch, frame)))
 
     def _forgive_end(self, first: Frame) -> None:
-        """Ignore a damaged end of the previous file if no batch is missing before this file's `first` frame. Only the
-        CONTINUED frame was being written there."""
+        """Ignore garbage at the end of the previous file if no write is missing before this file's `first` record. The
+        garbage can then only be a torn end-of-file marker (CONTINUED)."""
         last = self._waiting[-1][2] if self._waiting else None
         if isinstance(last, _Problem) and last.frame is None and last.batch == first.batch:
             self._waiting.pop()
@@ -114,7 +114,7 @@ class _Scan:
         self._waiting.clear()
 
     def finish(self) -> None:
-        """Cut at the first batch that is incomplete and was never durable: nothing in it was acknowledged."""
+        """End the replay. Drop all from the first torn write that was never synced, and so never acknowledged."""
         cut: int | None = None
         if self._waiting:
             segment, _, last = self._waiting[-1]

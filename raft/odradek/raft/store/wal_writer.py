@@ -18,12 +18,11 @@ from odradek.storage.disk.writability import SYNC_MS_MAX
 logger = logging.getLogger(__name__)
 
 _SYNC_S_MAX: Final = SYNC_MS_MAX // 1000
-"""Counted in checks of one second, so that a process that was paused does not take its disk for one that hangs."""
+"""How long a sync may take. It is counted in timer ticks, so that a paused process is not mistaken for a hung disk."""
 
 
 class WalWriter:
-    """Writes the write-ahead log, retries while the disk is full, and calls `on_writable` when `is_writable`
-    changes."""
+    """Flushes the write-ahead log, retries while the disk is full, and reports whether the disk accepts writes."""
 
     def __init__(
         self,

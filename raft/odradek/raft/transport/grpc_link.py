@@ -1,10 +1,9 @@
 """The outgoing gRPC connection to one Raft peer: connects, makes the handshake, and writes the queued messages.
 
-The link reconnects with a growing back-off, and at once when the peer shows that it is alive. A write takes all queued
-messages up to a limit, so a busy stream makes larger writes and not more of them. Requests share the connection of the
-stream, so both notice a break at once. Messages that were queued when a stream broke are dropped, because the peer may
-be another process by then. Each attempt has its own channel: gRPC's channels share one back-off per address within the
-process, and cannot be told to stop waiting.
+The link reconnects with a growing back-off, and at once when the peer connects to this node. One write combines all
+queued messages up to a limit. Forwarded Kafka requests use the same connection, so they notice a break at once too.
+Messages that were queued when a stream broke are dropped, because the peer may be another process by then. Each attempt
+has its own gRPC channel: otherwise gRPC shares one back-off per address in the process, which cannot be cut short.
 """
 
 import asyncio
@@ -44,8 +43,8 @@ times."""
 
 
 class _LinkBrokenError(Exception):
-    """A stream to a peer ended or could not be opened. `is_refusal`: the peer refuses this node; `is_given_up`: for
-    good."""
+    """A stream to a peer ended or could not be opened. `is_refusal`: the peer rejected this node. `is_given_up`: it did
+    so permanently, because the cluster continued without this node."""
 
     def __init__(self, reason: str, is_refusal: bool = False, is_given_up: bool = False) -> None:
         super().__init__(reason)
@@ -54,7 +53,7 @@ class _LinkBrokenError(Exception):
 
 
 class PeerLink:
-    """Keeps one stream to a Raft peer open, and sends messages and requests on it. Each `on_up` has one `on_down`."""
+    """Keeps a gRPC stream to one Raft peer open, sends messages on it, and reports each connect and disconnect."""
 
     def __init__(
         self,
@@ -91,7 +90,7 @@ class PeerLink:
 
     @property
     def address(self) -> Address:
-        """Where the peer answers, or is dialled."""
+        """The address at which the peer is connected, or else the one that is being tried."""
         return self.addresses.current
 
     @property
@@ -109,7 +108,7 @@ class PeerLink:
         self._task = self._loop.create_task(self._run(), name=f"raft-link-{self.peer}")
 
     def take_down(self) -> None:
-        """Mark the link as down, drop the queued messages and call `on_down`, if it was up."""
+        """If the link is up, mark it as down, drop the queued messages and report the disconnect."""
         if self.is_up:
             self._channel = None
             self._queue.clear()
@@ -142,7 +141,7 @@ class PeerLink:
         self._work.set()
 
     async def ask(self, frame: bytes, timeout_ms: int) -> bytes:
-        """Send one request and return the response. Raises as `GrpcTransport.ask`."""
+        """Send a Kafka request to the peer and return the response. Raises NotAskedError if it surely had no effect."""
         host, port = self.address
         channel = self._channel
         if channel is None:
@@ -209,7 +208,7 @@ class PeerLink:
                 self.addresses.on_failure()
             if broken.is_given_up:
                 self._on_given_up(str(broken))
-            # Configurations change slowly.
+            # A refusal lasts until an operator changes a setting, so retry it slowly.
             is_slow = broken.is_refusal and not self._was_up
             await self._pause(self._limits.retry_max_ms if is_slow else self._limits.retry_ms(failures))
 
@@ -243,8 +242,8 @@ class PeerLink:
     # -- one stream
 
     async def _attempt(self) -> _LinkBrokenError:
-        """Run one stream, and return why it ended. A bug costs only this stream. The reason is returned and not raised,
-        because nobody would retrieve the exception if the link is stopped at that moment."""
+        """Connect to the peer, send until the stream ends, and return why it ended. Even a bug ends only this stream.
+        The error is not raised, because nobody would retrieve it if the link is stopped at that moment."""
         try:
             async with self._relay.proxy_to(self.address) if self._relay else nullcontext() as proxy:
                 return await self._run_stream(proxy)
@@ -258,7 +257,7 @@ class PeerLink:
             return _LinkBrokenError(repr(error))
 
     async def _run_stream(self, proxy: tuple[str, str] | None) -> _LinkBrokenError:
-        """Returns why a stream that was up ended; raises _LinkBrokenError when there was none."""
+        """Connect and send until the stream breaks, and return why. Raises _LinkBrokenError if it cannot connect."""
         way: list[tuple[str, Any]]
         if proxy is None:  # the environment's HTTP proxy is not meant for the other nodes
             target, way = _target(self.address), [("grpc.enable_http_proxy", 0)]
@@ -294,7 +293,7 @@ class PeerLink:
         if response.node_id != self.peer:
             raise _LinkBrokenError(f"node {response.node_id} answers there", is_refusal=True)
         if response.history != handshake.history and not handshake.is_blank:
-            # An earlier release, which does not know histories.
+            # The peer runs an earlier release, which does not compare the lineage of logs.
             raise _LinkBrokenError(given_up(self.peer), is_refusal=True)
         return response
 
@@ -318,8 +317,8 @@ class PeerLink:
     async def _write_all(self, call: Any) -> _LinkBrokenError:
         """Write the queued messages until the stream breaks, and return the reason.
 
-        The peer needs several turns of its event loop for each batch, and gRPC's flow control counts only bytes. So at
-        most two receipts are outstanding, and a busy peer gets fewer and larger batches.
+        Each batch costs the peer several turns of its event loop, but gRPC's flow control counts only bytes. So the
+        peer acknowledges every few batches, and sending pauses when two acknowledgements are due: batches then grow.
         """
         call.add_done_callback(lambda _: self._work.set())
         queue, work, write_bytes_max = self._queue, self._work, self._limits.write_bytes_max
@@ -354,7 +353,7 @@ class PeerLink:
         return int(self._loop.time() * 1000)
 
 
-#: What the gRPC library says of a connection, and what that means. All other texts are sentences of the peer.
+#: Patterns in gRPC's own error texts, and plain words for each. Any other text comes from the peer.
 _LIBRARY_TEXTS: Final = (
     ("Connection refused", "connection refused"),
     ("DNS resolution failed", "the name of its host cannot be resolved"),

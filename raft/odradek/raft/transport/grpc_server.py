@@ -1,7 +1,7 @@
 """The gRPC server for the Raft streams and requests of other nodes (`proto/odradek/proto/v1/raft.proto`).
 
-A node has one incoming stream, its newest. No batch is delivered before the handshake is accepted, or after the stream
-was ended. The sender of every message is the node that made the handshake.
+Only the newest incoming stream of each peer stays open. No messages are delivered before the handshake is accepted, or
+after the stream was ended. The sender of every message is taken to be the node that made the handshake.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ class _IncomingStream:
 
 
 class RaftServer:
-    """Accepts the Raft streams and requests of peers, and passes their handshakes, batches and frames to callbacks."""
+    """Accepts the gRPC calls of Raft peers, and passes their handshakes, messages and Kafka requests to callbacks."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class RaftServer:
         self._server: grpc.aio.Server | None = None
 
     async def start(self, host: str, port: int) -> int:
-        """Listen. Returns the port, which is another one only if `port` is 0. Raises OSError."""
+        """Start listening, and return the bound port, which the system chooses if `port` is 0. Raises OSError."""
         server = grpc.aio.server(
             options=_options(self._limits), maximum_concurrent_rpcs=self._limits.calls_max
         )
@@ -85,18 +85,17 @@ class RaftServer:
         return bound
 
     async def stop(self) -> None:
-        """Close every stream, and the port."""
         server, self._server = self._server, None
         if server is not None:
             await server.stop(None)
 
     def end_stream(self, node_id: int, sentence: str) -> None:
-        """End the stream of this node, if there is one."""
+        """Close the incoming stream of the peer with this node id, if there is one."""
         if (stream := self._streams.pop(node_id, None)) is not None:
             stream.end(sentence)
 
     def incarnation_of(self, node_id: int) -> int | None:
-        """Return the incarnation of the process whose stream is open for this node id, if any."""
+        """Return the random id of the peer process that has a stream open under this node id, if any."""
         stream = self._streams.get(node_id)
         return stream.incarnation if stream is not None else None
 

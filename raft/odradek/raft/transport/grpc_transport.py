@@ -1,9 +1,9 @@
 """Raft's transport between processes: a gRPC stream to each peer, and a server for the peers' streams and requests.
 
-`send` neither blocks nor raises. Each `on_peer_found` is followed by one `on_peer_lost`, in the turn of the event loop
-that learns of the break. A refused handshake is logged once per reason on each side and retried, because settings are
-corrected while nodes run. gRPC is imported only by `start` (0.1 s and 13 MB). It has a thread of its own, so the
-transport works on uvloop and asyncio's loops, but not in virtual time.
+Sending neither blocks nor raises. A broken connection is reported once, in the turn of the event loop that notices it.
+A refused handshake is logged once per reason on each side and retried, because settings are corrected while nodes run.
+gRPC is imported only at the start (0.1 s and 13 MB). It has a thread of its own, so the transport works on uvloop and
+asyncio's loops, but not with the simulation's virtual clock.
 """
 
 import asyncio
@@ -38,11 +38,11 @@ async def _serve_nothing(_: bytes) -> bytes:
 
 
 class GrpcTransport:
-    """Sends Raft messages and requests to the other controllers over gRPC, and receives theirs.
+    """Sends Raft messages and forwarded Kafka requests to the other controllers over gRPC, and receives theirs.
 
-    `cluster_id` is called at every handshake, and may return "" until the cluster is founded. If `peers` has this node
-    itself, the peers are told that address. `on_batch` gets a peer's messages in order. `on_ask` returns the response
-    to a peer's request, or raises ValueError. `on_peer_found` and `on_peer_lost` report whether a peer is reachable.
+    `cluster_id` returns "" while the cluster has no id yet. This node's own entry in `peers`, if any, is the address
+    that it announces. The callback `on_batch` gets a peer's Raft messages in order, and `on_ask` answers a Kafka
+    request or raises ValueError. `on_peer_found` and `on_peer_lost` report when a peer connects and disconnects.
     """
 
     def __init__(
@@ -67,11 +67,11 @@ class GrpcTransport:
         self._on_peer_found = on_peer_found
         self._on_ask = on_ask
         self.history = History()
-        """The cluster history of this node's log. It may be set until `start`."""
+        """The lineage of this node's Raft log, which handshakes compare. It may be set until `start`."""
         self.former_peers: Mapping[int, Address] = {}
-        """Where peers listened before the setting changed, as a second try; may be set until `start`."""
+        """The peers' addresses in the previous `controller.quorum.voters`, tried as a fallback. Set before `start`."""
         self.relay: Relay | None = None
-        """Carries the connections if the port is shared. It may be set until `start`."""
+        """Tunnels the connections if Raft shares its port with a Kafka listener. It may be set until `start`."""
         self._handshake = Handshake(node_id, self._peers)
         self._links: dict[int, PeerLink] = {}
         self._server: RaftServer | None = None
@@ -108,7 +108,7 @@ class GrpcTransport:
         self._adjust()
 
     def address_of(self, peer: int) -> Address | None:
-        """Where a peer answered last, or should listen; None for a node that is no peer."""
+        """Return the address at which a peer last answered, or else its configured one. None for an unknown node."""
         link = self._links.get(peer)
         return self._peers.get(peer) if link is None else link.addresses.answered
 
@@ -118,7 +118,7 @@ class GrpcTransport:
             link.send(batch)
 
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
-        """Send one request to a peer, and return its response.
+        """Send a Kafka request to another controller, and return its response.
 
         Raises NotAskedError if nothing was done, and CannotBeAskedError if the peer has an earlier release.
         ConnectionError and TimeoutError leave open whether the request was carried out.
@@ -184,7 +184,7 @@ class GrpcTransport:
         self.history.give_up(reason)
 
     def on_handshake(self, handshake: HandshakeRequest, caller: str) -> HandshakeResponse | HandshakeRefusal:
-        """Accept or refuse the handshake of another node. `caller` is gRPC's name for its end of the connection."""
+        """Accept or refuse the handshake of another node. `caller` is that node's address as gRPC reports it."""
         source, objection = self.relay.caller(caller) if self.relay else (caller, "")
         cluster_id, history = self._cluster_id(), self.history
         refusal = (
@@ -235,7 +235,7 @@ class GrpcTransport:
                 link.start()
 
     def _repeat_handshakes(self) -> None:
-        """Reconnect to all peers, because this node has adopted another history, which some may not share."""
+        """Reconnect to all peers, because this node's empty log has adopted a peer's lineage, which others may lack."""
         if self._server is not None:
             for peer in self._server.sources:
                 self._server.end_stream(
@@ -250,7 +250,7 @@ class GrpcTransport:
         task.add_done_callback(self._tasks.discard)
 
     def _log_refusal(self, refusal: HandshakeRefusal, node_id: int, source: str) -> None:
-        """Log a refused handshake once per node and reason. The memory is bounded, because callers may claim any id."""
+        """Log a refused handshake once per node and reason. Few are remembered, because a caller may claim any id."""
         if refusal.is_passing or self._refused.get(node_id) == refusal.sentence:
             return
         self._refused[node_id] = refusal.sentence

@@ -1,12 +1,12 @@
-"""The handshake of Raft connections: checks protocol version, cluster id, node id and history.
+"""The handshake of Raft connections: checks the protocol version, cluster id, node id and lineage of the log.
 
-Two nodes with different cluster ids never exchange a batch, nor do two whose logs have different histories. A node
-without a cluster id joins only nodes that it reaches by its own setting.
+Nodes exchange no Raft messages if their cluster ids differ, or their logs diverged through `--force-voters`. A node
+without a cluster id yet accepts a cluster's member only after it has reached that member at its configured address.
 
 Of two running processes with one node id, only the one at the configured address is accepted. Each process draws a
-random incarnation at its start, and this node knows the one behind its own outgoing stream. A handshake with another
-incarnation comes from a restarted node or from an impostor. It is refused once, and the address is dialled again. The
-process that answers there is the node, and the other one is refused for good.
+random id (its *incarnation*) at its start, and this node learns that of a peer when it connects to it. A caller with
+another incarnation is a restarted node or an impostor. It is refused once, and the address is dialled again. The
+process that answers there is the real node, and the other one is refused permanently.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,24 +19,23 @@ from odradek.raft.ports import Address
 PROTOCOL_VERSION: Final = 1
 _ID_CHARACTERS: Final = 16
 _ALONE: Final = "g"
-"""The prefix of the history id of a cluster that a single node founded. Other ids are hexadecimal."""
+"""The prefix of the lineage id that a single node draws when it starts a new cluster. Other ids are hexadecimal."""
 SUSPECTS_MAX: Final = 16
-"""How many suspects, and how many impostors, are remembered per node. The oldest is forgotten first."""
+"""How many processes with a possibly or surely duplicate node id are remembered per peer. The oldest is dropped."""
 
 
 @dataclass(slots=True)
 class History:
-    """Identifies the lineage of a node's Raft log. One cluster id has several after `--force-voters`, or if nodes
-    founded clusters separately.
+    """Identifies the lineage of a node's Raft log, to keep apart logs that diverged under one cluster id.
 
-    `ids` concatenates ids of equal length, oldest first: one if a single node founded the cluster, and one for each
-    time that a node continued without other members. A history invalidates the logs of those that are its prefix.
-    `store` makes new ids durable, and `give_up` stops Raft on this node with a reason.
+    `ids` is a chain of random ids of equal length, oldest first. One is added when a single node starts a new cluster,
+    and one at each `--force-voters`. A node whose chain is a prefix of a peer's was left behind, and may not rejoin.
+    The callback `store` writes a new chain to disk, and `give_up` stops Raft on a node that was left behind.
     """
 
     ids: str = ""
     is_blank: Callable[[], bool] = lambda: False
-    """Whether the log has no entry yet: such a node joins any history."""
+    """Whether the log has no entry yet. Such a node may adopt the lineage of any peer."""
     store: Callable[[str], None] = lambda ids: None
     give_up: Callable[[str], None] = lambda reason: None
 
@@ -48,7 +47,7 @@ class History:
 @dataclass(frozen=True, slots=True)
 class HandshakeRequest:
     """Opens a Raft connection: identifies the caller, and names the node `to` that it expects. `cluster_id` is empty
-    before the cluster is founded. `host` and `port` are where the caller listens; an earlier release sends neither."""
+    while there is none yet. `host` and `port` are where the caller listens; an earlier release sends neither."""
 
     protocol_version: int
     cluster_id: str
@@ -88,8 +87,8 @@ class HandshakeRefusal:
 
 @dataclass(slots=True)
 class _Peer:
-    """The incarnations seen for one peer's node id. `linked` is the one behind the open outgoing stream, and the dicts
-    serve as ordered sets."""
+    """The processes that have claimed one peer's node id, each by its random id. `linked` answers at the peer's
+    address, `suspects` wait for that to be checked again, and `impostors` failed the check."""
 
     address: Address
     linked: int | None = None
@@ -127,7 +126,7 @@ class Handshake:
         return refusal or self._check_incarnation(caller) or self._check_reachable(caller, cluster_id)
 
     def on_link_up(self, node_id: int, incarnation: int) -> None:
-        """Note which incarnation answers at a peer's address. Other incarnations that claimed its id are impostors."""
+        """Note which process answers at a peer's address. Any other that claimed the node id is refused from now on."""
         peer = self._peers.get(node_id)
         if peer is None:
             return
@@ -139,13 +138,13 @@ class Handshake:
         peer.suspects.clear()
 
     def on_link_down(self, node_id: int) -> None:
-        """Forget which incarnation is at a peer's address, because the stream to it broke."""
+        """Forget which process answers at a peer's address, because the stream to it broke."""
         if node_id in self._peers:
             self._peers[node_id].linked = None
 
     def is_heard(self, node_id: int, incarnation: int) -> bool:
-        """Whether an incoming stream may stay open. If another process answers at the peer's address, it is refused for
-        good."""
+        """Whether the incoming stream of the process with this random id (`incarnation`) may stay open. If a different
+        process answers at the node's address, the stream's process is refused permanently."""
         peer = self._peers.get(node_id)
         if peer is None:
             return False
@@ -192,8 +191,8 @@ class Handshake:
         return HandshakeRefusal(sentence, is_passing=True, redial=redial)
 
     def _check_reachable(self, caller: HandshakeRequest, cluster_id: str) -> HandshakeRefusal | None:
-        """Refuse a caller that this node, still without a cluster, has not reached itself. The caller may be looking
-        for a member of its cluster that had this address before."""
+        """While this node has no cluster id, refuse a cluster's member that it has not itself connected to. The caller
+        may be looking for a former member that had this address."""
         peer = self._peers[caller.node_id]
         if cluster_id or not caller.cluster_id or peer.linked == caller.incarnation:
             return None
@@ -224,12 +223,12 @@ class Handshake:
 
 
 def founded_alone(random: Random) -> str:
-    """Return a random history id for a cluster that a single node founds."""
+    """Return a random id for the lineage of the Raft log of a new cluster that a single node starts."""
     return f"{_ALONE}{random.randrange(0, 1 << 60):015x}"
 
 
 def _founding(ids: str) -> str:
-    """Return the founding id of a history; empty if several nodes, or an earlier release, founded the cluster."""
+    """Return the id that a single node drew when it started this cluster; empty if it began in another way."""
     return ids[:_ID_CHARACTERS] if ids.startswith(_ALONE) else ""
 
 

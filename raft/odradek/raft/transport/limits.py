@@ -6,8 +6,8 @@ from typing import Final
 from odradek.raft.core.config import MIB
 
 WANTS_RECEIPTS: Final = ("odradek-receipts", "1")
-"""The gRPC metadata that asks for flow control: an empty response after the handshake, and after every
-BATCHES_PER_RECEIPT batches. A server of an earlier release sends none."""
+"""The gRPC metadata with which a sender asks for acknowledgements, for flow control. The server then sends an empty one
+after the handshake and after every BATCHES_PER_RECEIPT batches. An earlier release sends none."""
 BATCHES_PER_RECEIPT: Final = 4
 
 
@@ -22,7 +22,7 @@ class TransportLimits:
     write_bytes_max: int = 1 * MIB
     """Queued messages are combined into writes up to this size. A larger message is sent alone."""
     queue_bytes_max: int = 32 * MIB
-    """This limit and the next apply to the send queue of each peer."""
+    """The most bytes in the send queue of each peer."""
     queue_messages_max: int = 8192
     queue_age_ms_max: int = 500
     """A message that waited longer for a connection is dropped: after an election timeout nobody needs it."""
@@ -43,5 +43,5 @@ class TransportLimits:
             raise ValueError("write_bytes_max <= message_bytes_max <= queue_bytes_max does not hold")
 
     def retry_ms(self, failures: int) -> int:
-        """The pause after the `failures`-th failure in a row, from 1."""
+        """Return the back-off before the next connection attempt, after this many failures in a row (at least 1)."""
         return min(self.retry_first_ms << min(failures - 1, 16), self.retry_max_ms)

@@ -22,7 +22,7 @@ from odradek.raft.ports import Batch
 from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse
 
 MESSAGE_BYTES_MAX: Final = 128
-"""An upper bound for the encoded size of a message, without the variable-length values that `weigh` adds."""
+"""An upper bound for the encoded size of a Raft message, not counting its entries and other variable-length values."""
 _ITEM_BYTES_MAX: Final = 48
 """An upper bound for the encoded overhead of an item of a repeated field, or of a nested structure."""
 _ENVELOPE: Final = ("sender", "to")
@@ -46,7 +46,6 @@ class _Kind(NamedTuple):
 
 
 def encode_batch(batch: Batch) -> bytes:
-    """The ExchangeRequest that carries `batch`."""
     request = raft_pb2.ExchangeRequest()
     add = request.batch.messages.add
     for group_id, message in batch:
@@ -56,10 +55,8 @@ def encode_batch(batch: Batch) -> bytes:
 
 
 def decode_batch(data: bytes, sender: int, to: int) -> list[tuple[int, Message]]:
-    """The messages in an ExchangeRequest from node `sender`. Kinds that a newer sender knows are left out.
-
-    Raises MalformedBatchError.
-    """
+    """Decode a batch of Raft messages from node `sender`. Message types of a later release are skipped. Raises
+    MalformedBatchError."""
     try:
         request = raft_pb2.ExchangeRequest.FromString(data)
     except DecodeError as error:
@@ -83,7 +80,6 @@ def weigh(message: Message) -> int:
 
 
 def encode_handshake(handshake: HandshakeRequest) -> bytes:
-    """The first ExchangeRequest of a stream."""
     return raft_pb2.ExchangeRequest(handshake=_to_proto(handshake)).SerializeToString()
 
 
@@ -99,7 +95,7 @@ def decode_handshake(data: bytes) -> HandshakeRequest:
 
 
 def encode_ask(handshake: HandshakeRequest, frame: bytes) -> bytes:
-    """The AskRequest that carries `frame`."""
+    """Encode the gRPC message that forwards a Kafka request to a peer, with this node's handshake."""
     return raft_pb2.AskRequest(handshake=_to_proto(handshake), frame=frame).SerializeToString()
 
 
@@ -113,7 +109,7 @@ def decode_ask(data: bytes) -> tuple[HandshakeRequest, bytes]:
 
 
 def encode_answer(frame: bytes) -> bytes:
-    """The AskResponse that carries `frame`."""
+    """Encode the gRPC message that returns a Kafka response to a peer."""
     return raft_pb2.AskResponse(frame=frame).SerializeToString()
 
 
@@ -201,11 +197,11 @@ class _CodecSource:
         return lines
 
     def reading(self, cls: type, body: str, omit: Sequence[str] = ()) -> list[str]:
-        """An expression for each argument of the constructor."""
+        """Return the source expressions that read each constructor argument from a protobuf message."""
         return [self._reading_field(kind, body, name) for name, kind in _fields(cls, omit)]
 
     def weighing(self, cls: type, value: str, omit: Sequence[str] = ()) -> list[str]:
-        """Return the terms of the size bound, except for what `MESSAGE_BYTES_MAX` and `_ITEM_BYTES_MAX` cover."""
+        """Return the source expressions whose sum bounds the size of a message's variable-length values."""
         terms = []
         for name, kind in _fields(cls, omit):
             terms += self._weighing_field(kind, f"{value}.{name}")
@@ -260,7 +256,7 @@ class _CodecSource:
 
 
 def _fields(cls: type, omit: Sequence[str] = ()) -> list[tuple[str, Any]]:
-    """Names and types in the order of the constructor's arguments, once they are known to agree with the schema."""
+    """Return a class's field names and types in constructor order, after checking them against the protobuf schema."""
     ordered = [field.name for field in fields(cls)] if is_dataclass(cls) else getattr(cls, "_fields", ())
     names = [name for name in ordered if name not in omit]
     counterpart = getattr(raft_pb2, cls.__name__, None)

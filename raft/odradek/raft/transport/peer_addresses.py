@@ -1,8 +1,8 @@
 """Chooses the address at which to dial a Raft peer: the configured one, the one that it announces, or its former one.
 
 While an address changes, nodes have different `controller.quorum.voters`, so the first address at which the peer
-answers counts. An announced address is only tried: the handshake there shows who answers. After `start_over` the
-configured address comes first, because it tells a node from an impostor (`handshake`).
+answers is used. The handshake there shows whether it really is the peer. When two processes claim one node id, the
+configured address is tried first, because the process there is the real node.
 """
 
 from ipaddress import ip_address
@@ -11,7 +11,7 @@ from odradek.raft.ports import Address
 
 
 class PeerAddresses:
-    """Rotates through the possible addresses of one peer. `former` is its address before the setting changed."""
+    """Rotates through the possible addresses of one peer. `former` is from the previous `controller.quorum.voters`."""
 
     def __init__(self, configured: Address, former: Address | None = None) -> None:
         self.configured = configured
@@ -21,7 +21,6 @@ class PeerAddresses:
         self.current = configured
         """The address to dial next or, while the peer is connected, the one where it answered."""
         self.answered = configured
-        """Where the peer answered last."""
 
     def on_answer(self) -> None:
         self.answered = self.current
@@ -51,7 +50,7 @@ class PeerAddresses:
 
 
 def is_useless(host: str, configured: str) -> bool:
-    """Whether an announced host cannot reach a peer: it is empty, a wildcard, or loopback on another machine."""
+    """Whether the host that a peer announces is unusable: empty, a wildcard, or loopback for a remote peer."""
     return not host or _is_unspecified(host) or (_is_loopback(host) and not _is_loopback(configured))
 
 

@@ -59,7 +59,6 @@ class SendQueue(Generic[T]):
         return taken
 
     def drop_older(self, since_ms: int) -> None:
-        """Drop the items that were queued before `since_ms`."""
         while self._waiting and self._waiting[0].since_ms < since_ms:
             self._drop_first()
 
