@@ -43,7 +43,7 @@ class BrokerAddresses:
 
     @property
     def controller_id(self) -> int:
-        """The id that clients are given as the controller: a live broker, which forwards to it; -1 if there is none."""
+        """The controller id for Metadata responses: a live broker, which forwards to the real one, or -1."""
         image = self._image()
         own = image.brokers.get(self._node_id)
         if own is not None and not own.fenced:

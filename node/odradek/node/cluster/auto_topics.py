@@ -56,13 +56,13 @@ class AutoTopicCreation:
 
     async def _create(self, context: RequestContext, names: list[str]) -> None:
         topic = CreateTopicsRequest.CreatableTopic
-        # As in Kafka, the broker's own settings count before the controller's.
+        # As in Kafka, the broker's own settings take precedence over the controller's.
         config = self._config()
         partitions = config.num_partitions if config.is_set("num.partitions") else -1
         replicas = config.default_replication_factor if config.is_set("default.replication.factor") else -1
         topics = [topic(name=name, num_partitions=partitions, replication_factor=replicas) for name in names]
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
-        context = replace(context, liveness=None)  # the client has its response, and need not stay
+        context = replace(context, liveness=None)  # the client may disconnect meanwhile
         try:
             response = await self._router.attempt(context, request, after(TIMEOUT_MS / 1000))
             for result in response.topics:

@@ -1,8 +1,8 @@
-"""Raises the data format of an upgraded cluster when it is first needed.
+"""Raises the data format of an upgraded cluster (the feature `odradek.data.version`) when it is first needed.
 
-Transactions and compacted logs need format 3, the tables of the metadata format 4, and cheap changes among many ACLs
-format 6. An earlier release can read none of them. So the level of `odradek.data.version` rises first, which the
-controller permits only if all nodes support it. Until then each node can go back to the earlier release.
+Transactions and compaction need level 3; ACLs, users, tokens and quotas level 4; and incremental ACL changes level 6.
+An earlier release cannot read such data. So the level is raised before any is written, which the controller permits
+only if all nodes support it. Until then each node can go back to the earlier release.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _RETRY_S: Final = 1.0
 _TRANSACTIONS: Final = 3
 TABLES_LEVEL: Final = 4
 _FEW_ACLS: Final = 100
-"""Rewriting up to so many ACLs at each change is cheap, and no reason to rule out a downgrade."""
+"""Up to this many ACLs on one resource are cheap to rewrite at each change, so the data format is not raised."""
 
 log = logging.getLogger(__name__)
 
@@ -47,20 +47,19 @@ class DataFormatUpgrade:
         self._refusals = RateLimitedLog(log)
 
     def require(self) -> bool:
-        """Return whether transactions and compacted logs may be written. If not, ask for the upgrade: call again
-        later."""
+        """Whether the data format allows transactions and compaction. If not, start its upgrade in the background."""
         if self._level < _TRANSACTIONS:
             self._start_raising(TABLES_LEVEL, "transactions and compaction wait")
         return self._level >= _TRANSACTIONS
 
     async def require_tables(self) -> None:
-        """Returns when rows of `metadata/tables` may be written. Raises `ControllerError`."""
+        """Raise the data format if it cannot store ACLs, users, tokens and quotas yet. Raises ControllerError."""
         if self._level < TABLES_LEVEL and (refusal := await self._ask(TABLES_LEVEL)) is not None:
             message = f"this change needs data format {TABLES_LEVEL}, which all nodes must support: {refusal}"
             raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
 
     def on_acls_changed(self, patterns: Iterable[AclPattern]) -> None:
-        """Ask for the format with incremental ACL changes, if one of these resource patterns has many ACLs."""
+        """Have the controller raise the data format to incremental ACL records, if a changed resource has many ACLs."""
         if self._level < ACL_CHANGES_LEVEL:
             rows = filter(None, map(self._image().acls.get, set(patterns)))
             if any(sum(map(len, row.values())) > _FEW_ACLS for row in rows):

@@ -1,6 +1,6 @@
 """Tells the controller in which log directory each replica of this broker is (AssignReplicasToDirs, KIP-858).
 
-The controller needs that to know which replicas a failed directory takes with it.
+The controller needs that to know which replicas go offline when a directory fails.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 
 
 class DirectoryReports:
-    """Sends AssignReplicasToDirs until the controller accepts it, or knows no such replica. The last report wins."""
+    """Tells the controller the log directories of replicas (AssignReplicasToDirs), and retries failed requests."""
 
     def __init__(self, broker_id: int, broker_epoch: Callable[[], int], router: Router) -> None:
         self._broker_id = broker_id

@@ -2,12 +2,12 @@
 
 A paused or partitioned broker may be fenced without knowing it, while others lead its partitions. So it appends
 nothing, and acknowledges nothing that only its own disk has, unless a heartbeat that it *sent* less than
-`broker.session.timeout.ms` ago was confirmed. Each heartbeat carries the lease's length, and the controller waits at
-least that long from its arrival before others lead. So nodes may have different settings (`controller/sessions`).
+`broker.session.timeout.ms` ago was confirmed. Each heartbeat carries that timeout, and the controller waits at least so
+long from its arrival before it elects other leaders. So nodes may have different settings (`controller/sessions`).
 
-Time that the machine does not see is not counted: with KVM's clock, a paused virtual machine may acknowledge for the
-rest of its lease when it resumes. That affects only acks=1, because the other in-sync replicas follow another leader by
-then. Source: leases (Gray and Cheriton, 1989); only the drift of two clocks over one session matters.
+Limit: KVM's clock stops while a virtual machine is paused, so the broker may acknowledge for the rest of its lease when
+it resumes. That affects only acks=1, because the other in-sync replicas follow another leader by then. Source: leases
+(Gray and Cheriton, 1989). Clocks need not agree; only their drift during one timeout matters.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from collections.abc import Callable
 
 
 class Lease:
-    """Says whether this broker may still accept writes. `now_ms` is monotonic, and runs on during a pause or
-    suspend."""
+    """Tracks until when this broker may accept writes, which is a session timeout after its last confirmed heartbeat.
+    The clock `now_ms` must be monotonic, and keep running while the process is paused or suspended."""
 
     __slots__ = ("_held_until_ms", "_now_ms", "is_alone", "length_ms", "on_renewed")
 

@@ -1,7 +1,7 @@
 """A broker's side of its cluster membership: registration, heartbeats, unfencing and controlled shutdown.
 
-A fenced broker sends heartbeats often, so that it serves soon. An unfenced one sends them at its interval, and often
-again while no controller answers, because the next one needs them. Source: KIP-631, Kafka's BrokerLifecycleManager.
+A fenced broker sends heartbeats rapidly, to be unfenced soon. An unfenced one sends them at its interval, and rapidly
+while no controller answers, to reach a new active one at once. Source: KIP-631, Kafka's BrokerLifecycleManager.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class BrokerHealth(NamedTuple):
     """The problems that a broker reports in its heartbeats, so that other brokers lead its partitions.
 
     `offline` and `unwritable` are the ids of log directories that failed, or accept no writes for now.
-    `is_metadata_stale`: this node cannot follow the metadata, and would not learn that it lost a leadership.
+    `is_metadata_stale`: this node cannot apply new metadata, so it might miss that it no longer leads a partition.
     """
 
     offline: list[bytes]
@@ -51,10 +51,7 @@ class BrokerHealth(NamedTuple):
 
 
 class BrokerLifecycle:
-    """Registers this broker with the active controller, and sends its heartbeats, which renew the lease.
-
-    Call `register`, then `begin` once the registration is in the local image, await `serving`, and `leave` at the end.
-    """
+    """Registers this broker with the active controller, and sends the heartbeats that let it keep accepting writes."""
 
     def __init__(
         self,
@@ -132,12 +129,10 @@ class BrokerLifecycle:
             await asyncio.sleep(_RETRY_MS / 1000)
 
     def begin(self) -> None:
-        """Send heartbeats from now on."""
         self._task = self._task or asyncio.get_running_loop().create_task(self._beat())
 
     def resume(self, broker_epoch: int) -> None:
-        """Start the heartbeats of a broker that is registered and serves already, in place of `register` and
-        `begin`."""
+        """Start the heartbeats of a broker that is already registered and unfenced: a lone node that another joins."""
         self.broker_epoch = self._registration.previous_broker_epoch = broker_epoch
         self._serving.set()
         self.begin()
@@ -147,12 +142,11 @@ class BrokerLifecycle:
         await self._serving.wait()
 
     def heartbeat_now(self) -> None:
-        """Send a heartbeat without waiting for the interval: the controller changed, or a log directory failed or is
-        full."""
+        """Send the next heartbeat at once, for example because the controller changed or a log directory failed."""
         self._heartbeat_now.set()
 
     async def leave(self, timeout_ms: int) -> bool:
-        """Ask for a controlled shutdown, so that other brokers lead. Return False if it is not confirmed in time."""
+        """Ask the controller for a controlled shutdown of this broker. Return False if it is not confirmed in time."""
         self._wants_to_leave = True
         self.heartbeat_now()
         try:
@@ -234,8 +228,8 @@ class BrokerLifecycle:
         return max(0, sent_ms + self._interval_ms - self._elapsed_ms())
 
     def _on_silence(self, reason: str) -> None:
-        """Handle an unconfirmed heartbeat. It matters only after the lease has ended: controller elections are
-        shorter."""
+        """Handle a heartbeat that the controller did not confirm. This is ignored while the broker may still accept
+        writes, which outlasts a controller election. After that it warns, and ends a controlled shutdown."""
         if not self._lease.is_held():
             self._is_cut_off = True
             if self._wants_to_leave:  # it accepts no writes anyway, and the other voters may have stopped too

@@ -12,8 +12,8 @@ from odradek.proto.kafka.messages.controller import BrokerRegistrationRequest
 def registration_request(
     cluster_id: str, broker: BrokerImage, shortened_topics: Sequence[bytes] = ()
 ) -> BrokerRegistrationRequest:
-    """Describe `broker` to the controller. Its `epoch`, or -1, is sent as the previous broker epoch. `shortened_topics`
-    are the ids of the topics of which this broker may have lost acknowledged records."""
+    """Build the BrokerRegistration request for `broker`, whose `epoch` (or -1) is sent as the previous broker epoch.
+    `shortened_topics` are the ids of the topics of which this broker may have lost acknowledged records."""
     return BrokerRegistrationRequest(
         broker_id=broker.broker_id,
         cluster_id=cluster_id,

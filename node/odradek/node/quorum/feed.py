@@ -1,9 +1,9 @@
 """Serves the metadata log from a controller to the nodes that are only brokers. `remote_quorum` is the brokers' side.
 
-Such a broker is in no Raft group. It keeps one long poll open on each controller. The response says which groups that
-controller leads, and the active controller adds the committed metadata entries, or a snapshot if those are no longer in
-memory. A controller has no login for the brokers' listeners, so its own requests to a broker, such as transaction
-markers, travel in that response too.
+Such a broker is in no Raft group. It keeps one long poll open on each controller. The response says which Raft groups
+that controller leads, and the active controller adds the committed metadata entries, or a snapshot if those are no
+longer in memory. A controller has no credentials for the brokers' listeners, so its own requests to a broker, such as
+WriteTxnMarkers, travel in that response too.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _FORGOTTEN_AFTER_MS: Final = 5 * 60_000
 
 @dataclass(slots=True)
 class _Observer:
-    """A broker that polls this controller: its applied index, and the requests that are relayed to it."""
+    """A broker-only node that polls this controller: its applied metadata index, and the requests queued for it."""
 
     applied_index: int = 0
     polled_ms: int = 0
@@ -43,7 +43,7 @@ class _Observer:
 
 
 class MetadataFeed:
-    """Answers the brokers' PollController requests with metadata entries, Raft leaders and relayed requests."""
+    """Answers the long polls of broker-only nodes with new metadata, the Raft leaders, and requests for the broker."""
 
     def __init__(self, controller: Controller, wall_ms: Callable[[], int]) -> None:
         self._controller = controller
@@ -124,7 +124,8 @@ class MetadataFeed:
         return observer is not None and self._wall_ms() - observer.polled_ms < _GONE_AFTER_MS
 
     async def ask(self, broker_id: int, frame: bytes, timeout_ms: int) -> bytes:
-        """Relay a request to a polling broker, and return its response. Raises PeerUnavailableError, TimeoutError."""
+        """Send a request to a broker inside its poll, and return the response. Raises PeerUnavailableError or
+        TimeoutError if the broker does not answer."""
         observer = self._observers[broker_id]
         request_id, answer = next(self._request_ids), asyncio.get_running_loop().create_future()
         observer.unsent[request_id], observer.answers[request_id] = frame, answer

@@ -1,9 +1,9 @@
 """Reads and writes `voters.properties` beside the Raft log, to detect changes of `controller.quorum.voters`.
 
-The node compares the setting with the last one that was carried out. So an unchanged setting does not undo
-AddRaftVoter, RemoveRaftVoter or the setting of another node, and a voter that the setting drops can be reached until it
-is removed. The file also has the addresses learned from other controllers. With only
-`controller.quorum.bootstrap.servers`, all addresses are learned, and the settings ask for no change.
+The file has the last value of the setting that took effect, and only a difference from it changes the voters. So an
+unchanged setting does not undo AddRaftVoter, RemoveRaftVoter or another node's setting, and a dropped voter's address
+stays known until it is removed. The file also has the addresses learned from other controllers. With only
+`controller.quorum.bootstrap.servers`, all addresses are learned, and the settings never change the voters.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ FILE_NAME: Final = "voters.properties"
 
 @dataclass(frozen=True, slots=True)
 class KnownVoters:
-    """The voters that a controller knows from its settings and from `voters.properties`.
+    """The voters that a controller knows from `controller.quorum.voters` and from the stored copy of its last value.
 
-    `named`: the voters in the setting, or this node if it is unset. `settled`: those of them that this setting has
-    already made voters; None for data of a release without the file. `former`: voters that the setting drops, perhaps
-    not removed yet. `addresses` covers all known voters, and `moved_from` has the old addresses of those that the
-    setting has moved. `had_others`: the cluster had other nodes, which may still be registered.
+    `named`: the voters in the setting, or this node if it is unset. `settled`: those of them whose addition is
+    complete; None without a stored copy. `former`: voters that the setting drops, perhaps not removed yet. `addresses`
+    covers all known voters, and `moved_from` has the old addresses of those that the setting has moved. `had_others`:
+    the cluster had other nodes, which may still be registered.
     """
 
     node_id: int
@@ -51,7 +51,7 @@ class KnownVoters:
     is_dynamic: bool = False
     """Whether only `controller.quorum.bootstrap.servers` is set, which does not say who votes."""
     asks_others: bool = False
-    """Whether those bootstrap servers include other nodes."""
+    """Whether `controller.quorum.bootstrap.servers` names other nodes, from which this one has to learn the voters."""
 
     @property
     def is_alone(self) -> bool:
@@ -60,11 +60,11 @@ class KnownVoters:
 
     @property
     def added(self) -> frozenset[int]:
-        """The nodes that the setting adds as voters."""
+        """The nodes that `controller.quorum.voters` names, and whose addition as voters is not complete yet."""
         return self.named - (self.named if self.settled is None else self.settled)
 
     def since(self, members: Collection[int]) -> KnownVoters:
-        """Fill in `settled` and `former` from the `members` of the Raft log, if there was no file."""
+        """Return a copy in which the Raft log's `members` stand in for the previous setting, if none is stored."""
         if self.settled is not None:
             return self
         had_others = self.had_others or bool(set(members) - {self.node_id})
@@ -76,7 +76,7 @@ class KnownVoters:
         )
 
     def carried_out(self) -> KnownVoters:
-        """Return the state after the changed setting has taken effect."""
+        """Return a copy that records that the changed `controller.quorum.voters` has taken full effect."""
         addresses = tuple(voter for voter in self.addresses if voter.node_id in self.named)
         had_others = self.had_others or bool(self.former) or self.named != {self.node_id}
         return replace(
@@ -84,7 +84,7 @@ class KnownVoters:
         )
 
     def forced(self) -> KnownVoters:
-        """Return the state for `--force-voters`. Raises ConfigError if the setting names other nodes."""
+        """Return a copy without the other voters, for `--force-voters`. Raises ConfigError if the settings name any."""
         if self.named != {self.node_id}:
             raise ConfigError(
                 "--force-voters makes this node the only voter, but controller.quorum.voters names others: name this"
@@ -98,7 +98,7 @@ class KnownVoters:
         )
 
     def apply_to(self, config: NodeConfig) -> NodeConfig:
-        """Return a copy of the settings that has all voters that this node has to reach."""
+        """Return a copy of `config` whose voter list also has the dropped voters that are not removed yet."""
         applied = copy.copy(config)
         applied.quorum_voters = self.addresses
         applied.is_alone = self.is_alone

@@ -20,6 +20,6 @@ class LeaderWatch:
                 self._leader_id.set_result(message.sender)
 
     async def leader(self, timeout_s: float) -> int | None:
-        """Return the id of the first leader that is heard, or None after `timeout_s`."""
+        """Return the id of the first node that sends a leader's Raft message, or None after `timeout_s`."""
         await asyncio.wait([self._leader_id], timeout=timeout_s)
         return self._leader_id.result() if self._leader_id.done() else None

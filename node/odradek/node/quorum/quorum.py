@@ -1,8 +1,8 @@
 """The Raft groups of a controller node: group 0 for the metadata, and one group for each coordinator shard.
 
-The voters may change while the cluster runs, and the shards follow the metadata group (`voters`). A changed
-`controller.quorum.voters` is carried out that way (`voter_setting`); if the stored voters cannot agree to it, the node
-does not start. `server/dynamic_quorum` supplies the controllers that this setting does not name.
+The voters may change while the cluster runs: first in the metadata group, then in the shards (module `voters`). Editing
+`controller.quorum.voters` starts such a change (`voter_setting`). A node does not start if it cannot reach a majority
+of the old voters to commit that. `server/dynamic_quorum` finds controllers that the setting does not name.
 """
 
 from __future__ import annotations
@@ -50,12 +50,12 @@ _REMINDER_S: Final = 30
 _BALANCE_INTERVAL_S: Final = 1.0
 _HEARTBEATS_PER_TIMEOUT: Final = 5
 _INFLIGHT_BYTES: Final = 128 * 1024
-"""The limit per group and follower. A voter that returns gets this much of every shard in one turn, in small
-entries."""
+"""The most unacknowledged bytes of entries per Raft group and follower. It is small because a voter that comes back
+gets this much from every shard at once, and handles it in one turn of its event loop."""
 _SETTLED_S: Final = 20.0
-"""How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
+"""How long a voter must have been reachable again after a disconnect, before shard leaders are moved back to it."""
 _PATIENCE_S: Final = 30.0
-"""How long a node waits at its start for voters that its setting leaves out."""
+"""How long a starting node waits for a quorum that needs voters dropped from its `controller.quorum.voters`."""
 _FORCE_VOTERS_HINT: Final = (
     "If they are lost for good, `odradek start --force-voters` continues with the data of this node. Data that only the"
     " others had is lost, and they may return only with empty directories"
@@ -77,8 +77,8 @@ class LocalQuorum:
         known: KnownVoters | None = None,
         on_removed: Callable[[frozenset[int]], None] = lambda former: None,
     ) -> None:
-        """`on_ask` serves other nodes' requests, and `on_removed` is called once the voters that the setting drops are
-        gone."""
+        """Construct this node's Raft, without starting it. The callback `on_ask` answers Kafka requests from other
+        controllers. `on_removed` gets the voters dropped from `controller.quorum.voters` once they are gone."""
         self._config = config
         self._disk = disk
         connect: Callable[..., RaftTransport] = partial(ports.raft_transport, config.node_id, cluster_id)
@@ -159,12 +159,12 @@ class LocalQuorum:
 
     @property
     def groups(self) -> Sequence[RaftGroup]:
-        """The metadata group and the shards; empty before `open`."""
+        """The metadata Raft group and the coordinator shards; empty before `open`."""
         return [] if self._metadata is None else [self._metadata, *self._shards]
 
     @property
     def sync_durations(self) -> Mapping[str, Durations]:
-        """How long syncs took, by what was synced."""
+        """The durations of Raft's fsyncs, for the write-ahead log and for snapshots."""
         return self._host.sync_durations
 
     # -- life
@@ -195,10 +195,10 @@ class LocalQuorum:
         await self.peers.listen(self.history)
 
     def open(self, metadata: StateMachine, shards: Sequence[StateMachine], *, may_found: bool = True) -> None:
-        """Open all Raft groups. Without `may_found` this node only joins an existing cluster, and waits for it.
+        """Open all Raft groups. With `may_found=False` this node never starts a new cluster, but waits to join one.
 
-        Raises DiskError, ApplyError, and ConfigError for a log that lost what only it had, needs a later release, or
-        has another number of shards.
+        Raises DiskError, ApplyError, and ConfigError if the only voter's log has lost entries, or the log needs a later
+        release or has another number of coordinator shards.
         """
         check_shard_count(self._disk, self._host.path, len(shards))
         machines = [metadata, *shards]
@@ -214,7 +214,7 @@ class LocalQuorum:
                 )
                 for number, machine in enumerate(machines)
             ]
-            # With the default limit, the start waits about a third of a second at most.
+            # Small shards are loaded before the node is ready, which takes a third of a second at most by default.
             self._loading = ShardLoading(groups[1:], self._host.settings.snapshot_log_bytes // 2)
         except LaterReleaseError as error:
             raise ConfigError(str(error)) from None
@@ -244,18 +244,19 @@ class LocalQuorum:
             self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
 
     def has_applied_log(self) -> bool:
-        """Whether the metadata image has all entries that were committed on this node's disk; `open` applies only the
-        snapshot. True before `open`, where only a node without a log waits."""
+        """Whether the metadata image has caught up with the commit index that was on this node's disk at its start.
+        Also True before the Raft groups are open, because only a node without a log stays in that state for long."""
         return self._metadata is None or self._metadata.applied_index >= self._metadata.commit_at_start
 
     def on_joined(self) -> None:
-        """Store the number of shards and load them, now that this node has joined its cluster. Raises DiskError."""
+        """Record the number of coordinator shards and load them, now that this node has joined. Raises DiskError."""
         note_shard_count(self._disk, self._host.path, len(self._shards))
         if self._loading is not None:
             self._loading.load()
 
     def _compare_voters(self, metadata: RaftGroup) -> None:
-        """Compare the setting with the voters in the Raft log. Raises ConfigError if those can never agree to it."""
+        """Compare `controller.quorum.voters` with the voters in the Raft log, and store the difference. Raises
+        ConfigError if this node lacks the addresses of a majority of the log's voters."""
         stored = metadata.membership
         has_log = metadata.status().last_index > 0
         known = self._known.since(stored.members if has_log else self._known.named)
@@ -273,9 +274,8 @@ class LocalQuorum:
             write_known_voters(self._disk, self._host.path, known)
 
     async def current(self) -> None:
-        """Return when the metadata machine has applied everything that was committed before the call.
-
-        The only voter also waits for small shards. It raises what stopped its groups, such as a DiskError."""
+        """Wait until this node has applied all metadata that was committed before the call. A single node also waits
+        for its coordinator shards if they are small, and raises the error that stopped Raft, such as a DiskError."""
         if self.is_alone:
             try:
                 for group in self.groups if self._loading and self._loading.is_small else [self.metadata]:
@@ -301,7 +301,7 @@ class LocalQuorum:
             await asyncio.sleep(_RETRY_S)
 
     def _give_up(self) -> None:
-        """Raises ConfigError where the node waits for voters that its setting leaves out: they may be switched off."""
+        """Raise ConfigError if the start waits for an unreachable voter that `controller.quorum.voters` drops."""
         stored = self.metadata.membership.voters
         away = stored - self.peers.reachable
         if not self._was_current and away & self._known.former:
@@ -351,7 +351,7 @@ class LocalQuorum:
     # -- the other nodes
 
     async def ask(self, node_id: int, frame: bytes, timeout_ms: int) -> bytes:
-        """Send a request to another controller over Raft's transport. Raises as `GrpcTransport.ask`."""
+        """Send a Kafka request to another controller over Raft's connection, and return the response."""
         if self.peers.transport is None:
             raise NotAskedError("this node is the only controller")
         return await self.peers.transport.ask(node_id, frame, timeout_ms)
@@ -363,7 +363,7 @@ class LocalQuorum:
         return self.peers.addresses.get(node_id)
 
     def learn(self, addresses: Mapping[int, Address], registered: frozenset[int] | None = None) -> None:
-        """Replace the learned controller addresses and, if given, the set of registered controllers."""
+        """Set the addresses of controllers found at run time, connect to them, and store them for the next start."""
         self._registered = self._registered if registered is None else registered
         if not self.peers.learn(addresses):
             return
@@ -398,8 +398,8 @@ class LocalQuorum:
     # -- leadership
 
     def _balance(self) -> None:
-        """Advance changes of the voters, and move shard leaders. A timer calls it, because whether a follower is caught
-        up changes with every entry, and a move is not urgent."""
+        """Advance changes of the voters, and move coordinator shards to their preferred leaders. It runs on a timer,
+        because whether a follower is caught up changes with every entry, and a move can wait."""
         self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
         self._follow()
         if self._setting is not None and self._setting.advance():
@@ -418,7 +418,7 @@ class LocalQuorum:
             log.info("node %d is the active controller", leader_id)
 
     def _on_carried_out(self) -> None:
-        """Store that the changed setting is in force, so that the next start compares with it."""
+        """Store that the changed `controller.quorum.voters` is in force, so that the next start does not redo it."""
         former, known = self._known.former, self._known.carried_out()
         try:
             write_known_voters(self._disk, self._host.path, known)

@@ -24,8 +24,8 @@ _WATCH_S: Final = 3.0
 
 
 class RaftPeers:
-    """A controller's connections to the other controllers. `connect` creates the transport, which starts only with the
-    first other controller, so that a single node never loads gRPC for Raft."""
+    """A controller's Raft connections to the other controllers. The transport starts only once another controller is
+    known, so that a single node never imports gRPC for Raft."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class RaftPeers:
 
     @property
     def addresses(self) -> dict[int, Address]:
-        """The addresses of all controllers, this one included. The setting takes precedence over learned addresses."""
+        """The addresses of all controllers, this one included. `controller.quorum.voters` overrides discovered ones."""
         own = {self._config.node_id: self.own_addresses[self._listener]} if self.known.is_dynamic else {}
         return self.learned | _by_id(self._config.quorum_voters) | own
 
@@ -77,7 +77,7 @@ class RaftPeers:
         return others | {self._config.node_id: self.own_addresses[listener]}
 
     def learn(self, addresses: Mapping[int, Address]) -> bool:
-        """Replace the learned addresses. Return whether the transport has to connect to other peers now."""
+        """Replace the controller addresses that were discovered at run time. Return whether the Raft peers changed."""
         others = sorted(addresses.keys() - {self._config.node_id})
         learned = tuple(Voter(node_id, *addresses[node_id]) for node_id in others)
         if self.transport is None or (learned == self.known.learned and (self.listening or not learned)):
@@ -87,11 +87,11 @@ class RaftPeers:
         return True
 
     def back_for_s(self, node_id: int) -> float:
-        """Return how long a node has been reachable since it was last lost; infinity if it never was."""
+        """Return the seconds since a node reconnected: infinity if it never disconnected, negative while it is down."""
         return self._loop.time() - self._returned_s.get(node_id, -math.inf)
 
     def listen(self, history: History) -> asyncio.Task[None]:
-        """Starts the transport. The task raises ConfigError."""
+        """Start Raft's transport in a task, and return the task. That raises ConfigError if the start fails."""
         self.listening = asyncio.create_task(self._listen(history))
         return self.listening
 
@@ -105,7 +105,7 @@ class RaftPeers:
     async def _listen(self, history: History) -> None:
         transport, known = self.transport, self.known
         assert transport is not None
-        # With `--force-voters` the node starts even if the others dropped it, and adopts no other history.
+        # With `--force-voters` the node starts even if the others dropped it, and keeps the lineage of its log.
         transport.history = History(history.ids, history.is_blank) if known.given_up else history
         transport.former_peers = _by_id(known.moved_from)
         transport.relay = self.relay
@@ -120,8 +120,7 @@ class RaftPeers:
             transport.history = history
 
     async def _refuse_to_give_up_a_quorum(self) -> None:
-        """Raise ConfigError if the voters that `--force-voters` would drop still have a leader: they would have to
-        stop."""
+        """Refuse `--force-voters` with a ConfigError if the other voters still have a leader, and so are not lost."""
         self._watch = LeaderWatch()
         leader_id = await self._watch.leader(_WATCH_S)
         self._watch = None

@@ -1,9 +1,9 @@
 """Carries Raft's gRPC over the connections of the controller listener.
 
 The gRPC library cannot take over a socket. So its server listens on a loopback port, and the relay copies bytes between
-that port and the connection of another node. Where connections need TLS or a login, the library's client likewise dials
-a loopback port, which it takes for an HTTP proxy. Any local user can connect to both ports, but the server takes calls
-only from the relay's own sockets, and the proxy wants a secret that is new for each connection.
+that port and the connection of another node. Where connections need TLS or SASL, the library's client dials a second
+loopback port, on which the relay acts as an HTTP proxy. Any local user can connect to both ports, but the server
+accepts calls only from the relay's own sockets, and the proxy requires a secret that is new for each connection.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _CONNECT_TIMEOUT_MS: Final = 2_000
 
 
 class RelaySocket(asyncio.BufferedProtocol):
-    """One of two sockets between which a relay copies bytes. Until `join` it buffers its input and calls `on_early`."""
+    """One of two sockets between which a relay copies bytes. It buffers its input until it is paired with the other."""
 
     def __init__(
         self, buffer: memoryview, on_early: Callable[[RelaySocket], None] = lambda end: None
@@ -86,7 +86,7 @@ class RelaySocket(asyncio.BufferedProtocol):
 
 
 class RaftRelay:
-    """Connects Raft's gRPC to controller listeners (`odradek.raft.ports.Relay`), and sends single requests to them."""
+    """Tunnels Raft's gRPC connections through the controller listeners, and sends one-off Kafka requests to those."""
 
     def __init__(self) -> None:
         self.port = 0
@@ -101,9 +101,10 @@ class RaftRelay:
     # -- from other nodes
 
     def accept(self, source: str, refusal: str = "", first_bytes: bytes = b"") -> asyncio.BufferedProtocol:
-        """Return the protocol that relays a connection from `source` to Raft. With a `refusal`, Raft rejects its calls.
+        """Return an asyncio protocol that pipes a connection from the address `source` to Raft's local gRPC server.
 
-        The gRPC server speaks first, so it is dialled only after the other node has sent something, and so expects it.
+        A `refusal` makes Raft reject the calls with that text. The pipe opens only once the peer has sent something,
+        because the gRPC server sends at once, and the peer may not expect that yet.
         """
 
         def begin(end: RelaySocket) -> None:

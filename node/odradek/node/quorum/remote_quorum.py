@@ -1,7 +1,7 @@
 """A broker-only node's client of the controller quorum: polls for metadata and leaders. `feed` is the other side.
 
-The broker keeps the metadata only in memory, and loads it from the active controller at each start. The controller with
-the highest term counts as a Raft group's leader, so a frozen one is replaced as soon as its successor answers.
+The broker keeps the metadata only in memory, and loads it from the active controller at each start. Of two controllers
+that claim to lead a Raft group the higher term wins, so a frozen leader is replaced as soon as its successor answers.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _TIMEOUT_MS: Final = 4_000
 _SNAPSHOT_TIMEOUT_MS: Final = 120_000
 _PAUSE_S_MIN, _PAUSE_S_MAX = 0.05, 0.5
 _SILENT_FAILURES: Final = 8
-"""So many failed polls are not logged: nodes that start together, and a controller that restarts, need a moment."""
+"""Polls may fail this often in a row without a warning, because a controller may still be starting."""
 _FAILURES: Final = (ConnectionError, TimeoutError)
 _REFUSALS: Final = {
     ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "the principal of this node needs ClusterAction on the cluster, or a place"
@@ -47,8 +47,8 @@ log = logging.getLogger(__name__)
 
 
 class RemoteQuorum:
-    """Polls every controller, applies the metadata, tracks the Raft leaders, and serves relayed requests. `addresses`
-    is shared with `peers`; its ids below 0 stand for `controller.quorum.bootstrap.servers`."""
+    """Polls every controller from a broker-only node: applies the metadata, tracks the Raft leaders, and serves the
+    requests that come in the responses. In `addresses`, ids below 0 stand for the bootstrap servers."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class RemoteQuorum:
         self._failures = RateLimitedLog(log)
 
     def start(self, answer: OnAsk, on_failure: Callable[[BaseException], None]) -> None:
-        """Start to poll the controllers. `answer` serves the requests that they relay."""
+        """Start to poll the controllers. The callback `answer` serves the Kafka requests in their poll responses."""
         self._answer, self._on_failure = answer, on_failure
         self._poll_all()
 
@@ -175,8 +175,8 @@ class RemoteQuorum:
         return frozenset(node_id for node_id in self._addresses if node_id >= 0)
 
     def _note_voters(self, response: PollControllerResponse, dialled: Address) -> None:
-        """Update the voters' addresses from a response. The settings win, and only the active controller removes
-        one."""
+        """Update the voters' addresses from a poll response. Configured ones stay; only the active controller drops
+        any."""
         told = {one.node_id: (one.host, one.port) for one in response.voters}
         is_active = any(one.group == 0 for one in response.leads)
         for node_id in (self._addresses.keys() | told.keys()) - self._configured:

@@ -1,7 +1,7 @@
 """Spreads the leaders of the coordinator shards over the voters, and hands leadership over at a shutdown.
 
 The preferred leader of shard i is voter i modulo their number. A shard moves there only when that voter is caught up
-and has been back for a while, because clients notice a move.
+and has been reachable for a while, because each move makes clients look for their coordinator again.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 
 def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int], bool]) -> None:
-    """Start to transfer each shard that this node leads to its preferred leader, if that one is ready."""
+    """Start to move each coordinator shard that this node leads to its preferred leader, if that is caught up."""
     moves: list[str] = []
     for number, group in enumerate(shards):
         voters = sorted(group.membership.incoming)
@@ -29,7 +29,7 @@ def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int
 
 
 async def hand_over(node_id: int, groups: Sequence[RaftGroup]) -> None:
-    """Transfer every Raft group that this node leads to another voter that is ready, if there is one."""
+    """Transfer the leadership of every Raft group that this node leads to a caught-up voter, if there is one."""
     transfers = [
         group.transfer_leadership(to)
         for group in groups
@@ -55,6 +55,5 @@ def _is_ready(group: RaftGroup, node_id: int) -> bool:
 
 
 def _log_failed_transfer(transfer: asyncio.Future[None]) -> None:
-    """Log a failed transfer. The next `balance` tries again."""
     if not transfer.cancelled() and (error := transfer.exception()) is not None:
         log.debug("a coordinator was not moved: %s", error)

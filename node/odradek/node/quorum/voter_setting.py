@@ -1,9 +1,9 @@
 """Carries out a changed `controller.quorum.voters`: chooses when to add and remove voters, and which node does it.
 
-New voters join once all of them are reachable. Until then those that run are learners, and may serve as brokers. The
-active controller adds voters if its own setting names them, because only then it knows their addresses. A node whose
-setting drops voters takes the leadership to remove them, because the leader's setting may not say so. It first gives a
-new leader time, as several nodes may have that setting. `voters` has the steps of a change.
+New voters are added once all of them are reachable. Until then those that run are learners (observers), and may serve
+as brokers. The active controller adds them only if its own setting names them, as it needs their addresses. To remove
+voters, a node with the new setting makes itself the active controller, because the current one may have the old
+setting. It first gives a newly elected one time to do the removal. The module `voters` performs the change itself.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ log = logging.getLogger(__name__)
 
 REMINDER_S: Final = 30
 _LEADER_TIME_S: Final = 2
-"""How long a leader may take to begin with a removal, before this node takes the lead for it."""
+"""How long this node waits for the active controller to start removing a voter, before it takes over to do that."""
 
 
 class VoterSetting:
-    """Moves the quorum towards a changed `controller.quorum.voters`, which asks for `added` and `removed` voters.
-    `groups` has the metadata group first, and `reachable` is the live set of nodes that answer."""
+    """Adds and removes voters until all Raft groups match a changed `controller.quorum.voters`. `groups` has the
+    metadata group first, and `reachable` is the continuously updated set of connected nodes."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class VoterSetting:
         self._led_since_s = now_s()
 
     def advance(self) -> bool:
-        """Take the next possible step of the change. Return True once the setting is in force in all groups."""
+        """Add or remove voters, if that is possible now. Return True once all Raft groups have the new voters."""
         metadata = self._groups[0]
         membership = metadata.membership
         missing, leaving = self._added - membership.incoming, self._removed & membership.voters

@@ -1,10 +1,10 @@
 """Changes the voters of a running cluster: first in the metadata group, then in every coordinator shard.
 
-A new voter gets the log as a learner first, because a voter that is behind is as bad as one that is down. A former
-voter stays a learner, because it may be a broker and needs the metadata. A change begins only when most of the new
-voters answer: otherwise nothing could be committed afterwards, not even the way back. Each shard's leader copies the
-members of the metadata group (`follow`). A change is complete when all shards have, so that a removed voter can be
-switched off. Source: KIP-853 for the responses to administrators; Ongaro's thesis 4.2.1, 4.3.
+A new voter gets the log as a learner (an observer) first, because a voter that is behind is as bad as one that is down.
+A former voter stays a learner, because it may be a broker and needs the metadata. A change begins only when a majority
+of the new voters responds: otherwise nothing could be committed afterwards, not even a reversal. Each shard's leader
+then copies the members of the metadata group. A change is complete when all shards have done so, and a removed voter
+can be switched off. Source: KIP-853 for the responses to administrators; Ongaro's thesis 4.2.1, 4.3.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ from odradek.raft.ports import MembershipChangeError, RaftError
 CATCH_UP_MS: Final = 10_000
 """How long a new voter may take to get the log."""
 ANSWER_MS: Final = 2_000
-"""How long most of the voters after a change may take to answer."""
+"""How long the leader waits for a majority of the future voters to respond, before it refuses the change."""
 _POLL_MS: Final = 20
 
 log = logging.getLogger(__name__)
 
 
 class VoterChanges:
-    """Adds and removes the voters and learners of the metadata group, on the active controller. Each `known` node,
-    whose address the others have, stays a member even if it does not vote."""
+    """Adds and removes the voters and learners (observers) of the metadata Raft group, on the active controller. The
+    `known` nodes, those in `controller.quorum.voters`, stay members even if they do not vote."""
 
     def __init__(self, metadata: RaftGroup, known: frozenset[int], shards: Sequence[RaftGroup] = ()) -> None:
         self._metadata = metadata
@@ -65,7 +65,7 @@ class VoterChanges:
         return self._work
 
     def stop(self) -> None:
-        """Stop waiting: a change that was agreed on continues without this node."""
+        """Stop driving a change of the voters. One that is already in the Raft log may still complete."""
         if self._work is not None:
             self._work.cancel()
 
@@ -79,7 +79,7 @@ class VoterChanges:
             )
 
     def remove_former_learners(self, kept: frozenset[int]) -> None:
-        """Remove the learners outside `kept` if this is the only known controller, which cannot reach them."""
+        """If this is the only configured controller, remove the learners outside `kept`, which it cannot reach."""
         membership = self._metadata.membership
         if membership.learners - kept and membership.incoming == self._known and len(self._known) == 1:
             learners = membership.learners & kept
@@ -130,7 +130,7 @@ class VoterChanges:
         log.info("the voters of the controller quorum are %s", listed(voters))
 
     async def _followed(self) -> None:
-        """Return when all shards have the members of the metadata group."""
+        """Wait until all coordinator shards have the metadata group's voters. Raises ControllerError on a timeout."""
         if not await _until(
             lambda: all(has_followed(self._metadata, one) for one in self._shards), CATCH_UP_MS
         ):
@@ -140,14 +140,14 @@ class VoterChanges:
             raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, message)
 
     async def _caught_up(self, fresh: frozenset[int]) -> None:
-        """Return when these members have what the log had at the call."""
+        """Wait until the new voters have replicated the log up to its current end, or raise ControllerError."""
         end = self._metadata.status().last_index
         if not await _until(lambda: fresh <= self._having(end), CATCH_UP_MS):
             message = f"node {listed(fresh - self._having(end))} did not receive the metadata in time: is it running?"
             raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, message)
 
     async def _answered(self, voters: frozenset[int]) -> None:
-        """Return when most of these members have answered after the call."""
+        """Wait until a majority of these voters responds to the leader again. Raises ControllerError on a timeout."""
         began_ms = max(member.last_contact_ms or 0 for member in self._members())
         if not await _until(lambda: 2 * len(voters & self._heard_since(began_ms)) > len(voters), ANSWER_MS):
             silent = voters - self._heard_since(began_ms)
@@ -175,7 +175,7 @@ class VoterChanges:
 
 
 def has_followed(metadata: RaftGroup, group: RaftGroup) -> bool:
-    """Whether a group has committed the same voters as the metadata group."""
+    """Whether a Raft group, such as a coordinator shard, has committed the same voters as the metadata group."""
     present = group.membership
     return (
         not present.is_joint
@@ -185,7 +185,7 @@ def has_followed(metadata: RaftGroup, group: RaftGroup) -> bool:
 
 
 def follow(metadata: RaftGroup, group: RaftGroup) -> None:
-    """Give a shard that this node leads the members of the metadata group. It is called periodically."""
+    """If this node leads the coordinator shard `group`, change its members to those of the metadata Raft group."""
     wanted, present = metadata.membership, group.membership
     if not group.is_leader or wanted.is_joint or present.is_joint or wanted == present:
         return
@@ -207,6 +207,5 @@ def listed(nodes: Iterable[int]) -> str:
 
 
 def _log_failed_step(step: asyncio.Future[None]) -> None:
-    """Log a failed membership change. The periodic caller tries again."""
     if not step.cancelled() and (error := step.exception()) is not None:
         log.debug("a Raft group does not have the new voters yet: %s", error)

@@ -1,7 +1,7 @@
-"""The controller listeners of a node: Kafka listeners whose connections may turn into Raft's (`quorum/raft_relay`).
+"""The controller listeners of a node: Kafka listeners that also carry Raft's gRPC traffic (`quorum/raft_relay`).
 
-A connection becomes Raft's by the request OpenRaftStream, after TLS and the login. On a PLAINTEXT listener it may also
-begin with HTTP/2 at once. Limits on the number of connections are for clients, and do not apply here.
+A peer switches its connection to gRPC with the request OpenRaftStream, after TLS and SASL. On a PLAINTEXT listener it
+may also begin with HTTP/2 at once. Limits on the number of connections are for clients, and do not apply here.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class ControllerListeners:
         self.listeners: list[SocketListener] = []
 
     async def open(self, routes: Mapping[int, Route]) -> None:
-        """Bind the controller listeners, and serve those of `routes` that controllers answer. Raises ConfigError."""
+        """Bind the controller listeners, and serve the Kafka APIs that controllers answer. Raises ConfigError."""
         node, config = self._node, self._node.config
         served = {key: route for key, route in routes.items() if is_served_by_controllers(route.api)}
         row = Api(ApiKey.OPEN_RAFT_STREAM, 0, 0, _refuse, Owner.ANY, fast_path=self._fast_path)
@@ -85,7 +85,7 @@ class ControllerListeners:
         return self._relay.accept(_source(connection), refusal, _HTTP2_FIRST_BYTE)
 
     def _fast_path(self, node: Node, route: SessionRoute) -> FastPath:
-        """Serve OpenRaftStream as a fast path, because it needs the connection, which a handler does not get."""
+        """Return the handler of OpenRaftStream, which bypasses the router because it takes over the connection."""
         return partial(self._open_stream, route)
 
     def _open_stream(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
@@ -119,7 +119,8 @@ class ControllerListeners:
 
 
 class _FirstByte(asyncio.BufferedProtocol):
-    """Hands an accepted socket to Raft if its first byte begins HTTP/2, and otherwise, or after a silence, to Kafka."""
+    """Reads the first byte of a new connection, and passes it to Raft if that starts HTTP/2. Any other connection, also
+    one that stays silent, is served as a Kafka connection."""
 
     def __init__(
         self, for_raft: Callable[[KafkaConnection], asyncio.BaseProtocol], kafka: KafkaConnection
@@ -160,5 +161,5 @@ def _source(connection: KafkaConnection) -> str:
 
 
 def _refuse(*_: object) -> OpenRaftStreamResponse:
-    """Reject an OpenRaftStream request whose header is too long for the fast path."""
+    """Reject an OpenRaftStream request that reached the ordinary request path, because its header is too long."""
     return OpenRaftStreamResponse(error_code=ErrorCode.INVALID_REQUEST)

@@ -1,11 +1,11 @@
 """How a controller finds its quorum by `controller.quorum.bootstrap.servers`, and stays in touch with it (KIP-853).
 
-A node without a log asks every address. If a controller there has a log, the node joins that quorum. Otherwise it
-founds one, but only when all addresses answer and all these nodes name the same founders. Raft then needs the vote of
-each, so a voter whose disk was emptied cannot found a second cluster.
+A node without a Raft log queries every address. If a controller there has a log, the node joins that quorum. Otherwise
+it starts a new one, but only when all addresses answer and all name the same initial voters. The first election needs
+the vote of each, so a voter whose disk was emptied cannot start a second cluster.
 
-Such a controller registers its address in the metadata. The active controller makes it an observer, and all nodes
-learn the address. A node that hears no leader asks again, because the voters may have changed while it was away.
+The controller then registers its address in the metadata, where all nodes learn it, and is made an observer. A node
+without contact to a leader queries the addresses again, because the voters may have changed while it was away.
 """
 
 from __future__ import annotations
@@ -48,8 +48,8 @@ log = logging.getLogger(__name__)
 
 
 class DynamicQuorum:
-    """Finds or founds the controller quorum through the bootstrap servers, and keeps this controller registered in it.
-    Call `find_quorum` between `LocalQuorum.start` and `LocalQuorum.open`, and then `start`."""
+    """Finds the controller quorum through the bootstrap servers or starts a new one, and keeps this controller
+    registered in it. `find_quorum` runs after the Raft log is recovered, and before the Raft groups are opened."""
 
     def __init__(self, node: Node) -> None:
         config = self._config = node.config
@@ -71,10 +71,8 @@ class DynamicQuorum:
     # -- before the groups are open
 
     async def find_quorum(self, identity: NodeIdentity) -> bool:
-        """Find the first voters of a node without a Raft log, and return whether it may take part in founding a group.
-
-        Raises ConfigError if the bootstrap servers belong to another cluster.
-        """
+        """If this node has no Raft log, get the voters from the bootstrap servers. Return whether it may take part in
+        the first election of a new Raft group. Raises ConfigError if those servers belong to another cluster."""
         self._quorum.directory_id = identity.metadata_directory_id
         may_found = not identity.lost_metadata
         if not self._quorum.is_seeking:
@@ -87,7 +85,7 @@ class DynamicQuorum:
                 best = max(running, key=lambda answer: answer.leader_id >= 0)
                 reason = await self._join_running_quorum(best, answers, identity.cluster_id)
                 self._quorum.first_voters = frozenset(best.voters)
-                # Shards may still be without a log. Their founding needs a vote of the node that answered.
+                # Some shards may not have had their first election. That needs the vote of the node that answered.
                 may_join_founding = may_found and {self._node_id, best.node_id} <= set(best.voters)
             else:
                 reason = (
@@ -103,7 +101,7 @@ class DynamicQuorum:
             await asyncio.sleep(_ASK_AGAIN_S)
 
     def _check_founders(self, answers: Answers) -> str | None:
-        """Return why the controllers that answered cannot found a cluster yet, or None if they can."""
+        """Return why the bootstrap servers cannot start a new cluster together yet, or None if they can."""
         if self._silent:
             silent = "; ".join(f"{format_address(*at)}: {why}" for at, why in self._silent.items())
             return f"a new cluster needs all of them, and a running one needs one ({silent})"
@@ -154,8 +152,8 @@ class DynamicQuorum:
             task.cancel()
 
     async def _learn_users(self) -> None:
-        """Fetch the SCRAM users with which the other controllers log in to this node while it starts
-        (`security/authentication/scram_users`)."""
+        """Fetch the other controllers' own SCRAM credentials, so that they can authenticate to this node before it has
+        loaded the metadata."""
 
         async def ask(address: Address) -> None:
             with suppress(OSError, DecodeError):
@@ -243,8 +241,8 @@ class DynamicQuorum:
                 )
 
     def _is_ours(self, answer: FindQuorumResponse) -> bool:
-        """Whether a controller belongs to this cluster. Clusters founded separately may share an id, but not a
-        history."""
+        """Whether the responding controller is in this cluster: its cluster id and the lineage of its Raft log
+        match."""
         cluster_id, history = self._controller.image.cluster_id, self._quorum.history
         is_same_id = not cluster_id or answer.cluster_id in ("", cluster_id)
         return answer.has_log and is_same_id and (history.is_blank() or answer.history == history.ids)
@@ -265,8 +263,8 @@ class DynamicQuorum:
         return answers
 
     def _addresses(self, answers: Answers) -> dict[int, Address]:
-        """Return the other controllers' addresses. A node's own word counts, unless that address is only locally
-        valid."""
+        """Return the other controllers' addresses from their responses. The address that a controller gives for itself
+        wins, unless it is a wildcard or loopback: then the one that was dialled is used."""
         addresses = {
             one.node_id: (one.host, one.port) for answer in answers.values() for one in answer.controllers
         }

@@ -57,8 +57,8 @@ def bind_grpc_listener(
 
 
 def grpc_endpoints(config: NodeConfig, server: GrpcServer) -> dict[str, ListenerEndpoint]:
-    """Return the gRPC endpoints to register, by listener name. Nodes of an earlier release forward calls to
-    GRPC_NODES."""
+    """Return the gRPC endpoints for this broker's registration, by listener name: one for clients, and one to which
+    nodes of an earlier release forward calls."""
     # Other nodes get the voter's host, because the one in `advertised.listeners` may be only for clients.
     hosts = {voter.node_id: voter.host for voter in config.quorum_voters}
     nodes = _reachable(config, server, hosts.get(config.node_id, "")), server.port

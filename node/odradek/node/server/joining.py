@@ -1,7 +1,7 @@
 """How a node becomes a member of its cluster: it learns the cluster's id, and its broker registers.
 
-A broker whose own controller is the whole cluster sends no heartbeats and needs no lease. It begins with both when
-another node joins.
+A node that is the whole cluster sends no heartbeats, and accepts writes without the controller's confirmation (the
+lease). It starts to use both when another node joins.
 """
 
 from __future__ import annotations
@@ -84,8 +84,7 @@ async def register_broker(
     endpoints: Mapping[str, ListenerEndpoint],
     lost_directories: Collection[str],
 ) -> None:
-    """Register this broker, after which its replicas follow the metadata and heartbeats may begin. Raises
-    ConfigError."""
+    """Register this broker with the controller, and start to apply the metadata to its replicas. Raises ConfigError."""
     config, topics = node.config, node.image.topics_by_id
     if not config.is_controller:
         _refuse_new_controllers(node)
@@ -122,7 +121,7 @@ async def register_broker(
     def watch_for_others(_: MetadataDelta, image: MetadataImage) -> None:
         if node.lifecycle is None and _has_others(node):
             epoch = node.broker_epoch()
-            node.lease.renew(node.elapsed_ms())  # the controller opens a whole session next
+            node.lease.renew(node.elapsed_ms())  # the controller grants a full session timeout too
             begin_lifecycle().resume(epoch)
 
     if node.lease.is_alone and not _has_others(node):
@@ -141,8 +140,7 @@ async def register_broker(
 
 
 async def give_up_broker_role(node: Node) -> None:
-    """Unregister a former broker that is now only a controller. Clients would look for coordinators at its old
-    listeners."""
+    """Unregister this node as a broker if it is now only a controller: clients would still try its old listeners."""
     while node.node_id in node.image.brokers:
         log.warning(
             "this node was a broker and is unregistered: its replicas stay offline until they are reassigned"
@@ -176,7 +174,7 @@ def _has_others(node: Node) -> bool:
 
 
 def _with_folder_for_notes(disk: Disk, identity: NodeIdentity) -> NodeIdentity:
-    """Find or create the metadata folder, in which a broker without Raft logs keeps the files of `missing_logs`."""
+    """Find or create the folder in which a broker-only node records which partition logs it should have."""
     holders = (path for path in identity.directory_ids if disk.exists(f"{path}/{METADATA_FOLDER}"))
     holder = next(holders, identity.metadata_dir)
     make_directory(disk, f"{holder}/{METADATA_FOLDER}")
@@ -186,7 +184,7 @@ def _with_folder_for_notes(disk: Disk, identity: NodeIdentity) -> NodeIdentity:
 def _refuse_new_controllers(node: Node) -> None:
     """Raise ConfigError if the controllers know neither this broker nor any topic on its disks.
 
-    Controllers that lost their disks found the cluster again, with the same id if a setting names it. The broker would
+    Controllers that lost their disks start a new, empty cluster, with the same id if it is configured. The broker would
     then delete all its partitions as those of deleted topics.
     """
     names = sorted({topic for topic, _ in node.log_dirs.on_disk()})

@@ -1,4 +1,4 @@
-"""Builds a Kafka listener of this node, whose connections pass through TLS, the SASL login and the request session."""
+"""Builds a Kafka listener of this node, whose connections pass through TLS, SASL and request handling."""
 
 from __future__ import annotations
 

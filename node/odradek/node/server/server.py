@@ -57,13 +57,13 @@ log = logging.getLogger(__name__)
 
 
 class Interceptor(Protocol):
-    """Wraps a node's Kafka routes and gRPC servicers, once each, so that `odradek.testing` can inject faults."""
+    """Wraps a node's Kafka request handlers and gRPC services, so that `odradek.testing` can inject faults."""
 
     def route(self, route: Route) -> Route:
-        """Return the route to use in place of this one."""
+        """Return a replacement for `route`, which holds the handler of one Kafka API. It is called once per API."""
 
     def servicer(self, servicer: Servicer) -> Servicer:
-        """Return the servicer to use in place of this one."""
+        """Return a replacement for `servicer`, which implements one gRPC service. It is called once per service."""
 
 
 class Server:
@@ -78,8 +78,8 @@ class Server:
         force_voters: bool = False,
         lost_directories: Collection[str] = (),
     ) -> None:
-        """With `force_voters` this node continues as the only voter, if `config` names it alone. `lost_directories` are
-        the ids of log directories whose partitions may start empty if they have no other replica."""
+        """Construct the node, without starting it. `force_voters` makes it the only voter, after the others are lost.
+        `lost_directories`: ids of log directories whose partitions may start empty if they have no other replica."""
         if force_voters and not config.is_controller:
             raise ConfigError("--force-voters is for a node with the role controller")
         self._loop = asyncio.get_running_loop()
@@ -381,7 +381,7 @@ class Server:
         return bound
 
     async def _on_ask(self, frame: bytes) -> bytes:
-        """Serve a request that another node sent over Raft's transport or relayed in a poll."""
+        """Serve a Kafka request that a controller sent over Raft's connection, or inside a metadata poll response."""
         return await answer_node(self._node, frame)
 
     def _cluster_id(self) -> str:
