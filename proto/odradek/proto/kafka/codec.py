@@ -65,15 +65,15 @@ def decode_exactly(cls: type[M], version: int, data: Buffer, offset: int = 0) ->
 
 
 def encode(message: Message, version: int) -> list[Buffer]:
-    """The buffers that make up the message, in order. Records fields are among them by reference.
+    """Encode a message as a list of buffers to send in order. Record batches are included without a copy.
 
-    Fields that the version does not have are ignored. Raises EncodeError for what it cannot express.
+    Fields that the version does not have are ignored. Raises EncodeError for a value that it cannot express.
     """
     return encode_onto(message, version, bytearray())
 
 
 def encode_onto(message: Message, version: int, prefix: bytearray) -> list[Buffer]:
-    """Encode a message after `prefix`, which becomes the first buffer unless both are empty."""
+    """Encode a message as a list of buffers, appending to `prefix` (such as a header), which becomes the first one."""
     try:
         encoder = message.ENCODERS[version]
     except KeyError:
@@ -87,7 +87,7 @@ def encode_to_bytes(message: Message, version: int) -> bytes:
 
 
 def decode_steps(cls: type[M], version: int, data: Buffer, offset: int = 0) -> Generator[None, None, M]:
-    """Decode a message in steps, so that a large one does not block the event loop. A small one never yields."""
+    """Decode a message as a generator that yields to the event loop, so that a large one does not block it."""
     message: M = (yield from _decoder(cls, version, True)(data, offset))[0]
     return message
 
@@ -95,7 +95,7 @@ def decode_steps(cls: type[M], version: int, data: Buffer, offset: int = 0) -> G
 def encode_steps(
     message: Message, version: int, prefix: bytearray | None = None
 ) -> Generator[None, None, list[Buffer]]:
-    """Encode a message in steps, so that a large one does not block the event loop. It must not change meanwhile."""
+    """Encode a message as a generator that yields to the event loop. The message must not change meanwhile."""
     encoder = _encoder(type(message), version, True)
     buffers: list[Buffer] = yield from encoder(message, bytearray() if prefix is None else prefix)
     return buffers

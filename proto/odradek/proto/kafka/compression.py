@@ -37,9 +37,9 @@ LZ4_DEFAULT_LEVEL: Final = 9
 """Kafka's default of `compression.lz4.level`. It selects the fast compressor, not level 9 of the slow one."""
 
 _CHUNK: Final = 256 * 1024
-"""The bytes that are decompressed in one step."""
+"""The bytes that are decompressed between two yields to the event loop."""
 INPUT_CHUNK: Final = 32 * 1024
-"""The bytes that a codec is given in one step. gzip compresses them in about a millisecond."""
+"""The bytes given to a codec between two yields to the event loop. gzip compresses them in about a millisecond."""
 _LARGE_SNAPPY_BLOCK: Final = 4 << 20
 _STEP_S: Final = 0.0005
 _MAX_GZIP_MEMBERS: Final = 16
@@ -53,7 +53,7 @@ _XERIAL_HEADER: Final = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
 _XERIAL_BLOCK: Final = 32 * 1024
 _MIN_SNAPPY_BLOCKS: Final = 64
 _MIN_SNAPPY_BLOCK: Final = 256
-"""Beyond `_MIN_SNAPPY_BLOCKS` blocks, their average must be this many bytes, or reading them costs too much."""
+"""The smallest average block size of a snappy stream with many blocks. Tinier ones would cost too much CPU."""
 
 
 class CompressionError(ValueError):
@@ -72,7 +72,7 @@ def decompress(codec: int, data: Buffer, limit: int) -> bytes:
 
 
 def decompress_steps(codec: int, data: Buffer, limit: int) -> Steps[bytes]:
-    """Decompress all of `data` in steps, between which the event loop may run."""
+    """Decompress all of `data`, up to `limit` bytes, as a generator that yields to the event loop."""
     out = yield from decompress_prefix(codec, data, limit + 1, limit)
     if len(out) > limit:
         raise DecompressionLimitError(f"{_name(codec)} data decompresses to more than {limit} bytes")
@@ -80,10 +80,10 @@ def decompress_steps(codec: int, data: Buffer, limit: int) -> Steps[bytes]:
 
 
 def decompress_prefix(codec: int, data: Buffer, size: int, limit: int) -> Steps[bytes]:
-    """At least the first `size` decompressed bytes, or all when there are fewer.
+    """Decompress at least the first `size` bytes, or all if there are fewer, yielding to the event loop.
 
-    Costs what the prefix costs, except for a raw snappy block, which has to be decompressed whole: a block
-    larger than `limit` is DecompressionLimitError. CompressionError for whatever is found wrong on the way.
+    The rest is not decompressed, except within a raw snappy block. Raises DecompressionLimitError if such a block
+    exceeds `limit`, and CompressionError for malformed data.
     """
     view = memoryview(data)
     if codec == SNAPPY:
@@ -105,7 +105,7 @@ def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:
 
 
 def compressed_pieces(codec: int, data: Buffer, level: int | None = None) -> Iterator[Buffer]:
-    """Compress `data` lazily. Each piece is one step of work, and may be empty."""
+    """Compress `data` piece by piece, so that the caller can yield to the event loop in between. Some may be empty."""
     deflater: Any
     if codec in (NONE, SNAPPY):
         yield from pieces(data) if codec == NONE else _compress_xerial(data)
@@ -132,7 +132,6 @@ def compressed_pieces(codec: int, data: Buffer, level: int | None = None) -> Ite
 
 
 def pieces(data: Buffer, size: int = _CHUNK) -> Iterator[memoryview]:
-    """Consecutive views of at most `size` bytes."""
     view = memoryview(data)
     for at in range(0, len(view), size):
         yield view[at : at + size]

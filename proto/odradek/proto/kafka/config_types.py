@@ -31,10 +31,10 @@ OF_NAMES: Final = (
     "sasl.oauthbearer.expected.issuer",
     "sasl.oauthbearer.sub.claim.name",
 )
-"""The settings that say who a client is. As in Kafka, a no-break space around their value is a part of it."""
+"""The settings whose values identify clients. As in Kafka, a no-break space around such a value is not trimmed."""
 _UP_TO_SPACE: Final = "".join(map(chr, range(0x21)))
 HIDDEN: Final = "(hidden)"
-#: A backslash too many, or a line break too few, makes the next setting a part of a value.
+#: Finds a secret setting inside another one's value, where a stray backslash or a missing line break put it.
 _SWALLOWED_SECRET: Final = r"(?is)((?:password|passphrase|secret|\.key|jaas\.config)\s*[=:]).*"
 
 
@@ -111,7 +111,7 @@ def format_value(value: ConfigValue) -> str | None:
 
 
 def trim(name: str) -> str:
-    """Java's `String.trim`. `str.strip` also drops the spaces of Unicode, and so makes one name of two."""
+    """Trim like Java's `String.trim`. `str.strip` also drops Unicode spaces, which would make distinct names equal."""
     return name.strip(_UP_TO_SPACE)
 
 

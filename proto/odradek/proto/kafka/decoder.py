@@ -1,12 +1,12 @@
 """Compiles a message class and a version into one straight-line decoding function.
 
-The function is `decode(data, p) -> (message, position after it)`. Runs of fields of fixed size are one
-`unpack_from`, and the run swallows the length that follows it; structures are nested loops, not calls.
-Names in the text: `b` the data, `p` the position, `n` the end, `m` the memory budget, `k` the last length
-read, `o0` `o1` ... the structure being filled at each depth.
+The function is `decode(data, p) -> (message, position after it)`. Consecutive fixed-size fields and the length after
+them are read by one `unpack_from`; structures are nested loops, not calls. Variables of the generated code: `b` the
+data, `p` the position, `n` the end, `m` the memory budget, `k` the last length read, `o0` `o1` ... the structure being
+filled at each depth.
 
-Invariants: nothing is allocated for a length or count before it was compared with what remains; every failure
-leaves as DecodeError. Source of the limits: `primitives`.
+Nothing is allocated for a length or count before it was compared with the remaining bytes. Every failure is raised as
+DecodeError. The limits are defined in `primitives`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from odradek.proto.kafka.source import Source
 Decoder = Callable[[Any, int], Any]
 
 _FEW_TAGS = 4
-"""A section with more tagged fields ends a step, because each element of an array may have thousands."""
+"""After more tagged fields than this the decoder yields to the event loop: each array element may have thousands."""
 
 
 def compile_decoder(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
@@ -120,8 +120,7 @@ class _DecoderWriter:
         return self.source.constant("u", unpacker(codes))
 
     def _length(self, compact: bool, classic_code: str, label: str) -> None:
-        """Reads a length or count into `k`: its number plus one if compact, plain and negative for null if
-        not."""
+        """Emit the code that reads a length or count into the variable `k`, as on the wire (plus one if compact)."""
         self._fixed("B" if compact else classic_code, "k")
         self._flush()
         if compact:
@@ -134,7 +133,7 @@ class _DecoderWriter:
     # Structures and fields.
 
     def _structure(self, layout: Layout, depth: int) -> None:
-        """Decodes one structure into `o<depth>`."""
+        """Emit the code that decodes one structure into the variable for this nesting depth."""
         assert depth < 12, f"{layout.cls.__qualname__}: structures nested too deeply"
         this = f"o{depth}"
         self.source.emit(f"{this} = new({self.source.constant('c', layout.cls)})")
@@ -217,7 +216,7 @@ class _DecoderWriter:
                     self.source.emit(f"{values}.append(o{depth + 1})")
 
     def _check_count(self, item: Item, label: str) -> None:
-        """Bounds the count in `k` by the bytes that remain and by the memory that its elements would take."""
+        """Emit the code that rejects an array whose count exceeds the remaining bytes or the memory budget."""
         least = least_bytes(item.element, self.version, self.flexible)
         if least == 0:
             condition = f"k > {primitives.MAX_EMPTY_ELEMENTS}"

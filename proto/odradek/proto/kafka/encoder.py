@@ -1,14 +1,14 @@
 """Compiles a message class and a version into one straight-line encoding function.
 
-The function is `encode(o0, out) -> buffers`: it appends to the bytearray `out` (which may already hold a
-header) and returns the buffers to send in order, `out` first. Runs of fields of fixed size are one `pack`,
-and the run swallows the length that follows it. A records field becomes a buffer of its own, by reference;
-everything else is joined. An encoder in steps begins a new buffer after about 256 KiB. Names in the text:
-`o0` `o1` ... the structure being written at each depth, `k` the last length.
+The function is `encode(o0, out) -> buffers`: it appends to the bytearray `out` (which may already hold a header) and
+returns the buffers to send in order, `out` first. Consecutive fixed-size fields and the length after them are written
+by one `pack`. Record batches are not copied, but become buffers of their own. The variant that yields to the event loop
+begins a new buffer after about 256 KiB. Variables of the generated code: `o0` `o1` ... the structure being written at
+each depth, `k` the last length.
 
-Fields that the version does not have are ignored; a tagged field is written only when it differs from its
-default. What cannot be expressed (null where the version has none, a string above 32767 bytes in a classic
-version, a number out of range) leaves as EncodeError.
+Fields that the version does not have are ignored; a tagged field is written only when it differs from its default. What
+cannot be expressed (null where the version has none, a string above 32767 bytes in a non-flexible version, a number out
+of range) raises EncodeError.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from odradek.proto.kafka.source import Source
 Encoder = Callable[[Any, bytearray], Any]
 
 _NEXT_BUFFER: Final = "if len(out) > 262144: buffers.append(out); out = bytearray()"
-"""The code that starts a new buffer at the end of a step. One that grew to many megabytes would be copied whole."""
+"""Generated code that starts a new output buffer before a yield. Growing a huge buffer would copy all of it."""
 
 
 def compile_encoder(cls: type[Message], version: int, in_steps: bool = False) -> Encoder:
@@ -76,11 +76,11 @@ class _EncoderWriter:
     # Runs of fixed size.
 
     def _fixed(self, code: str, expression: str) -> None:
-        """Adds a field of fixed size to those that the next `pack` writes together. The code `x` is a zero byte."""
+        """Queue a fixed-size field, by its `struct` format code, to be written with its neighbours by one `pack`."""
         self._run.append((code, expression))
 
     def _flush(self, compact_length: bool = False) -> None:
-        """Emits one `pack` for the pending fields of fixed size, followed by the varint in `k` if `compact_length`."""
+        """Emit the code that writes the queued fixed-size fields, followed by a varint length if `compact_length`."""
         run, self._run = self._run, []
         codes = "".join(code for code, _ in run)
         if codes.count("x") == len(codes):
@@ -103,7 +103,7 @@ class _EncoderWriter:
         return self.source.constant("p", packer(codes))
 
     def _length(self, compact: bool, classic_code: str) -> None:
-        """Emits the pending fields and then the length in `k`, which is already in the form of the version."""
+        """Emit the code that writes the queued fixed-size fields, and then the length of a string or array."""
         if compact:
             self._flush(compact_length=True)
         else:
@@ -113,7 +113,7 @@ class _EncoderWriter:
     # Structures and fields.
 
     def _structure(self, layout: Layout, depth: int) -> None:
-        """Encodes the structure in `o<depth>`; leaves no run pending."""
+        """Emit the code that encodes one structure, with its tagged fields, at this nesting depth."""
         assert depth < 12, f"{layout.cls.__qualname__}: structures nested too deeply"
         for item in layout.items:
             self._field(item, f"o{depth}.{item.name}", depth)
@@ -249,7 +249,7 @@ class _EncoderWriter:
         self.source.emit(f"out = {outer}")
 
     def _differs(self, layout: Layout, item: Item, value: str) -> str:
-        """The condition under which a tagged field is written."""
+        """Return the source of the condition under which a tagged field is written: it differs from its default."""
         default = default_source(layout.cls, item.field, self.source.scope)
         if default == "None":
             return f"{value} is not None"

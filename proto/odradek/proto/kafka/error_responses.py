@@ -26,7 +26,7 @@ _ALSO_MIRRORED: Final = {
     ApiKey.ELECT_LEADERS,
     ApiKey.ALTER_PARTITION_REASSIGNMENTS,
 }
-"""These responses have an `error_code`, but some versions or clients read only those of the elements."""
+"""APIs whose error response also repeats the error per element, as some versions or clients read it only there."""
 _EACH_TOPIC_ONCE: Final = {ApiKey.CREATE_TOPICS, ApiKey.DELETE_TOPICS, ApiKey.CREATE_PARTITIONS}
 _OF_FETCH_SESSION: Final = {
     ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
@@ -45,7 +45,7 @@ _KEYS: Final = (
     ("entity",),
     ("allow_replication_factor_change",),
 )
-"""Fields that a response repeats, each with the names that it has in different messages."""
+"""The fields that an error response copies from the request, each with its names in different messages."""
 _UNKNOWN: Final = {
     "base_offset": -1,
     "committed_offset": -1,
@@ -60,12 +60,12 @@ _UNKNOWN: Final = {
 
 
 def error_response(request: Message, error: ErrorCode, message: str | None = None) -> Any:
-    """Build the error response to a small request at once."""
+    """Build the response that fails a whole request with `error`. It blocks the event loop, so only for small ones."""
     return finish(error_response_steps(request, error, message))
 
 
 def error_response_steps(request: Message, error: ErrorCode, message: str | None = None) -> Steps[Any]:
-    """Build the error response to `request` in steps. It can be encoded in every version."""
+    """Build the response that fails a whole request with `error`, valid in every version. Yields to the event loop."""
     key = request.INFO.key
     assert key is not None, request
     cls = response_class(key)
@@ -93,7 +93,7 @@ def error_response_steps(request: Message, error: ErrorCode, message: str | None
 
 
 def with_errors(response: Any, errors: Container[int]) -> Steps[list[Any]]:
-    """The structures of a response, itself included, whose `error_code` is one of `errors`."""
+    """Return the response and its elements, such as partitions, that have one of `errors`. Yields to the event loop."""
     found, parts = [], [response]
     for count, part in enumerate(parts, 1):
         if getattr(part, error_field(part.__class__), None) in errors:
@@ -131,7 +131,7 @@ def _mirror(cls: type[Struct], asked: Any, values: dict[str, Any], with_elements
 
 
 def _elements(asked: Any, name: str) -> list[Any]:
-    """What the array `name` of a response answers: the request's array of that name, or else its first."""
+    """Return the request's elements that the response array `name` answers: those of that name, or its first array."""
     if hasattr(asked, "dirs"):  # AlterReplicaLogDirs asks by directory and answers by topic
         return [topic for directory in asked.dirs for topic in directory.topics]
     if name == "results_by_topic_v3_and_below":

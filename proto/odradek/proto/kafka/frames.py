@@ -1,12 +1,12 @@
 """Cuts a connection's byte stream into Kafka frames (an int32 size, then the bytes), without copying whole frames.
 
-All connections of an event loop share one receive buffer, which is filled and drained in one turn, so an idle
-connection owns none. The rest of a small frame is stashed at the end of a turn. A large frame gets its own buffer,
-which grows with the bytes that really arrive, so a claimed size allocates nothing (CVE-2022-34917). After the first
-megabyte it gets its full size.
+All connections of an event loop share one receive buffer, so an idle connection owns none. The start of a small,
+incomplete frame is copied out before the next connection reads. A large frame gets its own buffer, which grows with the
+bytes that really arrive, so a claimed size allocates nothing (CVE-2022-34917). After the first megabyte it gets its
+full size.
 
-A frame from `next_frame` is valid until the next bytes arrive for any reader on that buffer; `keep` makes it last.
-Frames are writable views, so that offsets can be set in place.
+A returned frame is valid only until any connection receives more bytes, unless it is passed to `keep`. Frames are
+writable views, so that the broker can set record offsets in place.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ class FrameError(ValueError):
 
 
 def keep(frame: memoryview) -> memoryview:
-    """Return a frame that stays valid after this turn. One that has a buffer of its own is not copied."""
+    """Return a frame that outlives the shared receive buffer's next use: a copy, unless it has its own buffer."""
     return frame if len(memoryview(frame.obj)) == len(frame) else memoryview(bytearray(frame))
 
 
 def allocate(size: int) -> memoryview:
-    """A writable buffer. A large one gets its pages when they are written, because zeroing them takes a long turn."""
+    """Return a writable buffer. A large one is mapped lazily, because zeroing it would block the event loop."""
     if size < _MAPPED_FROM:
         return memoryview(bytearray(size))
     mapped = mmap.mmap(-1, size, mmap.MAP_PRIVATE)
@@ -44,7 +44,8 @@ def allocate(size: int) -> memoryview:
 
 
 class FrameReader:
-    """Reads the frames of one connection: the caller fills `get_buffer`, reports the count, and takes the frames."""
+    """Cuts the bytes of one connection into Kafka frames. The caller receives into `get_buffer`, reports the byte count
+    to `buffer_updated`, calls `next_frame` until it returns None, and then `settle`."""
 
     __slots__ = ("_end", "_have", "_large", "_shared", "_size", "_start", "_window", "frame_bytes_max")
 
@@ -62,7 +63,7 @@ class FrameReader:
         self._have = 0
 
     def get_buffer(self) -> memoryview:
-        """Return the buffer to receive into, which is never empty. `settle` must have been called."""
+        """Return the buffer for the socket to receive into. It is never empty. Call `settle` after each read."""
         if self._large is not None:
             if self._have == len(self._large):
                 self._grow(self._large)
@@ -76,7 +77,7 @@ class FrameReader:
         return self._shared[kept:]
 
     def sole_frame(self, count: int) -> memoryview | None:
-        """The frame, if the `count` bytes that arrived are exactly one. Otherwise call `buffer_updated`."""
+        """Return the frame if the `count` received bytes are exactly one whole frame: a shortcut for the usual case."""
         if self._window is None and self._large is None:
             (size,) = _LENGTH.unpack_from(self._shared)
             if size == count - 4 and 0 <= size <= self.frame_bytes_max:
@@ -129,7 +130,7 @@ class FrameReader:
         return None
 
     def settle(self) -> None:
-        """Copy the unconsumed bytes out of the shared buffer, which serves other connections after this turn."""
+        """End a read: copy the unconsumed bytes out of the shared receive buffer, which other connections use next."""
         window, kept = self._window, self._end - self._start
         if window is not None and (window is self._shared or 2 * kept < len(window)):
             self._window = memoryview(bytearray(window[self._start : self._end])) if kept else None
@@ -137,12 +138,12 @@ class FrameReader:
 
     @property
     def is_empty(self) -> bool:
-        """After `settle`: whether the next bytes belong at the start of the shared buffer."""
+        """Whether the reader holds no part of a frame from earlier reads. Valid after `settle`."""
         return self._window is None and self._large is None
 
     @property
     def kept_bytes(self) -> int:
-        """The memory that the reader holds between turns."""
+        """The bytes of memory that the reader holds for an incomplete frame between reads."""
         return len(self._window or b"") if self._large is None else min(len(self._large), 2 * self._have)
 
     def partial_frame(self) -> tuple[memoryview, int]:

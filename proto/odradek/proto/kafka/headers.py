@@ -33,10 +33,10 @@ class RequestHeader(NamedTuple):
 
 
 def decode_request_header(frame: Buffer) -> tuple[RequestHeader, int]:
-    """Reads the header of a request frame. Returns it and the position of the body.
+    """Decode the header of a request frame, and return it with the position of the body. Raises DecodeError.
 
-    Key and version are not judged: of an unknown key the position may be wrong, and of an unsupported
-    version the body must not be read. Raises DecodeError.
+    The caller must check the API key and version before it reads the body: for an unknown key the position may be
+    wrong.
     """
     end = len(frame)
     try:
@@ -63,7 +63,7 @@ def encode_request_frame(header: RequestHeader, message: Message) -> list[Buffer
 
 
 def request_frame_steps(header: RequestHeader, message: Message) -> Steps[list[Buffer]]:
-    """The size, the header and the body of a request; the size is in the first buffer. Raises EncodeError."""
+    """Encode a request with its size and header as buffers, yielding to the event loop. Raises EncodeError."""
     client_id = b"" if header.client_id is None else header.client_id.encode()
     length = -1 if header.client_id is None else len(client_id)
     try:
@@ -87,7 +87,7 @@ def encode_response_frame(correlation_id: int, key: int, version: int, message: 
 def response_frame_steps(
     correlation_id: int, key: int, version: int, message: Message
 ) -> Steps[list[Buffer]]:
-    """Encode the size, header and body of a response; the size is in the first buffer. Raises EncodeError."""
+    """Encode a response with its size and header as buffers, yielding to the event loop. Raises EncodeError."""
     prefix = bytearray(9 if version >= _TAGGED_RESPONSE_FROM[key] else 8)
     buffers = yield from encode_steps(message, version, prefix)
     size = len(prefix) if len(buffers) == 1 else sum(map(len, buffers))

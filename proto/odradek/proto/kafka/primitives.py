@@ -32,7 +32,7 @@ MAX_EMPTY_ELEMENTS: Final = 1024
 MEMORY_FLOOR: Final = 16 << 20
 MEMORY_PER_BYTE: Final = 16
 MEMORY_CEILING: Final = 512 << 20
-"""A frame of n bytes may become floor + n * per_byte bytes of objects, never more than the ceiling."""
+"""The cap on the memory of one decoded message. Below it, the budget is MEMORY_FLOOR plus MEMORY_PER_BYTE per byte."""
 
 
 class DecodeError(ValueError):
@@ -44,23 +44,23 @@ class EncodeError(ValueError):
 
 
 LENGTHS: Final = tuple([bytes((value,)) for value in range(128)])
-"""The varints of one byte."""
+"""The encoded unsigned varints of 0 to 127, which take one byte each."""
 
 
 @cache
 def packer(layout: str) -> Callable[..., bytes]:
-    """Return `pack` for a big-endian layout, which must come from a schema: the cache is not bounded."""
+    """Return a cached big-endian `struct` packer. The cache is unbounded, so `layout` must not come from a client."""
     return Packed(">" + layout).pack
 
 
 @cache
 def unpacker(layout: str) -> Callable[[Buffer, int], tuple[Any, ...]]:
-    """Return `unpack_from` for a big-endian layout, which must come from a schema: the cache is not bounded."""
+    """Return a cached big-endian `struct` unpacker. The cache is unbounded, so `layout` must not come from a client."""
     return Packed(">" + layout).unpack_from
 
 
 SHORT_ARRAY: Final = 33
-"""Arrays of numbers with fewer elements than this have their packers prepared."""
+"""Arrays of numbers with fewer elements than this use precompiled `struct` formats."""
 
 
 @cache
@@ -178,7 +178,7 @@ def fail_uuid(value: bytes) -> NoReturn:
 
 
 def decode_failure(message: str, error: Exception) -> DecodeError:
-    """The DecodeError for whatever reading `message` ran into."""
+    """Turn an exception from decoding into a DecodeError that names the message type."""
     reason = str(error) if isinstance(error, (DecodeError, UnicodeDecodeError)) else "the data ends too early"
     return DecodeError(f"{message}: {reason}")
 

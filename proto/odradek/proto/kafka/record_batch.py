@@ -147,7 +147,7 @@ class EndTxnMarker(NamedTuple):
 
 
 def parse_header(buf: Buffer, pos: int = 0) -> BatchHeader:
-    """The header at `pos`. InvalidBatchError when fewer than 61 bytes remain; the values are not judged."""
+    """Parse the batch header at `pos`, without validating it. Raises InvalidBatchError if it is cut off."""
     try:
         return _new_tuple(BatchHeader, _HEADER.unpack_from(buf, pos))
     except struct.error as error:
@@ -201,7 +201,7 @@ def compute_crc(buf: Buffer, pos: int, size: int) -> int:
 
 
 def crc_steps(batch: Buffer) -> Steps[int]:
-    """Compute the CRC-32C of one batch in steps."""
+    """Compute the CRC-32C of one batch, as a generator that yields to the event loop."""
     crc: int = 0
     for piece in pieces(memoryview(batch)[OFFSET_OF_ATTRIBUTES:], _CRC_CHUNK):
         crc = google_crc32c.extend(crc, piece.tobytes())
@@ -255,7 +255,8 @@ def iter_records(buf: Buffer, pos: int = 0, limit: int = DEFAULT_DECOMPRESSION_L
 
 
 def record_runs(buf: Buffer, pos: int = 0) -> Iterator[list[Record]]:
-    """Yield the records of a batch lazily. Each list is one step of work, and is empty during decompression."""
+    """Yield the records of a batch in short lists, so that the caller can let the event loop run in between. The lists
+    are empty while the batch is being decompressed."""
     header = parse_header(buf, pos)
     steps = decompress_steps(header.codec, records_area(buf, pos, header), DEFAULT_DECOMPRESSION_LIMIT)
     fixed_timestamp = header.max_timestamp if header.is_log_append_time else None
@@ -274,10 +275,8 @@ def record_runs(buf: Buffer, pos: int = 0) -> Iterator[list[Record]]:
 
 
 def parse_end_txn_marker(buf: Buffer, pos: int = 0) -> EndTxnMarker | None:
-    """The transaction marker in the control batch at `pos`.
-
-    None for any other control batch: leader change, or one that compaction has emptied. InvalidBatchError.
-    """
+    """Return the transaction marker in the control batch at `pos`. None for another kind of control batch, or one that
+    compaction has emptied. Raises InvalidBatchError."""
     records = iter_records(buf, pos)
     if not records:
         return None
@@ -305,10 +304,9 @@ def build_batch(
     base_sequence: int = NO_SEQUENCE,
     attributes: int = 0,
 ) -> bytearray:
-    """A batch of `records`, whose offsets must ascend; `base_offset` is the first one's unless given.
+    """Build a batch of `records`, whose offsets must ascend. `base_offset` defaults to the first record's.
 
-    `attributes` holds the bits above the codec (`LOG_APPEND_TIME`, `TRANSACTIONAL`, `CONTROL`). The base
-    timestamp is the first record's, the maximum timestamp the greatest.
+    `attributes` holds the flags `LOG_APPEND_TIME`, `TRANSACTIONAL` and `CONTROL`, without the compression codec.
     """
     if not records:
         raise ValueError("a batch needs records")
@@ -358,7 +356,7 @@ def new_batch_steps(
     producer_epoch: int = NO_PRODUCER_EPOCH,
     base_sequence: int = NO_SEQUENCE,
 ) -> Steps[bytearray]:
-    """Build a producer's batch, with offsets from 0 on, in steps."""
+    """Build a batch as a producer sends it, with offsets from 0 on, as a generator that yields to the event loop."""
     area = bytearray()
     base = newest = _base_timestamp(entries)
     for first in range(0, len(entries), RUN_RECORDS):
@@ -392,7 +390,7 @@ def _new_header(
 
 
 def assemble(header: BatchHeader, area: Buffer) -> bytearray:
-    """A batch of `header` and its (already compressed) records area; length and CRC are computed."""
+    """Build a batch from a header and its encoded, already compressed records, and fill in the length and CRC."""
     out = bytearray(_HEADER.pack(header.base_offset, MIN_BATCH_LENGTH + len(area), *header[2:]))
     out += area
     _CRC.pack_into(out, _OFFSET_OF_CRC, compute_crc(out, 0, len(out)))
@@ -400,7 +398,7 @@ def assemble(header: BatchHeader, area: Buffer) -> bytearray:
 
 
 def assemble_steps(header: BatchHeader, area: Iterable[Buffer]) -> Steps[bytearray]:
-    """Build a batch from a header and the pieces of its records, one step for each piece."""
+    """Build a batch from a header and pieces of encoded records, yielding to the event loop after each piece."""
     out = bytearray(HEADER_SIZE)
     for piece in area:
         out += piece

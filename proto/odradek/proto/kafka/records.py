@@ -24,7 +24,7 @@ COMPILED: Final = not __file__.endswith(".py")
 _SMALL: Final = 8192
 
 RUN_RECORDS: Final = 256
-"""Records in one step of long work."""
+"""How many records are processed between two yields to the event loop."""
 
 MIN_RECORD_SIZE: Final = 7
 """Bytes of the smallest record: one byte for its length and six for its fields."""
@@ -38,7 +38,7 @@ Entry = tuple[int, bytes | None, bytes | None, Sequence[Header]]
 
 
 class RecordError(ValueError):
-    """The records area is malformed: a length leads out of it, or the fields do not fill a record."""
+    """The records of a batch are malformed: a length points past their end, or the fields do not fill a record."""
 
 
 class Record(NamedTuple):
@@ -118,10 +118,8 @@ def _read_headers(data: bytes, pos: int, end: int) -> tuple[Sequence[Header], in
 def read_records(
     data: bytes, count: int, base_offset: int, base_timestamp: int, fixed_timestamp: int | None = None
 ) -> list[Record]:
-    """All `count` records of an uncompressed records area, which they must fill exactly. RecordError.
-
-    `fixed_timestamp`: of every record of the batch (LogAppendTime).
-    """
+    """Decode the `count` records of an uncompressed batch, which must fill `data` exactly. Raises RecordError. A
+    `fixed_timestamp` replaces the timestamp of every record (LogAppendTime)."""
     return next(read_runs(data, count, base_offset, base_timestamp, fixed_timestamp, max(count, 1)))
 
 
@@ -152,7 +150,7 @@ def _check_end(data: bytes, pos: int, count: int) -> None:
 def _read_run(
     data: bytes, pos: int, count: int, base_offset: int, base_timestamp: int
 ) -> tuple[list[Record], int]:
-    """The records from `pos` on, and where they end. See `_scan_run` for how fields are read."""
+    """Decode `count` records from `pos` on, and return them with the position after them."""
     records: list[Record] = []
     end, new = len(data), tuple.__new__
     key: bytes | None
@@ -214,12 +212,11 @@ def _read_run(
 
 
 def skip_records(data: bytes, count: int, end: int, most: int, pos: int = 0) -> int:
-    """Follow the lengths of up to `most` of `count` records in an area of `end` bytes beginning with `data`.
+    """Check only the length prefixes of the first `most` of a batch's `count` records, starting at `pos`.
 
-    The cheapest look at a records area: that the lengths chain, not what is inside the records. `data` may
-    be the beginning of the area; the walk stops where it ends. Returns the position after the last record
-    when all `count` were followed, else -1. RecordError when a length leads out of the area or the rest is
-    too short for the others. The first record is at `pos`.
+    This is the cheapest check of a batch. Its records take `end` bytes, and `data` may be just the beginning of those.
+    Returns the position after the last record if all `count` were checked, else -1. Raises RecordError if a length
+    points past `end`, or the remaining bytes are too few for the remaining records.
     """
     size = len(data)
     for index in range(min(count, most)):
@@ -264,14 +261,14 @@ _NO_RECORDS: Final = Scan(0, 0, True, False)
 
 
 def scan_records(data: bytes, count: int) -> Scan:
-    """Check every field of all `count` records, which must fill `data` exactly, keeping nothing. RecordError."""
+    """Validate every field of all `count` records, which must fill `data` exactly. Raises RecordError."""
     scan, pos = _scan_run(data, 0, 0, count, _NO_RECORDS)
     _check_end(data, pos, count)
     return scan
 
 
 def scan_steps(data: bytes, count: int) -> Steps[Scan]:
-    """Check every field of all `count` records in steps. Raises RecordError."""
+    """Validate every field of all `count` records, as a generator that yields to the event loop. Raises RecordError."""
     scan, pos = _NO_RECORDS, 0
     for first in range(0, count, RUN_RECORDS):
         scan, pos = _scan_run(data, pos, first, min(count, first + RUN_RECORDS), scan)
@@ -281,7 +278,7 @@ def scan_steps(data: bytes, count: int) -> Steps[Scan]:
 
 
 def skip_steps(data: bytes, count: int) -> Steps[None]:
-    """Follow the lengths of all `count` records, which must fill `data` exactly. RecordError."""
+    """Check that the length prefixes of `count` records add up to exactly `data`, yielding to the event loop."""
     pos = 0
     for first in range(0, count, RUN_RECORDS):
         pos = skip_records(data, min(RUN_RECORDS, count - first), len(data), RUN_RECORDS, pos)
@@ -290,11 +287,10 @@ def skip_steps(data: bytes, count: int) -> Steps[None]:
 
 
 def _scan_run(data: bytes, pos: int, first: int, until: int, before: Scan) -> tuple[Scan, int]:
-    """Add the records from index `first`, which is at `pos`, to the scan of those `before`; and where they end.
+    """Validate records `first` to `until`, which start at `pos`. Return the updated summary and the next position.
 
-    One or two byte varints, which are nearly all, are read in line: calls would double the cost. A field
-    that runs past its record is not noticed where it happens but where the record ends: positions only
-    grow, so reading on into the next record cannot end at this one's last byte.
+    Varints of one or two bytes, which are nearly all, are read inline: calls would double the cost. A field that
+    overruns its record is noticed only at the record's end, which suffices because the position never moves back.
     """
     end = len(data)
     low, high, sequential, null_key = before
@@ -365,7 +361,7 @@ def _read_raw(data: bytes, low: int, pos: int, end: int, most: int) -> tuple[int
 
 
 def _skip_headers(data: bytes, pos: int, end: int) -> int:
-    """Check the headers of one record from their count on; the position after them. RecordError."""
+    """Validate the headers of one record, and return the position after them. Raises RecordError."""
     count, pos = read_varint(data, pos, end)
     if count < 0 or count > (end - pos) // 2:
         raise RecordError(f"header count {count} before {pos} with {end - pos} bytes left")
@@ -394,7 +390,7 @@ def _small_varints() -> tuple[bytes, ...]:
 
 
 def encode_entries(entries: Iterable[Entry], base_timestamp: int, first: int = 0) -> tuple[bytes, int]:
-    """The uncompressed records area of a new batch (offset deltas from `first` on), and the greatest timestamp."""
+    """Encode a producer's records, with offset deltas from `first` on. Return the bytes and the greatest timestamp."""
     small = _small_varints()
     parts: list[bytes] = []
     append, join = parts.append, b"".join
@@ -422,7 +418,7 @@ def encode_entries(entries: Iterable[Entry], base_timestamp: int, first: int = 0
 
 
 def encode_records(records: Iterable[Record], base_offset: int, base_timestamp: int) -> bytearray:
-    """The uncompressed records area of a batch whose deltas count from the two bases."""
+    """Encode records, uncompressed, with their offsets and timestamps as deltas from the batch's base values."""
     out = bytearray()
     for offset, timestamp, key, value, headers in records:
         body = bytearray(1)

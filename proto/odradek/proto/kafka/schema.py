@@ -53,7 +53,7 @@ NEVER: Final = VersionRange(NO_VERSION, -1)
 
 
 def parse_versions(text: str | None) -> VersionRange:
-    """Reads `3`, `3-7`, `3+` or `none` (as None does)."""
+    """Parse a version range such as `3`, `3-7` or `3+`. None and `none` give the empty range."""
     if text is None or text == "none":
         return NEVER
     if text.endswith("+"):
@@ -278,7 +278,7 @@ class Struct(metaclass=StructType):
 
     FIELDS: ClassVar[tuple[Field, ...]] = ()
     OWNER: ClassVar[type[Struct]]
-    """The message in which names of structures are looked up."""
+    """The message class in which this structure is nested, and in which names of other structures are looked up."""
     DECODERS: ClassVar[dict[int, Any]]
     ENCODERS: ClassVar[dict[int, Any]]
 
@@ -318,7 +318,7 @@ class _FrozenDefault:
 
 
 def _declared(cls: type[Struct]) -> type[Struct]:
-    """The class as written: the frozen default of a structure is an instance of a subclass."""
+    """Return the declared structure class for `cls`, which may be the immutable subclass of its default object."""
     return cls.__bases__[1] if cls.__bases__[0] is _FrozenDefault else cls
 
 
@@ -348,7 +348,7 @@ _shared_defaults: dict[type[Struct], Struct] = {}
 
 
 def shared_default(cls: type[Struct]) -> Struct | None:
-    """The one default object of a structure of plain values; None if it holds lists or structures."""
+    """Return the immutable default instance that all messages share for a structure; None if it has nested values."""
     if any(field.kind in ("array", "struct") for field in cls.FIELDS):
         return None
     default = _shared_defaults.get(cls)
@@ -362,7 +362,7 @@ def shared_default(cls: type[Struct]) -> Struct | None:
 
 
 def default_source(cls: type[Struct], field: Field, scope: dict[str, Any]) -> str:
-    """A Python expression for the default of `field`, whose free names it adds to `scope`."""
+    """Return the Python source for the default of `field`, and add the objects that it refers to to `scope`."""
     if field.default is None:
         return "None"
     if field.kind == "array":

@@ -20,10 +20,8 @@ LONG_COPY_BYTES: Final = 8192
 
 
 class Source:
-    """Collects the lines of one generated function. `scope` holds the objects that its text refers to by name.
-
-    With `in_steps` the function is a generator for `slices`, and its `y` counts the elements that are left of a step.
-    """
+    """Collects the lines of one generated function. `scope` holds the objects that the code refers to by name. With
+    `in_steps` the function is a generator that yields to the event loop after a fixed number of array elements."""
 
     def __init__(self, scope: dict[str, Any], in_steps: bool = False) -> None:
         self._in_steps = in_steps
@@ -37,7 +35,7 @@ class Source:
 
     @contextmanager
     def block(self, header: str) -> Iterator[None]:
-        """Everything emitted inside is the body of `header`; `pass` if nothing is."""
+        """Emit `header`, such as an `if`, and indent the lines emitted inside the `with`. An empty body gets `pass`."""
         self.emit(header)
         self._depth += 1
         before = len(self.lines)
@@ -59,7 +57,7 @@ class Source:
                 self._pause(before_pause)
 
     def count_copy(self, length: str, before_pause: str | None = None) -> None:
-        """Emit a pause after a long copy of bytes, such as a subscription to thousands of topics."""
+        """Emit a yield to the event loop after a long copy of bytes, such as a subscription to thousands of topics."""
         self.pause_if(f"{length} > {LONG_COPY_BYTES}", before_pause)
 
     def pause_if(self, condition: str, before_pause: str | None = None) -> None:
@@ -73,7 +71,7 @@ class Source:
         self.emit("yield")
 
     def constant(self, prefix: str, value: Any) -> str:
-        """The name by which the text refers to `value`."""
+        """Make `value` available to the generated code, and return its variable name there."""
         name = self._names.get(id(value))
         if name is None:
             name = f"{prefix}{len(self._names)}"
