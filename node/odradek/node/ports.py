@@ -1,6 +1,6 @@
-"""The interfaces through which a node reaches the outside: disk, group commit, wall clock, randomness, Raft's network.
+"""The dependencies that are injected into a node: disk, fsync, wall clock, randomness and Raft's network.
 
-`system_ports` gives the real ones, and the simulation passes its own. Timers and sockets are the event loop's."""
+`system_ports` returns the real ones, and the simulation passes its own. Timers and sockets come from the event loop."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from odradek.storage.disk.ring_flusher import ring_or_thread
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
 
 OnAsk = Callable[[bytes], Awaitable[bytes]]
-"""Answers a peer's Kafka request; both frames begin at their header. Raises ValueError for what is not served."""
+"""Serves another node's Kafka request, as bytes without a size prefix. Raises ValueError for an unsupported one."""
 
 
 class RaftTransport(Protocol):
-    """Carries Raft messages and requests between nodes: Raft's `Transport`, with start, stop and changing peers."""
+    """Carries Raft messages and Kafka requests between nodes, and manages the connections to the peers."""
 
     history: History
-    """Set before `start`; the handshake refuses a peer whose logs have another history."""
+    """The lineage of this node's Raft log. Peers with a conflicting one are refused. Set before `start`."""
     former_peers: Mapping[int, Address]
     """Set before `start`: where peers listened before `controller.quorum.voters` changed."""
 
@@ -38,22 +38,22 @@ class RaftTransport(Protocol):
 
     @property
     def port(self) -> int:
-        """The port on which the transport listens, once it has started."""
+        """The TCP port on which the transport listens, once it has started."""
 
     async def start(self, host: str, port: int) -> None:
         """Listen, and begin to connect to the peers. Raises OSError where it cannot listen."""
 
     def set_peers(self, peers: Mapping[int, Address]) -> None:
-        """Replace the peers."""
+        """Replace the set of nodes that the transport connects to, and their addresses."""
 
     def address_of(self, peer: int) -> Address | None:
-        """Returns the address at which a peer answered last, or should listen; None for a node that is no peer."""
+        """Returns the address at which a peer last responded, or else its configured one; None for an unknown node."""
 
     def send(self, to: int, batch: Batch) -> None:
         """Sends Raft messages to a peer, with the guarantees of `odradek.raft.ports.Transport.send`."""
 
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
-        """Sends a Kafka request to a peer and returns its response. Raises as `GrpcTransport.ask` does."""
+        """Sends an encoded Kafka request to a peer and returns the encoded response. Errors: `GrpcTransport.ask`."""
 
     async def stop(self) -> None: ...
 
@@ -71,7 +71,7 @@ class RaftTransportFactory(Protocol):
         on_peer_found: Callable[[int], None],
         on_ask: OnAsk,
     ) -> RaftTransport:
-        """The callbacks are called on the event loop. `cluster_id` may be empty until the cluster is founded."""
+        """Create a transport that runs the callbacks on the event loop. `cluster_id` may be empty in a new cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,14 +87,14 @@ class NodePorts:
     random: Random
     raft_transport: RaftTransportFactory
     is_threaded: bool = True
-    """See `HostSettings.threaded`."""
+    """Whether Raft's fsyncs run in threads. False for the in-memory disk."""
     elapsed_ms: Callable[[], int] = elapsed_ms
     raft_limits: HostSettings = field(default_factory=HostSettings)
     storage_limits: StorageLimits = DEFAULT_LIMITS
 
 
 def system_ports(loop: asyncio.AbstractEventLoop) -> NodePorts:
-    """Returns the ports of production: the real disk and clock, and Raft over gRPC."""
+    """Returns the dependencies of a production node: the real disk and clock, and Raft over gRPC."""
     return NodePorts(OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _grpc_transport)
 
 

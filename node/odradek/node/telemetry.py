@@ -98,7 +98,7 @@ class ClientMetrics:
         )
 
     def is_early(self, instance: str, subscription: MetricsSubscription, now_ms: int) -> bool:
-        """Whether a push comes before half the interval: a client draws its first pause from 0.5 to 1.5 intervals."""
+        """Whether a push comes too early: under half the interval, as clients jitter the first by 0.5 to 1.5 times."""
         last = self._pushes.get(instance)
         return (
             last is not None
@@ -109,7 +109,7 @@ class ClientMetrics:
     def store(
         self, client_id: str, instance: str, subscription: MetricsSubscription, payload: bytes, now_ms: int
     ) -> Steps[None]:
-        """Replace the samples of a client. Raises ValueError for a payload that cannot be decoded."""
+        """Replace a client's samples by those of its PushTelemetry payload. Raises ValueError if that is malformed."""
         samples, size = [], 0
         for sample in _samples(payload, tuple(prefix.removesuffix("*") for prefix in subscription.prefixes)):
             yield
@@ -138,7 +138,7 @@ class ClientMetrics:
 
 
 def _matches(selectors: str, client: dict[str, str]) -> bool:
-    """Whether a client meets all selectors of `match`. A pattern with look-around or back references never does."""
+    """Whether a client meets all `match` selectors of a subscription. A pattern that RE2 rejects never matches."""
     pairs = (selector.partition("=") for selector in split_list(selectors))
     try:
         return all(compile_pattern(text.strip()).fullmatch(client[name.strip()]) for name, _, text in pairs)
@@ -147,7 +147,7 @@ def _matches(selectors: str, client: dict[str, str]) -> bool:
 
 
 def _samples(payload: bytes, prefixes: tuple[str, ...]) -> Iterator[Sample | None]:
-    """Yields the gauges and sums (all that Kafka's clients send) of OTLP MetricsData, and None where work may pause."""
+    """Yields the gauges and sums (all that Kafka's clients send) of an OTLP payload, and None to allow a pause."""
     # Imported here, because a node without gRPC and subscriptions needs no protobuf.
     from google.protobuf.message import DecodeError
     from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData

@@ -1,8 +1,8 @@
 r"""Decides whether the backslashes in a `KAFKA_*` environment variable are escapes or literal characters.
 
-Kafka's images write a variable into a properties file, so compose files have `\\w` for `\w`. Others write the value as
-it is meant. The whole value gets one of the two readings: the one that makes sense, and Kafka's if both do.
-docs/reference/settings.md has the rule for operators."""
+Kafka's images write a variable into a properties file, so compose files have `\\w` for `\w`. Other users mean a
+backslash literally. The whole value is read in the one way that is plausible for its setting, and unescaped if both
+are. docs/reference/settings.md has the rule for operators."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from odradek.proto.kafka.config_types import ConfigError
 _JAAS: Final = "sasl.jaas.config"
 _RULES: Final = "ssl.principal.mapping.rules"
 _ESCAPE: Final = r"\\(u[0-9a-fA-F]{4}|\r?\n[ \t\f]*|.|\Z)"
-#: The escapes that properties files usually have. Not \t or \n, which are no part of a password, name or path.
+#: The escapes that properties files usually have. Not \t or \n: a password, name or path has no tab or newline.
 _USUAL: Final = r"u....|[\\ :=#!]"
-#: Useless unless it is unescaped: `\\w` and `\\.org` match no subject, `\$1` gives all one name, `User\:` is nobody.
+#: Patterns that work only if unescaped: taken literally, `\\w`, `\\.org`, `\$1` and `User\:` map or match wrongly.
 _ONLY_ESCAPED: Final = {
     _RULES: r"(?<!\\)((\\\\)+\.?[A-Za-z](?![^/]*/[LU]?\s*(,|\Z))|\\\$\d)|RULE\\:",
     "super.users": r"User\\:|\\;\s*User:",
 }
-#: Backslashes that must be literal: one in a rule's replacement, a subject's escaped sign beside a character class
-#: such as [^,], and a backslash in a subject as Java writes it.
+#: Patterns whose backslashes must be literal: in the replacement of a principal mapping rule, before punctuation next
+#: to a character class such as [^,], and in a certificate subject as Java formats it.
 _ONLY_WRITTEN: Final = {
     _RULES: r"(?<!\\)\\\\(\$\d|[A-Za-z]|[.,]\|\[\^)|\[\^[^]]*\]\|\\\\[.,]",
     "super.users": r"(?<!\\)=(\\ |[^;]*(?<!\\)\\[=#])",
@@ -36,7 +36,7 @@ _BETWEEN_ELEMENTS: Final = r"[,;] *\\n"
 
 
 def read_value(name: str, text: str, variable: str) -> tuple[str, StartupNote | None]:
-    """Returns the value of a variable, and a warning if the other reading may be meant. Raises `ConfigError`."""
+    """Returns a variable's value, unescaped or literal, and a warning if that is a guess. Raises `ConfigError`."""
     escapes = re.findall(_ESCAPE, text)
     is_continued = any("\n" in one for one in escapes)
     if not escapes or (name.startswith("odradek.") and not is_continued):  # not Kafka's settings

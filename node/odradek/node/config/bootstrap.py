@@ -1,7 +1,7 @@
 """Finds out which addresses in `controller.quorum.bootstrap.servers` belong to other nodes.
 
-A fresh node founds a cluster alone only if none does. An address is the node's own if it has the port of the controller
-listener, and a host that is advertised, that of the listener, or a name of this machine."""
+A new node creates a cluster by itself only if there are none. An address is the node's own if it is the advertised
+controller address, or has the controller listener's port and either its host or a name of this machine."""
 
 from __future__ import annotations
 

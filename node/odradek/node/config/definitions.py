@@ -1,7 +1,6 @@
-"""Looks up the definition of a broker setting by its name, also behind a listener prefix, and finds its synonyms.
+"""Looks up the definition of a broker setting by its name, with or without a listener prefix, and finds its synonyms.
 
-The tables in `config/tables` are imported when a definition is first asked for.
-"""
+The tables in `config/tables` are imported when a definition is first asked for."""
 
 from __future__ import annotations
 
@@ -67,7 +66,6 @@ class BrokerDefinition(NamedTuple):
 
 
 def broker_definition(name: str) -> BrokerDefinition | None:
-    """Returns the definition of a broker setting, or None for an unknown name."""
     return _definition(name, name) if name in _rows() else None
 
 
@@ -113,7 +111,7 @@ def is_foreign(name: str) -> bool:
 
 
 def closest_name(name: str, among: Iterable[str] | None = None, cutoff: float = 0.7) -> str | None:
-    """The name that is most like `name`, None if none is like it. Without `among`, of all broker settings."""
+    """Returns the name most similar to `name` in `among` (by default all broker settings); None if none is close."""
     from difflib import get_close_matches
 
     names = {one.replace("_", "."): one for one in among or broker_names()}

@@ -36,7 +36,7 @@ class ConfigEntry(NamedTuple):
 
 
 def topic_entries(overrides: Mapping[str, str], config: NodeConfig) -> list[ConfigEntry]:
-    """Every topic config of a topic with these overrides, in alphabetical order."""
+    """Returns the DescribeConfigs entries of all configs of a topic with these overrides, in alphabetical order."""
     return [
         _topic_entry(definition, overrides, config)
         for name, definition in topic_definitions().items()
@@ -45,7 +45,7 @@ def topic_entries(overrides: Mapping[str, str], config: NodeConfig) -> list[Conf
 
 
 def broker_entries(config: NodeConfig) -> list[ConfigEntry]:
-    """Every broker setting of a node, in alphabetical order."""
+    """Returns the DescribeConfigs entries of all broker settings of a node, in alphabetical order."""
     public = {name for name in broker_names() if not _known(name).is_internal}
     return [
         _broker_entry(name, config, _with_defaults(name, config))
@@ -54,7 +54,7 @@ def broker_entries(config: NodeConfig) -> list[ConfigEntry]:
 
 
 def cluster_entries(config: NodeConfig) -> list[ConfigEntry]:
-    """Returns the dynamic cluster-wide defaults, which describe a broker resource with an empty name."""
+    """Returns the dynamic cluster-wide defaults, which DescribeConfigs lists for the broker with an empty name."""
     wanted = ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG
     entries = (
         _broker_entry(name, config, [value for value in config.set_values(name) if value.source is wanted])

@@ -1,9 +1,9 @@
 """Reads settings from environment variables, as the container images of Apache Kafka, Confluent and Bitnami do.
 
 `KAFKA_` or Bitnami's `KAFKA_CFG_` is dropped, the rest is lower-cased, `_` is a dot, `__` an underscore, `___` a dash.
-`CLUSTER_ID`, and Bitnami's two names for it, is the id for directories that are still empty. Variables for the JVM,
-log4j or the image itself, and those that Kubernetes sets for a service called kafka, are no settings. A few others give
-one indirectly: they name a file in /etc/kafka/secrets, or are arguments of the JVM or of `kafka-storage format`."""
+`CLUSTER_ID` (or Bitnami's two names for it) sets the cluster id for formatting new directories. Variables for the JVM,
+log4j or the image itself, and those that Kubernetes sets for a service called kafka, are ignored. A few others supply a
+setting indirectly: they name a file in /etc/kafka/secrets, or are arguments of the JVM or of `kafka-storage format`."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ _NOT_SETTINGS: Final = (
 
 
 def variable_to_name(variable: str) -> str:
-    """The setting for the part of a variable after its prefix: `LOG_DIRS` is `log.dirs`."""
+    """Converts a variable's name, without its `KAFKA_` prefix, to a setting's name: `LOG_DIRS` is `log.dirs`."""
     return variable.lower().replace("_", ".").replace("...", "-").replace("..", "_")
 
 
@@ -83,8 +83,8 @@ def add_environment(
 ) -> list[StartupNote]:
     """Overrides the settings in `given` with those of the environment. Raises `ConfigError`.
 
-    A store password with backslashes has two readings. The second goes to `alternative_passwords`, and both are
-    tried."""
+    Backslashes in a key store or trust store password may be literal or escapes. The variant that is not chosen goes to
+    `alternative_passwords`, so that both are tried."""
     notes = [StartupNote(True, text) for text in jvm.warnings(environ)]
 
     def value_of(name: str, text: str, variable: str) -> str:
@@ -110,7 +110,7 @@ def add_environment(
 def add_jaas_file(
     given: dict[str, GivenSetting], properties: Mapping[str, GivenSetting]
 ) -> list[StartupNote]:
-    """Takes the JAAS file from the JVM's properties, unless a setting names one."""
+    """Uses `-Djava.security.auth.login.config` as the JAAS file. Warns instead if a setting names another one."""
     if (argument := properties.get(jvm.JAAS_FILE)) is None:
         return []
     path = argument.text.lstrip("=").strip("\"'")
@@ -144,7 +144,7 @@ def _add_secret_files(
 
 
 def refuse_bitnami_security(protocols: Collection[str], environ: Mapping[str, str]) -> None:
-    """Raises `ConfigError` for a variable with which Bitnami's image secures a listener of these protocols."""
+    """Raises `ConfigError` if a SASL or TLS variable of Bitnami's image is set and a listener uses that protocol."""
     for part, (pattern, instead) in _OF_BITNAMI.items():
         variable = next((one for one in environ if environ[one] and re.fullmatch(pattern, one)), None)
         if variable is not None and any(part in protocol for protocol in protocols):

@@ -1,4 +1,4 @@
-"""Words the warnings about settings that the node ignores: unknown names, and known ones without effect here.
+"""Builds the warnings about settings that the node ignores: unknown names, and known ones without effect here.
 
 Such a setting never stops the start."""
 

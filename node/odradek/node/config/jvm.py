@@ -1,7 +1,7 @@
 """Reads the system properties (`-DNAME=VALUE`) that Kafka's JVM would get from KAFKA_OPTS and similar variables.
 
 Each property that concerns security is applied, refused, or named in a warning. A value may be a password, so it is a
-`Secret`. Sources: kafka-server-start.sh, kafka-run-class.sh, and the launcher of JDK 17, tried."""
+`Secret`. Sources: kafka-server-start.sh, kafka-run-class.sh, and the launcher of JDK 17."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TRUST_STORE: Final = {
     "ssl.truststore.password": "javax.net.ssl.trustStorePassword",
     "ssl.truststore.type": "javax.net.ssl.trustStoreType",
 }
-"""The system property that stands in for each setting when no trust store is set."""
+"""The JVM system property that is the fallback for each trust store setting, if none is configured."""
 ALLOWED_URLS: Final = "org.apache.kafka.sasl.oauthbearer.allowed.urls"
 ALLOWED_MODULES: Final = "org.apache.kafka.allowed.login.modules"
 DISALLOWED_MODULES: Final = "org.apache.kafka.disallowed.login.modules"
@@ -44,7 +44,7 @@ _OF_SECURITY: Final = (
     r"|ocsp|https|org\.apache\.kafka)\..*|(http\.proxy|socksProxy)Host"
 )
 _SERVED: Final = (JAAS_FILE, *TRUST_STORE.values(), ALLOWED_URLS, ALLOWED_MODULES, DISALLOWED_MODULES)
-#: Ignored without a warning: a source of randomness, and a limit on config providers where the node runs none.
+#: Properties ignored without a warning: the JVM's entropy source, and a limit on providers that the node never runs.
 _HARMLESS: Final = ("java.security.egd", "org.apache.kafka.automatic.config.providers")
 _INSTEAD: Final = (
     (r"keyStore$", "ssl.keystore.location"),
@@ -52,7 +52,7 @@ _INSTEAD: Final = (
     (r"cipherSuites$", "ssl.cipher.suites"),
     (r"(?i)proxyHost$", "the variable https_proxy"),
 )
-#: Java leaves ${{...}} alone, and all that follows a ${{ without its end.
+#: Matches ${name}. Like Java, it skips ${{...}}, and everything after an unclosed ${{.
 _PLACEHOLDER: Final = r"(?s)\$\{\{.*?(?:\}\}|\Z)|\$\{([^}]*)\}"
 
 

@@ -1,6 +1,6 @@
 """Parses the settings that hold addresses: listeners, their security protocols, and `controller.quorum.voters`.
 
-`node_config` checks their combinations. Source: Kafka 4.3; the forms were tried against KafkaConfig."""
+`node_config` checks their combinations. Source: Kafka 4.3; the accepted syntax was compared with KafkaConfig."""
 
 from __future__ import annotations
 

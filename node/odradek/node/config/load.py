@@ -38,7 +38,7 @@ class LoadedConfig(NamedTuple):
     given: Mapping[str, GivenSetting]
 
     def explain(self, message: str) -> str:
-        """Appends to a message where each setting that it names was given."""
+        """Appends to an error message the file line, variable or option that set each setting which it names."""
         return with_locations(message, self.given)
 
 
@@ -53,9 +53,9 @@ def load_config(
 ) -> LoadedConfig:
     """Builds the `NodeConfig` of a node that starts. Raises `ConfigError` with a sentence for the operator.
 
-    `file` is the path of a server.properties, and `assignments` are name=value, where the last of a name wins. `data`
-    replaces log.dirs, `listen` (host:port) the client listeners, and `grpc` odradek.grpc.listener. A node without
-    process.roles serves gRPC by default, on the host of its first client listener."""
+    `file` is the path of a server.properties, and `assignments` are name=value, of which the last for a name wins.
+    `data` replaces log.dirs, `listen` (host:port) the client listeners, and `grpc` odradek.grpc.listener. A node
+    without process.roles serves gRPC by default, on the host of its first client listener."""
     notes: list[StartupNote] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
@@ -84,7 +84,7 @@ def load_config(
         settings = {name: one.text for name, one in given.items()}
         if "process.roles" not in settings and _GRPC_SETTING not in settings:
             settings[_GRPC_SETTING] = _default_grpc_address(NodeConfig(settings).client_listeners)
-            # The default port may be taken: a second node on this machine starts all the same.
+            # The default port may be in use, for example by a second node, and that must not stop the start.
             settings.setdefault("odradek.grpc.required", "false")
         of_jvm = {name: one.text for name, one in properties.items()}
         config = NodeConfig(settings, jvm=of_jvm, alternative_passwords=alternative_passwords)
@@ -116,7 +116,7 @@ def _protocols_in_use(config: NodeConfig) -> list[str]:
 
 
 def _fill_in(given: dict[str, GivenSetting], environ: Mapping[str, str]) -> Iterator[StartupNote]:
-    """Replaces references to config providers by their values, and warns of those that stay in a known setting."""
+    """Resolves config provider references such as `${file:...}`, and yields a warning for each unresolved one."""
     settings = {name: one.text for name, one in given.items()}
     for name in filter(definition_of, settings):
         text = fill_in(name, settings, environ)
@@ -128,7 +128,7 @@ def _fill_in(given: dict[str, GivenSetting], environ: Mapping[str, str]) -> Iter
 
 
 def _inherited_security(config: NodeConfig) -> Iterator[StartupNote]:
-    """Yields notes that say from which of several client listeners gRPC and HTTP take their security settings."""
+    """Yields startup notes that say which client listener's security settings the gRPC and HTTP listeners inherit."""
     for name, address in zip(NON_KAFKA_LISTENERS, (config.grpc_listener, config.http_listener), strict=True):
         followed = config.security_of(config.security_of(name).names[-1])
         if (
@@ -153,7 +153,7 @@ def _unusual_spaces(settings: Mapping[str, str]) -> Iterator[str]:
 
 
 def _unreachable(config: NodeConfig) -> Iterator[str]:
-    """Yields a warning if the controller listener has another port than this node has in the list of voters."""
+    """Yields a warning if this node's port in `controller.quorum.voters` is not that of its controller listener."""
     ports = [listener.port for listener in config.controller_listeners]
     for voter in () if config.is_alone else config.quorum_voters:
         if voter.node_id == config.node_id and voter.port not in ports and 0 not in ports:
@@ -176,7 +176,7 @@ def parse_assignments(assignments: Sequence[str]) -> dict[str, str]:
 
 
 def _listeners(listen: str, given: Mapping[str, GivenSetting]) -> str:
-    """Returns `listeners` for `--listen`: one client listener there, and the configured controller listeners."""
+    """Returns `listeners` for `--listen`: one client listener at that address, and the configured controller ones."""
     host, port = parse_address("--listen", listen)
     names, listeners = (
         split_list(given[name].text) if name in given else ()
@@ -203,7 +203,7 @@ def _refuse_both(option: str, name: str, given: Mapping[str, str]) -> None:
 
 
 def _check_text(name: str, given: GivenSetting) -> None:
-    """Raises `ConfigError` for text in another encoding, and for characters that the operator does not see."""
+    """Raises `ConfigError` if a setting is not valid UTF-8, or its value has invisible characters."""
     if is_damaged(name + given.text):
         if given.line is None:
             raise ConfigError(
@@ -219,7 +219,7 @@ def _check_text(name: str, given: GivenSetting) -> None:
 
 
 def _check_locale(config: NodeConfig) -> None:
-    """Raises `ConfigError` for a directory whose name this process cannot pass to the system."""
+    """Raises `ConfigError` if the name of a data directory cannot be encoded in this process's locale."""
     for name, directories in (
         ("log.dirs", config.log_dirs),
         ("metadata.log.dir", (config.metadata_log_dir,)),

@@ -1,6 +1,6 @@
-"""Adds to errors and warnings where the settings that they name were given: a file's line, a variable or an option.
+"""Appends to a configuration error or warning the file line, variable or option that set each setting which it names.
 
-So a check only has to name the setting."""
+So validation code only has to mention the setting's name."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def hints(text: str) -> list[str]:
 
 
 def with_locations(message: str, settings: Mapping[str, GivenSetting]) -> str:
-    """Appends to a message the hints and the locations of the settings that it names."""
+    """Appends to an error message where each setting that it names was set, and hints at typos in their values."""
     found = ((re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-]|\.\w)", message), name) for name in settings)
     named = [settings[name] for _, name in sorted((match.start(), name) for match, name in found if match)]
     lines: dict[str, list[int]] = {}

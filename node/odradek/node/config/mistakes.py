@@ -1,8 +1,8 @@
 """Detects settings that parse, but would silently do something other than the operator wants.
 
-An unsupported setting that keeps clients out in Kafka is refused, because the node would be open to all. So is an
-address, rack or path that cannot be meant literally: clients would be told to connect to ${HOSTNAME}. Whatever can be a
-host or a path is accepted. An entry of `super.users` that matches nobody causes a warning."""
+An unsupported setting that restricts access in Kafka is refused, because the node would be open to all. So is an
+address, rack or path that cannot be meant literally: clients would be told to connect to ${HOSTNAME}. Any plausible
+host or path is accepted. An entry of `super.users` that matches nobody causes a warning."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ _SUPER_USERS: Final = (
 
 
 def super_user_warnings(text: str) -> Iterator[str]:
-    """A warning for each entry that is most likely nobody's principal. Kafka starts with all of them."""
+    """Yields a warning for each entry of `super.users` that probably matches no principal. Kafka accepts them too."""
     for entry in filter(None, map(trim, text.split(";"))):
         if why := next((why for pattern, why in _SUPER_USERS if re.search(pattern, entry)), None):
             yield f"'{entry}' in super.users {why}"
@@ -90,8 +90,8 @@ def refuse_mistake(name: str, text: str) -> None:
 
 
 def check_new_directory(name: str, path: str) -> None:
-    """Raises `ConfigError` for a path that cannot be meant literally. Call it only for a directory that does not exist:
-    an earlier start may have stored data under any name."""
+    """Raises `ConfigError` for a path that looks like a mistake, such as a placeholder or a URL. Call it only for a
+    directory that does not exist: an earlier start may have stored data under any name."""
     if re.match(_DRIVE, path):
         raise InvalidValueError(
             name, path, f"expected a path of this system, and {path[:2]} is a drive of Windows"

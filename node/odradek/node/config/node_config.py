@@ -1,7 +1,7 @@
 """The typed and validated configuration of one node, like Kafka's KafkaConfig.
 
 Without `process.roles` a node is standalone: both roles, node id 1, on 127.0.0.1:9092, data in `data`, no controller
-listener. With it, the defaults and rules of Kafka 4.4.0 hold. `load` reads the file and the environment."""
+listener. With it, Kafka 4.4.0's defaults and rules hold. `load` reads the file and the environment."""
 
 from __future__ import annotations
 
@@ -189,7 +189,7 @@ class NodeConfig:
         """Parses and validates the settings, and ignores unknown ones. Raises `ConfigError`.
 
         The dynamic `per_broker` overrides `cluster_wide`, which overrides `static`. `jvm` has Java system properties.
-        `alternative_passwords` maps a store password with backslashes to its other reading (see `backslashes`)."""
+        `alternative_passwords` maps a key store password with backslashes to its literal or unescaped variant."""
         self.jvm, self.alternative_passwords = jvm, alternative_passwords
         self._layers = (
             (ConfigSource.DYNAMIC_BROKER_CONFIG, per_broker),
@@ -300,12 +300,10 @@ class NodeConfig:
 
     @property
     def client_listeners(self) -> tuple[ListenerConfig, ...]:
-        """Listeners of the broker role."""
         return tuple(one for one in self.listeners if one.name not in self.controller_listener_names)
 
     @property
     def controller_listeners(self) -> tuple[ListenerConfig, ...]:
-        """Listeners of the controller role."""
         return tuple(one for one in self.listeners if one.name in self.controller_listener_names)
 
     def security_of(self, listener: str) -> ListenerSecurity:
@@ -318,12 +316,12 @@ class NodeConfig:
 
     @cached_property
     def topic_defaults(self) -> LogConfig:
-        """The configuration of a topic that sets nothing."""
+        """The log configuration of a topic without overrides."""
         names = {synonym for definition in topic_definitions().values() for synonym in definition.synonyms}
         return log_config_from_broker({name: self.value(name) for name in names})
 
     def topic_log_config(self, overrides: Mapping[str, str]) -> LogConfig:
-        """The configuration of a topic: its own values over this node's. Raises `ConfigError`."""
+        """Returns a topic's log configuration: its overrides on top of the broker's defaults. Raises `ConfigError`."""
         return parse_topic_configs(overrides, self.topic_defaults)
 
     def value(self, name: str) -> ConfigValue:
@@ -335,7 +333,7 @@ class NodeConfig:
         return definition.value.default_value
 
     def default_text(self, name: str) -> str | None:
-        """The default of a known name for this node, as text."""
+        """Returns the default of a known setting on this node, as text."""
         definition = broker_definition(name)
         assert definition is not None, name
         return self._standalone_defaults.get(name, definition.value.default)
@@ -350,7 +348,7 @@ class NodeConfig:
         return any(name in settings for _, settings in self._layers)
 
     def set_names(self) -> set[str]:
-        """Every name that was given a value, those of plugins and tools too."""
+        """Returns the names of all settings that have a static or dynamic value, including unknown ones."""
         return {name for _, settings in self._layers for name in settings}
 
     def set_values(self, name: str) -> list[SetValue]:
@@ -394,9 +392,8 @@ class ListenerSecurity:
     without a trust store uses that of `-Djavax.net.ssl.trustStore`.
 
     If `listener.security.protocol.map` does not name GRPC or HTTP, that listener is secured like the strictest client
-    listener, so that it cannot be left open by mistake. It follows the inter-broker listener only if no other one
-    authenticates clients, and the controller listener on a node that is only a controller.
-    """
+    listener, so that it cannot be left open by mistake. The inter-broker listener is chosen only if no other
+    authenticates clients. A controller-only node uses its controller listener."""
 
     def __init__(self, config: NodeConfig, name: str) -> None:
         self._config = config
@@ -430,7 +427,7 @@ class ListenerSecurity:
         return knows, knows and is_for_clients, self.uses_tls, self.uses_sasl, is_for_clients
 
     def name_of(self, setting: str, mechanism: str = "") -> str:
-        """Returns the full name, with any listener prefix, from which a setting gets its value for this listener."""
+        """Returns the name, with any listener prefix, under which the value of a setting for this listener is set."""
         if setting in TRUST_STORE and self._has_trust_store_of_jvm():
             return f"-D{TRUST_STORE[setting]}"
         return self._name_of(setting, mechanism)
@@ -452,7 +449,7 @@ class ListenerSecurity:
         return self._config.value(name)
 
     def possible_passwords(self, setting: str) -> list[str]:
-        """Returns a store password, and the other reading of its backslashes if it comes from the environment."""
+        """Returns the store passwords to try: two if backslashes from the environment may be literal or escapes."""
         text = self.text(setting)
         return [text, *filter(None, [self._config.alternative_passwords.get(text)])]
 
@@ -492,7 +489,7 @@ def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:
 
 
 def _check_standalone(settings: Mapping[str, str]) -> None:
-    """Refuses settings that need `process.roles` where it is missing."""
+    """Refuses, on a node without `process.roles`, the settings that need it."""
     if settings.get("zookeeper.connect", "").strip():
         raise ConfigError(
             "zookeeper.connect without process.roles is a configuration for Kafka with ZooKeeper, which Odradek does"
@@ -508,11 +505,10 @@ def _check_standalone(settings: Mapping[str, str]) -> None:
 
 
 def _validate(config: NodeConfig) -> None:
-    """Raises `ConfigError` for a combination of settings that is not allowed. The tables check single values.
+    """Raises `ConfigError` for a combination of settings that is not allowed. Single values are checked earlier.
 
-    Source: the rules of Kafka 4.4.0's KafkaConfig for KRaft, tried case by case. One difference: a listener on
-    0.0.0.0 needs no `advertised.listeners`, because clients are told the address that they used.
-    """
+    Source: the rules of Kafka 4.4.0's KafkaConfig for KRaft. One difference: a listener on 0.0.0.0 needs no
+    `advertised.listeners`, because clients are told the address that they used."""
     _check_identity(config)
     if not config.is_standalone:
         _check_quorum(config)

@@ -34,7 +34,7 @@ class Property(NamedTuple):
 
 
 def is_damaged(text: str) -> bool:
-    """True for text that was not decoded well, from a file or the environment (PEP 383), or is not text at all."""
+    """Whether text has control characters, or bytes that could not be decoded from a file or variable (PEP 383)."""
     return re.search("[\0-\x08\x0e-\x1f\ud800-\udfff\ufffd]", text) is not None
 
 
@@ -50,12 +50,12 @@ def read_properties(text: str) -> Iterator[Property]:
 
 
 def parse_properties(text: str) -> dict[str, str]:
-    """Names and values in the order of first appearance. Raises `ConfigError` for a malformed \\u escape."""
+    """Parses a properties file's text into a dict. Raises `ConfigError` for a malformed \\u escape."""
     return {name: value for name, value, _ in read_properties(text)}
 
 
 def format_properties(properties: Mapping[str, str]) -> str:
-    """Text that `parse_properties` reads back to the same mapping: one line each, pure ASCII."""
+    """Formats a mapping as a properties file in pure ASCII, one line for each entry."""
     return "".join(
         f"{_escape(name, separators=True)}={_escape(value, separators=False)}\n"
         for name, value in properties.items()
@@ -84,11 +84,11 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
 
 
 def unescape(text: str) -> str:
-    """A name or a value without its escapes. Raises `ConfigError` for a malformed \\u escape."""
+    """Resolves the backslash escapes of a name or a value. Raises `ConfigError` for a malformed \\u escape."""
     if "\\" not in text:
         return text
     text = re.sub(_ESCAPE, _replacement, text)
-    # Two \\u escapes can be one character beyond the first plane.
+    # Join surrogate pairs, which are written as two \\u escapes.
     return text.encode("utf-16-be", "surrogatepass").decode("utf-16-be", "surrogatepass")
 
 
@@ -118,6 +118,6 @@ def _escape(text: str, *, separators: bool) -> str:
 
 
 def _utf16_units(character: str) -> list[int]:
-    """The UTF-16 code units of a character: two of them beyond the first plane, as Java writes it."""
+    """Returns the UTF-16 code units of a character, as Java writes it: two for a surrogate pair."""
     data = character.encode("utf-16-be", "surrogatepass")
     return [int.from_bytes(data[at : at + 2], "big") for at in range(0, len(data), 2)]

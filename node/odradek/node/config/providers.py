@@ -1,8 +1,8 @@
 """Resolves config providers (KIP-421): `${NAME:PATH:KEY}` in a value stands for text from a file or the environment.
 
 Only static settings are resolved. A client that may change settings could otherwise read any file of the node
-(CVE-2024-31141). Kafka keeps a reference that its provider has no value for; here it stops the start, because the
-reference itself would be the password."""
+(CVE-2024-31141). Kafka leaves an unresolved reference as it is. Here it stops the start, because the reference's text
+would otherwise become the password."""
 
 from __future__ import annotations
 

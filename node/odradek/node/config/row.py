@@ -28,7 +28,7 @@ SUPPORTED, NOT_APPLICABLE, NOT_IMPLEMENTED, ONLY_DEFAULT = Support
 
 
 class Row(NamedTuple):
-    """One broker setting in a table. `proto/kafka/config_types` has the types and the notation of `allowed`."""
+    """One broker setting in a definition table. `proto/kafka/config_types` explains `type` and `allowed` (values)."""
 
     name: str
     type: str

@@ -1,15 +1,14 @@
 """Decides when a Fetch request is answered: at once, or after it has waited for records or for the disk.
 
-A request that finds fewer than `min_bytes` is parked, and reads again at most once in a turn of the loop. A request in
-a session reads only the partitions that have changed, which the session's watch notes between requests too. The first
-partition with records returns a whole batch even above the limits, so a consumer always makes progress (KIP-74).
+A request that finds fewer than `min_bytes` is parked, and rereads at most once per event-loop iteration. A request in a
+fetch session reads only the partitions that have changed ("dirty" ones). The first partition with records returns a
+whole batch even above the size limits, so a consumer always makes progress (KIP-74).
 
 A request whose records are not in the page cache is parked until they are, up to DISK_GRACE_MS beyond `max_wait_ms`. So
-it gets the answer that a blocking read would give, and the event loop serves others meanwhile.
+it gets the response that a blocking read would give, and the event loop serves others meanwhile.
 
-A request for many partitions is long work. Each partition is checked and read in one step. What happens to it later in
-the same pass makes the request read again if it parks, and keeps the partition dirty if it is answered.
-"""
+A request may yield to the event loop between partitions, but never between validating and reading one. If a partition
+changes after it was read, the request rereads instead of parking; if it is answered, the partition stays dirty."""
 
 from __future__ import annotations
 
@@ -49,13 +48,12 @@ log = logging.getLogger(__name__)
 
 SESSION_EVICTION_MS_MIN: Final = 120_000
 DISK_GRACE_MS: Final = 2_000
-"""After this time a request is answered without its uncached records, so a hung disk stops no other partition."""
+"""How long past `max_wait_ms` a Fetch waits for the disk. It is then answered with the records that are cached."""
 LATE_MS: Final = 5
-"""Before version 11, an empty batch counts as no bytes and the wait is this much longer. Otherwise kafka-go goes back
-to offset 1 when it gets only an empty batch before its own wait is over.
-"""
+"""The extra wait of a consumer's Fetch before version 11, for which an empty batch also counts as 0 of `min_bytes`.
+Without both, kafka-go resets to offset 1 if it receives only an empty batch before its own wait is over."""
 STEPS_AT_ONCE = 24
-"""A request does this many steps at once, because a future of `slices` would make small requests slower."""
+"""The generator steps that a Fetch runs before it may yield to the event loop, so that small requests never do."""
 _UNKNOWN: Final = frozenset(
     (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 )
@@ -79,7 +77,7 @@ class FetchService:
         self.bytes_max = bytes_max
         self.watchers = replication.replicas.watchers
         self.parked_followers = replication.parked_followers
-        # DeleteRecords waits until followers know the log start. They need the high watermark if consumers read there.
+        # Answer followers at once for a new log start (DeleteRecords), or high watermark if consumers read there.
         self.urgent_for_followers = START_MOVED | HW_ADVANCED if replication.is_rack_aware else START_MOVED
         self.sessions = FetchSessions(
             sessions_max, session_bytes_max, SESSION_EVICTION_MS_MIN, new_session_id, self._on_session_end
@@ -108,12 +106,12 @@ class FetchService:
 class FetchOperation(FetchParams):
     """Serves one Fetch request: reads its partitions, and waits for more records like Kafka's DelayedFetch.
 
-    In the end `plan` and `reads` hold the response. A request without a session is its own `FetchWaiter`."""
+    Subclasses build the response from the result of the session lookup (`plan`) and the partitions read (`reads`)."""
 
     copied_bytes_max: int
-    """Records beyond so many bytes of the answer stay in their files, as regions."""
+    """The most record bytes copied into the response. Further records are read from their file while it is sent."""
     frees_request = False
-    """Whether the request's partition lists are freed, in steps, once they have been copied."""
+    """Whether to empty the request's partition lists gradually once copied, as freeing them at once would block."""
     _acls: object = None
     _work: asyncio.Future[None] | None = None
     _watch: _SessionWatch | None = None
@@ -130,7 +128,7 @@ class FetchOperation(FetchParams):
         request: FetchRequest,
         version: int,
     ) -> bool:
-        """Start to serve the request. True if the response is ready at once; otherwise `on_answer` follows."""
+        """Start to serve the request. True if the response is ready at once; otherwise `on_answer` is called later."""
         self._fetches = fetches
         self.request = request
         self.version = version
@@ -158,7 +156,7 @@ class FetchOperation(FetchParams):
             return True
         if plan.session is not None:
             watch = self._watch = fetches.watch_of(plan.session)
-            if watch.fetch is not None:  # the client asks again without waiting for the answer
+            if watch.fetch is not None:  # the client did not wait for its previous Fetch
                 watch.fetch.displace()
             if watch.is_ended:
                 self.plan = FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
@@ -185,12 +183,12 @@ class FetchOperation(FetchParams):
         """Called when the response is ready, if that is after `start` has returned."""
 
     def run(self, steps: Steps[None]) -> None:
-        """Do work that `abandon` cancels."""
+        """Run a generator without blocking the event loop, and keep its future so that `abandon` can cancel it."""
         if (work := begin(steps, STEPS_AT_ONCE)) is not None and not work.done():
             self._work = work
 
     def _serve(self, preparation: Steps[bool]) -> Steps[None]:
-        """Read until there is an answer or no news. `preparation` returns whether a read is worth it."""
+        """Read until the response is complete, or else park. `preparation` runs first; False skips the first read."""
         try:
             self._has_news = False
             while not ((yield from preparation) and (yield from self._read())):
@@ -206,7 +204,7 @@ class FetchOperation(FetchParams):
             self._finish()
 
     def _update_session(self) -> Steps[bool]:
-        """Bring the session up to date with the request."""
+        """Apply the request's added, changed and forgotten partitions to its fetch session, if it has one."""
         request, watch, by_id = self.request, self._watch, self.version >= FIRST_WITH_TOPIC_IDS
         for topic in request.topics:
             key = topic.topic_id if by_id else topic.topic
@@ -227,7 +225,7 @@ class FetchOperation(FetchParams):
             if self.frees_request:
                 yield from slices.release(topic.partitions)
         if watch is not None:
-            if watch.session.checked_with is not self._acls:  # a revoked ACL shows also without new records
+            if watch.session.checked_with is not self._acls:  # recheck all partitions after an ACL change
                 watch.session.checked_with = self._acls
                 for known in list(watch.session.partitions.values()):
                     watch.session.dirty[known] = None
@@ -246,7 +244,7 @@ class FetchOperation(FetchParams):
     # -- reading
 
     def _read(self) -> Steps[bool]:
-        """Read every partition that may have changed. True if the result is the response."""
+        """Read every partition that may have changed. True if the request can be answered with what was read."""
         watch, reader, is_incremental = self._watch, self._fetches.reader, self.plan.incremental
         room, min_bytes = min(self.request.max_bytes, self._fetches.bytes_max), self.request.min_bytes
         self.copy_room = self.copied_bytes_max
@@ -311,7 +309,7 @@ class FetchOperation(FetchParams):
         return is_answer
 
     def _take(self, read: PartitionRead) -> None:
-        """Count the records as sent, and let the session remember what the client is told."""
+        """Add a partition to the response, unless an incremental one may omit it. Update metrics and fetch session."""
         session, asked, size = self.plan.session, read.asked, len(read.records)
         if size and asked.partition is not None:
             if self.replica_id < 0:
@@ -362,7 +360,7 @@ class FetchOperation(FetchParams):
             self.run(self._serve(self._may_answer()))
 
     def _may_answer(self) -> Steps[bool]:
-        """Whether a new read could complete the request. This spares rereads during a wait for many bytes."""
+        """Whether rereading could complete the request. This avoids useless reads while `min_bytes` is far off."""
         if self._pending_reads and not self.skips_cold:
             return False
         if self.request.min_bytes <= 1 or self._is_due or self._is_broken or self._was_cold:
@@ -420,7 +418,7 @@ class FetchOperation(FetchParams):
         self._is_open, fetches = False, self._fetches
         if self._watch is not None:
             self._watch.fetch = None
-            if self._is_working:  # the session may be half up to date
+            if self._is_working:  # the fetch session may be only partly updated
                 fetches.sessions.remove(self._watch.session.session_id)
         elif self._is_watching:
             begin(fetches.watchers.discard(self), STEPS_AT_ONCE)

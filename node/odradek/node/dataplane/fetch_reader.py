@@ -1,13 +1,11 @@
-"""Reads one partition for one Fetch request: who may read what, and up to where.
+"""Reads one partition for one Fetch request, and decides whether and up to which offset the client may read.
 
 A consumer reads below the high watermark or the last stable offset: from the leader or, from version 11 on, from a
-follower. A follower reads up to the log end of its leader, and its fetch offset tells the leader what it has.
+follower. A follower reads up to the leader's log end, and its fetch offset reports how far it has replicated.
 
-A consumer gets an empty batch (`storage/segment/gaps`) only if no readable record follows, to move its position to the
-end. A follower that asks again for what it was sent may have refused it, so the leader checks those batches.
-
-Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs).
-"""
+Compaction leaves empty batches (`storage/segment/gaps`). A consumer gets one only if no record follows, to advance its
+position. If a follower refetches an offset, it may have rejected corrupt batches, so the leader verifies its own copy.
+Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs)."""
 
 from __future__ import annotations
 
@@ -37,9 +35,9 @@ FIRST_WITH_RACK: Final = 11
 FIRST_WITH_TOPIC_IDS: Final = 13
 FIRST_WITH_REPLICA_STATE: Final = 15
 NO_RECORDS: Final = -(2**31)
-"""As `max_bytes` of a request, it withholds even the first batch: see `api/kafka/throttle`."""
+"""A value of a Fetch's `max_bytes` that withholds even the first batch. Quota throttling sets it."""
 DISK_WAITS_MAX: Final = 4
-"""After so many waits a request reads on the loop, because the page cache may drop what was read for it."""
+"""The most times a Fetch waits for the page cache, which may evict its records again. Then it does a blocking read."""
 _NONE: Final = ErrorCode.NONE
 
 
@@ -52,7 +50,7 @@ class FetchParams:
     copy_room: int
     """How many more bytes of records may be copied into the response."""
     refusal: Callable[[str, bytes], Refusal | None] | None = None
-    """With an authorizer: why the client may not read the topic of this name or id."""
+    """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
     disk_waits_left = DISK_WAITS_MAX
     skips_cold = False
 
@@ -71,19 +69,19 @@ class PartitionRead:
     last_stable_offset: int = -1
     log_start_offset: int = -1
     end_offset: int = -1
-    """Up to where the client may read; -1 if it gets an error, a diverging epoch or another replica instead."""
+    """The offset up to which the client may read; -1 with an error, a diverging epoch or a preferred read replica."""
     records: Buffer | Region = b""
     is_at_end: bool = False
     """Whether the client is at `end_offset`. False if records did not fit, or the throttle withheld them."""
     diverging: tuple[int, int] | None = None
-    """Epoch and end offset to truncate to, where the client's last epoch ends earlier here."""
+    """The diverging epoch and its end offset (KIP-595), if the client's log has diverged from this one."""
     preferred_read_replica: int = -1
     aborted: Sequence[tuple[int, int]] = ()
     """For read_committed: producer id and first offset of the aborted transactions that reach into the records."""
     purge_point: PurgePoint | None = None
-    """For a follower, if tombstones or markers may be missing from its fetch offset on."""
+    """For a follower: up to where compaction has removed tombstones and markers, if that is past its fetch offset."""
     behind_gap: int = -1
-    """The read has found only empty batches, and has to go on at this offset."""
+    """The offset at which to read again, if this read found only the empty batches that compaction leaves; else -1."""
 
 
 class FetchReader:
@@ -101,7 +99,7 @@ class FetchReader:
         self._topic_name = topic_name
 
     def look_up(self, fetch: FetchParams, asked: FetchPartition) -> Steps[None] | None:
-        """Find the partition before its first `read`. If it is not open, return the work that loads its log."""
+        """Resolve the partition before its first read. If it is not open, return a generator that loads its log."""
         topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
         if topic is None:
             return None
@@ -166,7 +164,7 @@ class FetchReader:
         return self._records(fetch, asked, partition, room, is_first, max(offset, behind_gap))
 
     def _find(self, fetch: FetchParams, asked: FetchPartition) -> LocalPartition | ErrorCode:
-        """The partition, if this client may read it here."""
+        """Return the local partition, or the error if its role, leader epoch or disk does not allow this read."""
         may_read_follower = fetch.replica_id < 0 and fetch.version >= FIRST_WITH_RACK
         partition = asked.partition
         if partition is None or partition.is_closed:
@@ -206,7 +204,7 @@ class FetchReader:
         else:
             read.end_offset = read.last_stable_offset if is_committed else read.high_watermark
             asked.seen_bytes = partition.visible_bytes
-            if read.end_offset < read.high_watermark:  # a small marker may make many bytes readable
+            if read.end_offset < read.high_watermark:  # a small transaction marker may expose many bytes
                 asked.seen_bytes -= fetch.request.min_bytes
         if offset >= read.end_offset:
             read.is_at_end = True
@@ -230,7 +228,7 @@ class FetchReader:
         ):
             read.behind_gap = end
             return read
-        # librdkafka reads committed by default. Without aborts it need not pay for `next_offset`.
+        # librdkafka defaults to read_committed, so skip the cost of `next_offset` in logs without aborts.
         if is_committed and records and partition.log.producers.aborts.runs:
             end = next_offset(records)
             aborted = aborted_transactions(partition.log, offset, read.end_offset if end < 0 else end)
@@ -252,7 +250,7 @@ class FetchReader:
         return read
 
     def discard(self, fetch: FetchParams, read: PartitionRead) -> None:
-        """Give the bytes of a read that is not sent back to the replication throttle."""
+        """Refund to the replication throttle the bytes that were read for a follower but will not be sent."""
         if fetch.replica_id >= 0 and read.asked.partition is not None:
             self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
 
@@ -266,13 +264,13 @@ def _note_sent(partition: LocalPartition, replica_id: int, offset: int) -> None:
     before, times = partition.sent.get(replica_id, (-1, 0))
     times = times + 1 if before == offset else 1
     partition.sent[replica_id] = offset, times
-    # Check at the 2nd, 4th, 8th... repeat only, because a follower with a full disk repeats too.
+    # Verify the batches only at the 2nd, 4th, 8th... fetch of an offset: a follower with a full disk refetches too.
     if times > 1 and times.bit_count() == 1:
         check_refused(partition.log, offset)
 
 
 def next_offset(records: Buffer | Region) -> int:
-    """The offset after the last batch; -1 for a region that cannot be read."""
+    """Return the offset after the last batch; -1 if the records are still in their file and it cannot be read."""
     if isinstance(records, Region):
         return records.next_offset()
     *_, (_, last) = iter_headers(records)

@@ -21,7 +21,7 @@ from odradek.proto.kafka.errors import ErrorCode
 SESSIONLESS_EPOCH = -1
 INITIAL_EPOCH = 0
 PARTITION_BYTES = 400
-"""The memory of a partition in a session."""
+"""The estimated memory that one partition takes in a fetch session."""
 _NONE = ErrorCode.NONE
 _EPOCH_MAX = 2**31 - 1
 
@@ -45,11 +45,10 @@ class FetchPartition:
     sent_last_stable_offset: int = -1
     sent_log_start_offset: int = -1
     is_reported: bool = False
-    """Whether a follower's current fetch offset was passed to the leader replica."""
+    """Whether this fetch offset of a follower has already been recorded as its replication progress."""
     partition: LocalPartition | None = None
-    """The local partition that the last read found."""
     seen_bytes: int = 0
-    """The partition's count of readable bytes at the last read."""
+    """The partition's running total of readable bytes at the last read, to estimate how many have arrived since."""
     has_changed: bool = False
     """Whether the partition has changed since the last read."""
 
@@ -62,7 +61,7 @@ class FetchPartition:
         self.is_reported = False
 
     def was_sent(self, high_watermark: int, last_stable_offset: int, log_start_offset: int) -> bool:
-        """Whether the last response had the same offsets."""
+        """Whether the last Fetch response for this partition had these same three offsets."""
         return (
             high_watermark == self.sent_high_watermark
             and last_stable_offset == self.sent_last_stable_offset
@@ -77,7 +76,7 @@ class FetchPartition:
         log_start_offset: int,
         has_records: bool,
     ) -> bool:
-        """Remember what is being answered; True when an incremental answer must mention this partition."""
+        """Store the offsets being sent. True if an incremental Fetch response must include this partition."""
         if error:
             self.sent_high_watermark = -1  # so that the first response without the error lists it too
             return True
@@ -101,14 +100,14 @@ class FetchSession:
     owner: object
     """The principal and listener that created the session. Nobody else can use or close it."""
     checked_with: object = None
-    """The ACLs with which its partitions were last read."""
+    """The ACLs under which the partitions were last authorized. If they change, all partitions are checked again."""
     epoch: int = 1  # the epoch that the next request must have
     partitions: dict[Key, FetchPartition] = field(default_factory=dict)
     dirty: dict[FetchPartition, None] = field(default_factory=dict)
-    """The partitions that the next response must read, oldest first, so that those just served come last."""
+    """The partitions that may have changed and must be read, oldest first, so that those just served come last."""
 
     def put(self, key: Key, asked: FetchPartition) -> bool:
-        """Add or update a partition from a request, and mark it dirty. True if it is new."""
+        """Add or update a partition from a Fetch request, and mark it to be read. True if it is new to the session."""
         known = self.partitions.setdefault(key, asked)
         if known is not asked:
             known.update_from(asked)
@@ -164,7 +163,7 @@ class FetchSessions:
         is_replica: bool = False,
         owner: object = None,
     ) -> FetchPlan:
-        """Find, create or close the session of a request that names `size` partitions. The caller puts them in."""
+        """Find, create or close the fetch session of a request with `size` partitions, which the caller then adds."""
         session = self._sessions.get(session_id)
         if session is not None and session.owner != owner:
             session = None
@@ -205,7 +204,8 @@ class FetchSessions:
         return self._sessions.get(session_id)
 
     def resize(self, session: FetchSession, size: int) -> None:
-        """Set a session's size. Above the limit, evict consumers' sessions: unused, then largest, perhaps this one."""
+        """Set a fetch session's partition count. While consumers' sessions have too many partitions in total, evict
+        them: idle ones first, then the largest, which may be this one."""
         if not session.is_replica and self._sessions.get(session.session_id) is session:
             self._free_partitions -= size - session.size
         session.size = size
@@ -223,7 +223,7 @@ class FetchSessions:
         if now_ms - oldest.last_used_ms > self._eviction_ms_min:
             self.remove(oldest.session_id)
             return True
-        # Followers come before consumers, and then large before small.
+        # Evict consumers' sessions before followers', and small ones before large ones.
         smallest = min(self._sessions.values(), key=lambda one: (one.is_replica, one.size))
         if (smallest.is_replica, smallest.size) < (is_replica, newcomer_size):
             self.remove(smallest.session_id)

@@ -1,9 +1,8 @@
 """`__consumer_offsets` and `__transaction_state` as clients see them: listed, empty, and closed to writes.
 
-Their state is in the coordinator shards, so they are not in the metadata log and have no files. Each shard appears as a
-partition that its coordinator leads. As in Kafka, a list of all topics has them only after their first use. A stored
-topic with one of these names, which an earlier release could create, stays an ordinary topic.
-"""
+Offsets and transactions are stored in Raft groups (coordinator shards), so these topics have no metadata or files. Each
+shard appears as a partition, led by its coordinator. As in Kafka, a list of all topics has them only after their first
+use. A stored topic with one of these names, which an earlier release could create, stays an ordinary topic."""
 
 from __future__ import annotations
 
@@ -40,7 +39,6 @@ class InternalTopics:
         return [name for name in INTERNAL_TOPIC_IDS if self._image().topic(name) is None]
 
     def topic(self, name: str | None, topic_id: bytes = b"") -> TopicImage | None:
-        """The internal topic with this name or this id."""
         for known in self.names():
             if known == name or INTERNAL_TOPIC_IDS[known] == topic_id:
                 # Every node can answer for an empty partition, so none is ever without a leader.

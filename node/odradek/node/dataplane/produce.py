@@ -1,11 +1,10 @@
-"""Appends the batches of Produce requests, and keeps the requests that wait until their batches are safe.
+"""Appends the batches of Produce requests, and keeps the requests that wait until their batches can be acknowledged.
 
 `acks=all` waits for the high watermark, which counts only records that are fsynced on every in-sync replica. `acks=1`
-waits for the disk and the lease of this node (`partition/acknowledgements`). `acks=0` gets no answer but waits like
-`acks=1`, so that the next request on its connection finds the records of a topic without followers.
+waits for the local fsync and a valid lease from the controller (`partition/acknowledgements`). `acks=0` gets no
+response but waits like `acks=1`, so that the connection's next request sees the records if the topic has no followers.
 
-A request with many partitions or a large batch is appended in slices. Later requests of its connection follow it.
-"""
+A request with many partitions or a large batch yields to the event loop; its connection's later requests wait."""
 
 from __future__ import annotations
 
@@ -30,7 +29,7 @@ Records = bytearray | memoryview
 """One batch in a writable buffer: the log sets its offsets in place."""
 
 SMALL_BYTES: Final = 16 * 1024
-"""An uncompressed batch up to this size is always appended in one step."""
+"""An uncompressed batch up to this size is always appended without yielding to the event loop."""
 _WITHOUT_ID: Final = AppendResult(
     ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     error_message="the batch is transactional, and the request has no transactional id",
@@ -47,7 +46,7 @@ _NOT_ADMITTED: Final = {
     ),
 }
 SWEEP_MS_MIN: Final = 20
-"""The shortest timeout, and the pause after a sweep for timeouts, which visits every request that waits."""
+"""The minimum Produce timeout, and the minimum interval between scans of all waiting requests for timeouts."""
 _ATTRIBUTES_AT: Final = 22  # the low byte of a batch's attributes
 
 
@@ -55,14 +54,13 @@ class WaitingProduce(OffsetWaiter, Protocol):
     """A Produce request that waits until its batches may be acknowledged."""
 
     def expire(self) -> None:
-        """The request's `timeout_ms` has passed."""
+        """Called when the request's `timeout_ms` has passed."""
 
 
 class ProduceService:
-    """The rules of Produce, for the handler and for the fast path, and the timeouts of requests that wait.
+    """Appends the batches of all Produce requests on a broker, and times out those that wait to be acknowledged.
 
-    Record timestamps are checked against `clock`, in wall-clock ms.
-    """
+    Record timestamps are checked against `clock`, in wall-clock ms."""
 
     def __init__(
         self,
@@ -81,7 +79,7 @@ class ProduceService:
     def in_order(
         self, connection_id: str, appends: Steps[None], gate: asyncio.Future[None] | None = None
     ) -> None:
-        """Do the appends of a request after those of the earlier requests of its connection, and after `gate`."""
+        """Queue a request's appends behind those of its connection's earlier requests, and behind a `gate` future."""
         if connection_id not in self.appending:
             self.appending[connection_id] = SerialQueue(0, partial(self._on_appended, connection_id))
         self.appending[connection_id].add(appends, gate)
@@ -92,7 +90,7 @@ class ProduceService:
             self._drained.set()
 
     def find(self, topic: str, index: int) -> Steps[LocalPartition | ErrorCode]:
-        """Look up the leader partition like `Replicas.find`, and first finish any long append that it has."""
+        """Return the partition if this broker leads it, or else the error. Finishes a paused append to it first."""
         yield from self._replicas.prepare(topic, index)
         while isinstance(found := self._replicas.find(topic, index), LocalPartition) and found.long_append:
             next(found.long_append, None)  # drive that append, as waiting would only compete for time slices
@@ -102,7 +100,7 @@ class ProduceService:
     def check(
         self, found: LocalPartition | ErrorCode, topic_id: bytes | None, acks: int
     ) -> LocalPartition | AppendResult:
-        """The partition that `find` returned, or why the request cannot write to it. Old versions have no id."""
+        """Validate `acks` and the topic id (None in old versions). Return the partition, or the error result."""
         if acks not in (ACKS_ALL, 0, 1):
             message = f"acks={acks} is invalid: use -1 (all), 0 or 1"
             return AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message)
@@ -113,11 +111,11 @@ class ProduceService:
         return found
 
     def has_earlier_appends(self, connection_id: str, partition: LocalPartition) -> bool:
-        """Whether a new batch has to wait, as it does in `in_order` and `find`."""
+        """Whether a new batch must wait for an unfinished append of the same connection or to the same partition."""
         return connection_id in self.appending or partition.long_append is not None
 
     def takes_long(self, partition: LocalPartition, records: Records) -> bool:
-        """Whether the batch needs `append_long`."""
+        """Whether appending this batch at once would block the event loop too long, so that it needs `append_long`."""
         if _ATTRIBUTES_AT < len(records) <= SMALL_BYTES and not records[_ATTRIBUTES_AT] & CODEC_MASK:
             return False  # saves parsing the header and reading the clock
         return takes_long(records, partition.log.config, self._clock())
@@ -129,7 +127,7 @@ class ProduceService:
         version: int,
         append: Callable[[Validated | Rejected], None],
     ) -> Steps[None]:
-        """Validate and write a batch in steps, then call `append` with the value for `checked`."""
+        """Validate and write a large batch, yielding to the event loop. Then pass the validation result to `append`."""
 
         def end(checked: Validated | Rejected) -> None:
             partition.long_append = None
@@ -166,9 +164,10 @@ class ProduceService:
         checked: Validated | Rejected | None = None,
         verified: Verified | None = None,
     ) -> tuple[AppendResult, bool]:
-        """Append a batch. Return the result and whether `waiter` has to wait; it is then notified and calls `finish`.
+        """Append a batch. Return the result, and whether its acknowledgement must wait.
 
-        `verified` is None for a request without a transactional id."""
+        If so, `waiter` is called back later, and must call `finish`. `verified` is the transaction coordinator's
+        verdict on the partition, None for a request without a transactional id."""
         if (
             records is not None
             and len(records) >= HEADER_SIZE
@@ -191,20 +190,20 @@ class ProduceService:
         return result, True
 
     def finish(self, waiter: WaitingProduce) -> bool:
-        """Remove a request from the waiting ones. False if it had timed out before."""
+        """Remove a Produce request from those that wait for acknowledgement. False if it was not among them."""
         was_waiting = self._deadlines_ms.pop(waiter, None) is not None
         if self._drained is not None and not self._deadlines_ms:
             self._drained.set()
         return was_waiting
 
     async def drain(self) -> None:
-        """Return when no request waits."""
+        """Wait until no Produce request is being appended or waits for its acknowledgement."""
         while self._deadlines_ms or self.appending:
             self._drained = asyncio.Event()
             await self._drained.wait()
 
     def stop(self) -> None:
-        """Cancel the appends that have paused."""
+        """Cancel all queued and unfinished appends."""
         while self.appending:
             self.appending.popitem()[1].stop()
 

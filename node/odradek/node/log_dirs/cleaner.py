@@ -1,11 +1,10 @@
 """Schedules and throttles log compaction: one log at a time, the dirtiest first.
 
-The work runs on the event loop, in far shorter slices than other long work (`common/slices`), because it may go on for
-minutes and every Produce would wait for a slice. The busier the loop is, the longer they are, so it is never starved.
+Compaction runs on the event loop for minutes, and each Produce waits for its current time slice. So its slices are far
+shorter than those of `common/slices`. They grow when the loop is busy, so that compaction is never starved.
 
 Each replica compacts its own log. It removes tombstones and markers only while all replicas are in the ISR, because one
-that is behind would have to copy the whole log again (`storage/log/purge_point`).
-"""
+that is behind would have to copy the whole log again (`storage/log/purge_point`)."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ from odradek.storage.manager.log_dirs import LogDirs
 
 _SLICE_S: Final = 0.00005
 _SHARE_OF_TURN: Final = 0.25
-"""A slice may also last this share of the time that others have taken since the last one."""
+"""A compaction's time slice may grow to this fraction of the time that other tasks ran since the previous slice."""
 _FREE_TURNS: Final = 4
 _IDLE_TURN_S: Final = 0.000025
 _BACKOFF_MS_MIN: Final = 10
@@ -39,7 +38,9 @@ _PAUSE_S_MAX: Final = 1.0
 
 
 class LogCleaner:
-    """Finds the logs that are due and compacts them, if `may_write_format` allows. `clock` gives wall-clock ms."""
+    """Periodically finds the logs that are due for compaction and compacts them, like Kafka's LogCleaner.
+
+    It compacts only if `may_write_format` allows the on-disk format of compacted logs. `clock` gives wall-clock ms."""
 
     def __init__(
         self,
@@ -114,7 +115,7 @@ class LogCleaner:
         partition = self._replicas.find_local(log.topic, log.partition)  # for the high watermark
         if not isinstance(partition, LocalPartition) or partition.log is not log or partition.image is None:
             return CompactionPlan()
-        # Without a lease, the ISR that this node knows may be old.
+        # Without a lease from the controller, this broker's view of the ISR may be stale.
         may_purge = self._replicas.is_lease_held and set(partition.image.isr) >= set(partition.image.replicas)
         try:
             return (yield from plan_compaction(log, self._clock(), may_purge=may_purge))
@@ -123,7 +124,7 @@ class LogCleaner:
             return CompactionPlan()
 
     def _is_wanted(self, log: PartitionLog) -> bool:
-        """Whether the log may be compacted. Not during a move, which would restart after each segment swap."""
+        """Whether the log may be compacted. Not during a move to another disk, which each segment swap restarts."""
         is_moving = self._logs.future(log.topic, log.partition) is not None
         return log.config.is_compacted and not log.is_offline and not is_moving
 
@@ -158,7 +159,7 @@ class LogCleaner:
             self._logs.schedule.compacted[log] = self._timer.monotonic_ms() + _RETRY_MS
 
     def _count(self, work: Compaction) -> float:
-        """Add the compaction's new I/O to the counters. Return the seconds that the throttle allots to those bytes."""
+        """Add the compaction's latest I/O to the metrics. Return how many seconds it may take at the throttled rate."""
         moved = work.read_bytes + work.written_bytes
         self.read_bytes += work.read_bytes
         self.written_bytes += work.written_bytes
@@ -167,7 +168,7 @@ class LogCleaner:
 
 
 async def _let_others_finish(clock: Callable[[], float]) -> float:
-    """Pause until the loop is idle, or for a few turns, because a request needs several. Returns the time."""
+    """Yield until the event loop is idle, or a few times, as a request needs several iterations. Return the time."""
     now = clock()
     for _ in range(_FREE_TURNS):
         await asyncio.sleep(0)

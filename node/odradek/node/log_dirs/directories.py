@@ -1,15 +1,13 @@
 """Tells the controller when a replica is not in the log directory that the metadata names (KIP-858).
 
-A directory gets a new id when its disk is replaced or its `meta.properties` is damaged. If it has no log of a replica,
-the broker first reports the replica as LOST, so that it is not elected, and the new directory only when the metadata
-shows that. Nothing is written to the new log before the metadata has it. So a log that is found in an unexpected
-directory is the one that was in sync, and is reported as it is.
+A directory gets a new id when its disk is replaced or its `meta.properties` is corrupt. If a replica's log is gone, the
+broker first reports its directory as LOST, so that it is not elected. Once the metadata shows LOST, it reports the new
+directory, and writes there only after the metadata shows that too. So a non-empty log in an unexpected directory must
+be the original one, and its directory is reported without the LOST step.
 
-Invariant: a replica with a wrong directory in the metadata does not start to fetch, so it is not in sync before it
-could lead. A replica without an assigned directory may lead and fetch.
-
-Source: Kafka's AssignmentsManager, for the outcomes. Kafka does not report a new disk as LOST first.
-"""
+Invariant: a replica with a wrong directory in the metadata does not start to fetch, so it cannot join the ISR while it
+is unable to lead. A replica without an assigned directory may lead and fetch. Source: Kafka's AssignmentsManager, for
+the outcomes. Kafka does not report a new disk as LOST first."""
 
 from __future__ import annotations
 
@@ -36,7 +34,7 @@ def directory_to_report(assigned: bytes, actual: bytes, *, is_lost: bool) -> byt
 
 
 class DirectoryAssignments:
-    """Checks each local replica's log directory against the metadata. Without directory ids, all replicas pass."""
+    """Checks that each local replica is in the log directory that the metadata assigns it to, and reports it if not."""
 
     def __init__(self, replicas: Replicas, logs: LogDirs, ports: ReplicationPorts) -> None:
         self._replicas = replicas
@@ -59,7 +57,7 @@ class DirectoryAssignments:
         actual = None if found is None else ids.get(found[0])
         if found is None or actual is None:
             return True
-        # The leader's log is authoritative, whatever it contains.
+        # A leader's log is never reported as lost: it is authoritative, even if empty.
         is_lost = not is_assigned_here and not found[1] and partition_image.leader != self._node_id
         told = directory_to_report(assigned, actual, is_lost=is_lost)
         if told is None:
@@ -68,7 +66,7 @@ class DirectoryAssignments:
         return assigned == UNASSIGNED_DIRECTORY
 
     def _find(self, topic: str, index: int, *, may_wait: bool) -> tuple[str, bool] | None:
-        """Return the log's directory and whether it was written. A new log gets a directory unless it `may_wait`."""
+        """Return the log's directory and whether it has data. Unless `may_wait`, choose one for a log without any."""
         found = self._logs.where(topic, index)
         if found is None and not may_wait:
             log = self._replicas.find_log(topic, index)

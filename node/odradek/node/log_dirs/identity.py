@@ -2,17 +2,16 @@
 
 Nothing is written before every directory has been checked, so a refused start changes nothing.
 
-The metadata is used where it is found, whatever the order of `log.dirs`. A node that finds partitions or a cluster id,
-but no metadata, would hide that data behind an empty cluster: it does not start, unless other voters may have the
-metadata. Directories get the cluster id only when the metadata is on disk (`join_cluster`), so that the first start of
-a new node can be repeated after any crash.
+The cluster metadata log is used in whichever directory has it, whatever the order of `log.dirs`. A node that finds
+partitions or a cluster id, but no metadata, would hide that data behind an empty cluster: it does not start, unless
+other voters may have the metadata. Directories get the cluster id only when the metadata is on disk (`join_cluster`),
+so that the first start of a new node can be repeated after any crash.
 
 `meta.properties` has version 1 of Kafka's format: version, cluster.id, node.id, directory.id. A cluster id may be any
 text, as in Kafka; a node generates a UUID. A last comment line has the CRC of the others, because a flipped bit makes
 another valid id. A directory formatted by Kafka's own tool is refused, because Kafka's metadata log is not read here.
 
-Source: Kafka's MetaProperties and StorageTool (KIP-858), tried.
-"""
+Source: Kafka's MetaProperties and StorageTool (KIP-858)."""
 
 from __future__ import annotations
 
@@ -48,8 +47,8 @@ _CRC_LINE: Final = b"#odradek.crc32="
 LOCK_FILE: Final = ".lock"
 _KAFKA_TRACES: Final = ("bootstrap.checkpoint", "__cluster_metadata-0")
 _ALLOWED: Final = (METADATA_FOLDER, "cluster", "lost+found", f"{META_PROPERTIES}.tmp")
-"""What may be in a log directory that has no identity yet. `make cluster` has its nodes in ./data/cluster, and `make
-start` has its node in ./data."""
+"""The entries allowed in a log directory without `meta.properties`. "cluster" is one because `make cluster` puts its
+nodes in ./data/cluster, and `make start` uses ./data."""
 _UUID_BYTES: Final = 16
 
 log = logging.getLogger(__name__)
@@ -59,13 +58,13 @@ class NodeIdentity(NamedTuple):
     """The cluster id, the directory ids and the metadata directory that a node found in its data directories."""
 
     cluster_id: str
-    """From the directories, else from the settings; empty if neither has one."""
+    """The id in `meta.properties`, or else the configured one; empty if there is neither."""
     directory_ids: Mapping[str, bytes]
-    """16 raw bytes for each log directory that can be read."""
+    """The 16-byte id of each readable log directory, by path."""
     failed: Mapping[str, str]
     """Directories that could not be read, with the reason; the node can live without them."""
     metadata_dir: str
-    """The directory that has the metadata, or gets it."""
+    """The directory that holds the metadata log, or in which it will be created."""
     has_metadata: bool
     lost_metadata: str = ""
     """If no directory has metadata: the evidence that this node once had some. Only other voters can restore it."""
@@ -149,9 +148,10 @@ def claim_directories(
     is_alone: bool = True,
     random_bytes: Callable[[int], bytes] = os.urandom,
 ) -> NodeIdentity:
-    """Run `identify` under the directories' locks and release them, because the logs take the locks themselves.
+    """Check and format the data directories (`identify`) while holding their locks, and return the node's identity.
 
-    If another process gets in between, it finds the directories formatted, and one of the two fails to lock them."""
+    The locks are then released for the log manager. If another process gets in between, one of the two fails to
+    lock."""
     metadata_dir = _known_name(directories, metadata_dir or directories[0])
     for directory in [*directories, metadata_dir]:
         with contextlib.suppress(DiskError):  # `identify` reports it
@@ -192,7 +192,7 @@ def _refuse_other_accents(disk: Disk, name: str, directory: str) -> None:
 
 
 def _known_name(directories: Sequence[str], metadata_dir: str) -> str:
-    """The name that `log.dirs` has for the metadata's directory, where it is one of them. Raises `ConfigError`."""
+    """Return `metadata_dir` as `log.dirs` spells it, if listed. Raises `ConfigError` for a directory listed twice."""
     names: dict[str, str] = {}
     for directory in dict.fromkeys(directories):
         other = names.setdefault(os.path.realpath(directory), directory)
@@ -214,9 +214,9 @@ def identify(
 ) -> NodeIdentity:
     """Check that the directories belong to this node, find its metadata, and give ids to directories without one.
 
-    `metadata_dir` is where a new node puts its metadata, else the first directory. `cluster_id` is what the settings
-    ask for, None if they do not say. `unused` are those of `log.dir` where `log.dirs` counts. `is_alone`: no other
-    voter has the metadata. The caller holds the locks. Raises `ConfigError`."""
+    A new node puts its metadata in `metadata_dir`, or else the first directory. `cluster_id` is the configured id, if
+    any. `unused` are the directories of `log.dir` that `log.dirs` overrides. `is_alone` means that no other controller
+    could restore lost metadata. The caller holds the directories' locks. Raises `ConfigError`."""
     found: dict[str, _Content] = {}
     failed: dict[str, str] = {}
     planned = metadata_dir or directories[0]
@@ -311,7 +311,7 @@ def _trace_of_cluster(found: Mapping[str, _Content], failed: Mapping[str, str]) 
 def join_cluster(disk: Disk, identity: NodeIdentity, cluster_id: str) -> None:
     """Write the cluster id to each `meta.properties`, once the metadata is on disk.
 
-    Not earlier, because a cluster id without metadata counts as a loss. A failed write is retried at the next start."""
+    If written earlier, a crash would look like lost metadata. A failed write is retried at the next start."""
     for directory in {*identity.directory_ids, identity.metadata_dir}:
         try:
             meta = _read_meta(disk, directory)
@@ -329,7 +329,7 @@ def _initialise(disk: Disk, directory: str, meta: _Meta) -> None:
 
 
 def _look_at(disk: Disk, directory: str, *, is_log_dir: bool) -> _Content:
-    """Inspect a directory. Raises `ConfigError` if it belongs to something else, DiskError."""
+    """Inspect a data directory. Raises DiskError, or `ConfigError` if its content is Kafka's, foreign or misplaced."""
     names = disk.listdir(directory)
     if any(trace in names for trace in _KAFKA_TRACES):
         raise ConfigError(
@@ -349,7 +349,7 @@ def _look_at(disk: Disk, directory: str, *, is_log_dir: bool) -> _Content:
 
 
 def _others(names: Sequence[str]) -> Set[str]:
-    """The names that a directory without `meta.properties` must not contain."""
+    """Return those of the directory entries that are not allowed in an unformatted log directory."""
     return {name for name in names if not name.startswith(".")}.difference(_ALLOWED, [META_PROPERTIES])
 
 
@@ -369,7 +369,7 @@ def _refuse_foreign_files(disk: Disk, directory: str, names: Sequence[str]) -> N
 
 
 def _read_meta(disk: Disk, directory: str) -> _Meta | None:
-    """Read a directory's `meta.properties`; None if it has none. Raises `ConfigError` if damaged, DiskError."""
+    """Read a directory's `meta.properties`; None if it has none. Raises DiskError, or `ConfigError` if corrupt."""
     try:
         text = text_files.decode(_checked(directory, disk.read(f"{directory}/{META_PROPERTIES}")))
         text_files.checked(re.sub(r"(?m)^#.*", "", text))
@@ -381,7 +381,7 @@ def _read_meta(disk: Disk, directory: str) -> _Meta | None:
 
 
 def _checked(directory: str, data: bytes) -> bytes:
-    """Return `data` if its checksum is right or absent. Raises `ConfigError` otherwise."""
+    """Return the bytes of a `meta.properties` if their checksum is right or absent. Raises `ConfigError` otherwise."""
     told, mark, crc = data.rpartition(_CRC_LINE)
     if mark and crc.strip() != _crc_of(told):
         raise ConfigError(

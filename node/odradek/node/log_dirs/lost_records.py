@@ -1,11 +1,11 @@
 """Finds the topics of which this broker may have lost acknowledged records, to report them when it registers.
 
 These are topics with `flush.messages` above 1 after the page cache was lost, and topics with a missing partition
-directory. Another replica may have the records, so the controller first removes this one from the ISR and the eligible
-leader replicas. Smaller losses are found when a log is loaded (`partition/damaged_replica`).
+directory. Another replica may have the records, so the controller first removes this broker from the ISR and the
+eligible leader replicas. Smaller losses are found when a log is loaded (`partition/damaged_replica`).
 
-The present configs count. A topic whose `flush.messages` was set to 1 while this node was down is not found.
-"""
+The check uses the current configs, so it misses a topic whose `flush.messages` was set to 1 while this node was
+down."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ _HANG_CHECK_S: Final = 1.0
 
 
 class LogMaintenance:
-    """The timer and the task for the periodic work of logs. It converts their wall-clock times to monotonic ones."""
+    """Runs the periodic work of logs, such as retention, in a background task whenever their next deadline is due."""
 
     def __init__(
         self,
@@ -79,7 +79,7 @@ class LogMaintenance:
 
 
 async def run_in_worker(log_dir: LogDirectory, blocking: BlockingJob) -> None:
-    """Run a blocking job in the directory's thread. Return early if the disk hangs, so that other disks go on."""
+    """Run a blocking job in the log directory's I/O thread. Stop waiting if that disk hangs, to serve the others."""
     ended = asyncio.get_running_loop().create_future()
 
     def on_done(error: Exception | None) -> None:

@@ -1,13 +1,12 @@
 """Detects at the start that logs are missing, because a disk is not mounted or `log.dirs` omits their directory.
 
-An empty mount point looks like a new disk, so the node lists the logs of its other directories in a file beside its
-metadata. A log that was never written is not listed, as it has nothing to lose. Without that file (data of an older
-release, or a new metadata disk), the directory assignments in the metadata count.
+An empty mount point looks like a new disk. So a file in the metadata directory lists the non-empty logs of all other
+directories. If that file is missing (an older release's data, or a new metadata disk), the directory assignments in the
+cluster metadata are used instead.
 
-A partition with other replicas is copied from those. An only replica would go on empty, so the node refuses to start
-unless the operator has given the directory up by its id. An option without the id would stay in a script, and hide the
-data of the next disk that is not mounted.
-"""
+A missing partition is copied from its other replicas. One without any would continue empty, so the node refuses to
+start unless the operator passes `--lost-directory ID`. The option needs the id because a blanket option would stay in a
+start script, and hide the data of the next disk that is not mounted."""
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ class KnownLog(NamedTuple):
     topic_id: bytes
     directory_id: bytes
     is_only: bool = False
-    """Whether no other node has a replica. This is not stored in the file."""
+    """Whether this is the partition's only replica. It comes from the metadata, not from the list on disk."""
 
 
 def look_for_missing_logs(
@@ -47,13 +46,13 @@ def look_for_missing_logs(
     node_id: int,
     given_up: Collection[str],
 ) -> None:
-    """Compare the replicas that the metadata assigns to this node with the logs on disk, and list new logs.
+    """Check that this node's replicas are on disk, and update the file that lists the logs in other directories.
 
-    `given_up`: ids of directories. Raises ConfigError where records would disappear from view, DiskError."""
+    Raises DiskError, or ConfigError if an only replica is missing and its directory's id is not in `given_up`."""
     ids = identity.directory_ids
     notes = LogNotes(disk, f"{identity.metadata_dir}/{METADATA_FOLDER}")
     noted = notes.read()
-    # A node that loses the directory of the metadata loses the notes too, so its logs get none.
+    # The list is stored with the metadata and would be lost with it, so it omits the logs of that directory.
     own = ids.get(identity.metadata_dir)
     is_all_here = noted == {} and all(
         ids.get(log_dir.path, UNASSIGNED_DIRECTORY) == own or not log_dir.names for log_dir in log_dirs.dirs
@@ -82,7 +81,7 @@ def look_for_missing_logs(
 
 
 class LogNotes:
-    """The file that lists the logs outside the metadata directory, one a line. A later line for a name wins."""
+    """The file that lists the logs outside the metadata directory, one per line. The last line for a log is valid."""
 
     def __init__(self, disk: Disk, folder: str) -> None:
         self._disk = disk
@@ -104,7 +103,7 @@ class LogNotes:
             replace_file(self._disk, self._path, text.encode("ascii"))
 
     def add(self, directory_id: bytes, name: str, topic_id: bytes) -> Sequence[Syncable]:
-        """Append a log to the existing file, and return what has to be synced. Raises DiskError."""
+        """Append a log's entry to the list file, and return the file for the caller to fsync. Raises DiskError."""
         file = self._disk.open(self._path)
         try:
             file.append([_format(KnownLog(name, topic_id, directory_id)).encode("ascii")])
@@ -113,7 +112,7 @@ class LogNotes:
         return [PathSync(self._disk, self._path)]
 
 
-# Neighbouring lines have the same ids.
+# Cached, because neighbouring lines have the same ids.
 _format_id, _parse_id = lru_cache(format_uuid), lru_cache(parse_uuid)
 
 
@@ -139,7 +138,7 @@ def compare(
     where: Callable[[str, int], tuple[str, bool] | None],
     noted: Mapping[str, KnownLog] | None,
 ) -> tuple[list[KnownLog], list[KnownLog]]:
-    """The logs of this node that are on disk, and those that are missing. `ids`: of its directories, by path."""
+    """Return this node's logs that are on disk, and those whose log directory is missing."""
     found: list[KnownLog] = []
     missing: list[KnownLog] = []
     present = {UNASSIGNED_DIRECTORY, LOST_DIRECTORY, *ids.values()}
@@ -168,9 +167,8 @@ def compare(
 def refuse_to_hide(
     missing: Iterable[KnownLog], given_up: Collection[str], log_dirs: Mapping[str, bool]
 ) -> None:
-    """Raises ConfigError for logs that no other node has, unless their directories are `given_up`, by id.
-
-    `log_dirs`: whether each is empty."""
+    """Raise ConfigError if a missing log is its partition's only replica, unless its directory id is in `given_up`.
+    `log_dirs` maps each configured path to whether it is empty, for the error message."""
     only = [one for one in missing if one.is_only and format_uuid(one.directory_id) not in given_up]
     if not only:
         return

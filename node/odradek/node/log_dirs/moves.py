@@ -3,8 +3,7 @@
 Moves are limited in number and by `replica.alter.log.dirs.io.max.bytes.per.second`. `storage/manager/future_log` copies
 the log. A move that a stop or a crash has interrupted must be requested again.
 
-Source: KIP-113; Kafka 4.3 ReplicaManager.alterReplicaLogDirs, compared.
-"""
+Source: KIP-113; Kafka 4.3 ReplicaManager.alterReplicaLogDirs."""
 
 from __future__ import annotations
 
@@ -37,7 +36,7 @@ log = logging.getLogger(__name__)
 class LogDirsService:
     """Describes the log directories and moves replicas between them. Paths are absolute, as Kafka's tools expect.
 
-    `unique` returns 32 characters that no other move has. `rate` is in bytes per second, for all moves together."""
+    `unique` returns a 32-character id for the name of a future log. `rate` limits all moves together, in bytes/s."""
 
     def __init__(
         self,
@@ -60,7 +59,7 @@ class LogDirsService:
         self._on_moved = on_moved
 
     def directories(self, wanted: Collection[tuple[str, int]] | None) -> Steps[list[DescribedDir]]:
-        """Every directory, with the logs asked for (None: all of them)."""
+        """Describe every log directory, with the logs of the `wanted` partitions (None for all)."""
         directories = yield from self._log_dirs.describe(wanted)
         yield from self._add_unwritten(directories, wanted)
         return [described._replace(path=os.path.abspath(described.path)) for described in directories]
@@ -88,7 +87,7 @@ class LogDirsService:
                 yield
 
     def _future_path(self, topic: TopicImage, index: int) -> str:
-        """The directory in which a log will be made; empty where it cannot be used now."""
+        """Return the directory in which a replica's log will be created; empty if that is not available."""
         partition_image = topic.partitions[index]
         path = self._replicas.wanted_path(partition_image)
         if (
@@ -100,12 +99,11 @@ class LogDirsService:
         return path or ""
 
     def move(self, path: str, topic: str, index: int) -> ErrorCode:
-        """Begin to move a replica of this node to the log directory `path`, or to move it there instead.
+        """Start to move a local replica to the log directory `path`. This replaces a move of it that is under way.
 
-        NONE when that is under way, or done. INVALID_TOPIC_EXCEPTION for a name too long for the copy's directory,
-        LOG_DIR_NOT_FOUND, KAFKA_STORAGE_ERROR while a directory is offline, UNKNOWN_TOPIC_OR_PARTITION,
-        REPLICA_NOT_AVAILABLE where the replica is on other nodes.
-        """
+        Returns NONE if the move is started or done. Errors: INVALID_TOPIC_EXCEPTION if the future log's name would be
+        too long, LOG_DIR_NOT_FOUND, KAFKA_STORAGE_ERROR while a directory is offline, UNKNOWN_TOPIC_OR_PARTITION, and
+        REPLICA_NOT_AVAILABLE if this broker has no replica."""
         if len(future_name(f"{topic}-{index}", "0" * _UNIQUE_LENGTH)) > NAME_MAX:
             return ErrorCode.INVALID_TOPIC_EXCEPTION
         target = next(
@@ -172,6 +170,6 @@ class LogDirsService:
         self._on_moved(moved)
 
     def _fail_if_lost(self, source: PartitionLog) -> None:
-        """Fail the waiting requests if the old log went offline before the new one could be used."""
+        """After a failed move, fail the partition's waiting requests if its original log is offline."""
         if source.is_offline:
             self._replicas.on_log_dir_failure([source])

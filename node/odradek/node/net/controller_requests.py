@@ -18,10 +18,9 @@ from odradek.raft.ports import Address, CannotBeAskedError, NotAskedError
 
 
 class ControllerRequests:
-    """The client for requests to other controllers. `ask` and `address_of` are the methods of `Quorum`.
+    """Sends Kafka requests to other controllers over the Raft transport's connections (`ask`).
 
-    A node of an earlier release is asked through `brokers`, because its controller listener takes only Raft messages.
-    """
+    A controller of an earlier release accepts only Raft messages there, so its broker listener is used instead."""
 
     def __init__(
         self,
@@ -34,7 +33,7 @@ class ControllerRequests:
         self._brokers = brokers
 
     async def request(self, node_id: int, message: Message, version: int, timeout_ms: int) -> Message:
-        """Send a request and return the response. Raises PeerUnavailableError, other ConnectionErrors, TimeoutError."""
+        """Send a Kafka request to a controller and return the response. Raises ConnectionError or TimeoutError."""
         frame = await slices.run(encode_request(message, version, CLIENT_ID))
         try:
             answer = await self._ask(node_id, frame, timeout_ms)
@@ -45,5 +44,5 @@ class ControllerRequests:
         return await slices.run(decode_response(answer, api_key_of(message), version))
 
     async def is_listening(self, node_id: int) -> bool:
-        """False only if the node's controller listener refuses connections. Other listeners may be unreachable."""
+        """Probe a node's controller listener, as its others may be unreachable. False only if it refuses to connect."""
         return await self._probes.is_listening(node_id)

@@ -1,9 +1,8 @@
 """Counts the large requests of one connection against the memory limit, from their first bytes until their response.
 
-A frame counts with the bytes that have arrived. It needs a reservation for its whole cost before it is handled. While
-memory is tight it needs that before more is read, so that half-received frames cannot fill the limit and block each
-other.
-"""
+A partly received request counts with the bytes that have arrived. Before it is handled, its whole estimated memory must
+be reserved. Once half of the limit is used, that reservation is needed before more of it is read, so that half-received
+requests cannot fill the limit and block each other."""
 
 from __future__ import annotations
 
@@ -14,7 +13,7 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLi
 from odradek.proto.kafka.frames import FrameReader, keep
 
 Cost = Callable[[memoryview, int], tuple[int, str]]
-"""Takes the beginning of a frame and its size. Returns the size and the kind of its memory reservation."""
+"""Given a request's first bytes and its size, returns the bytes to reserve and the kind of queue to wait in."""
 
 
 class Inbox:
@@ -27,7 +26,7 @@ class Inbox:
         self._next = MemoryClaim(memory)  # for the bytes that are received and not handled yet
         self._in_work: deque[tuple[int, MemoryClaim]] = deque()  # with the number of the request
         self.frame: memoryview | None = None
-        """A whole frame that had to wait for memory."""
+        """A completely received request that waits for its memory reservation."""
 
     @property
     def is_waiting(self) -> bool:
@@ -38,7 +37,7 @@ class Inbox:
         return self._next.is_reserved
 
     def admit(self, frame: memoryview, number: int) -> bool:
-        """Whether the frame may be handled. Otherwise it is kept, and `on_room` follows."""
+        """Reserve memory for a received request. If False, it is kept, and `on_room` is called when it fits."""
         if not (self._next.is_reserved or self._next.reserve(*self._cost(frame, len(frame)), self._on_room)):
             self.frame = keep(frame)
             return False
@@ -56,7 +55,7 @@ class Inbox:
         self._next.moved_bytes += size
 
     def count(self, reader: FrameReader, on_stall: Callable[[], None] | None) -> None:
-        """Count what the reader keeps between turns. `on_stall` is None while the node does not want more bytes."""
+        """Count buffered bytes against the memory limit. Any `on_stall` is called if the client stops sending."""
         claim = self._next
         received, size = reader.partial_frame()
         if not claim.is_reserved:

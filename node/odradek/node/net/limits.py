@@ -19,7 +19,7 @@ class ConnectionLimits:
     """A listener's limits: `max.connections` and its variants, idle time, request size and connection rate.
 
     `by_address` has the per-IP overrides. `connections_max` and `rate_max` are for all listeners of the node together.
-    They never refuse or delay a connection of the inter-broker listener if it `is_protected`."""
+    `is_protected` exempts a listener from those two; it is set for a separate inter-broker listener."""
 
     connections_max: int
     connections_per_ip_max: int
@@ -28,7 +28,7 @@ class ConnectionLimits:
     by_address: Mapping[str, int] = field(default_factory=dict)
     listener_connections_max: int = UNLIMITED
     rate_max: int = UNLIMITED
-    """`max.connection.creation.rate`, which allows the connections of `saved_s` at once."""
+    """`max.connection.creation.rate`, per second. A burst may use `saved_s` seconds' worth at once."""
     listener_rate_max: int = UNLIMITED
     saved_s: int = 1
     is_protected: bool = False
@@ -43,7 +43,7 @@ def memory_limit(config: NodeConfig) -> MemoryLimit:
 def connection_limits(config: NodeConfig, listener: str = "") -> ConnectionLimits:
     """Read a listener's limits. A host name in the overrides stands for all of its addresses.
 
-    This waits for the name server, as Kafka does. Raises `ConfigError` for a host name without an address."""
+    This blocks on DNS, as Kafka does. Raises `ConfigError` for a host name without an address."""
     by_address: dict[str, int] = {}
     for host, most in config.max_connections_per_ip_overrides.items():
         try:

@@ -1,8 +1,7 @@
 """A Kafka listener and its accepted connections: connection limits, framing, flow control and orderly close.
 
-Bytes are received into one buffer per listener and cut into frames in place (`proto/kafka/frames`). A session gets each
-frame as a view that is valid only during the call.
-"""
+Bytes are received into one buffer per listener and split in place into frames, which are size-prefixed requests
+(`proto/kafka/frames`). A connection's handler (its session) gets each as a view that is valid only during the call."""
 
 from __future__ import annotations
 
@@ -30,7 +29,7 @@ from odradek.storage.disk.descriptors import refusal
 from odradek.storage.log.region import RegionGoneError
 
 _RATE_WAIT_MS_MAX = 10_000
-"""A connection is refused rather than delayed for longer than this, because clients would give up."""
+"""The longest delay of a new connection by the rate limit. Beyond it clients would give up, so it is refused."""
 _CANDIDATES = 100
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
 _LARGE_READS_PER_TURN = 2
@@ -46,20 +45,20 @@ log = logging.getLogger(__name__)
 
 
 class PeerError(Exception):
-    """The client broke the protocol above the framing. The connection is closed, with one log line."""
+    """A client violated the protocol, other than by bad framing. Its connection is closed, with one log line."""
 
 
 class FrameHandler(Protocol):
-    """The session of one Kafka client, to which a connection passes its request frames."""
+    """Handles the requests of one client connection, each as undecoded bytes (a frame). Also called its session."""
 
     def receive(self, frame: memoryview) -> bool:
-        """Take one frame; False asks for no more until the session calls `KafkaConnection.resume`."""
+        """Handle one request. Returning False pauses the connection until `KafkaConnection.resume` is called."""
 
     def unanswered(self) -> int:
-        """The number of received frames that have no response yet. Responses are sent in order."""
+        """The number of received requests that have no response yet. Responses are sent in order."""
 
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
-        """Return the size and kind of the memory reservation for a frame of `size` bytes that begins with `head`."""
+        """Return the bytes to reserve, and the kind of queue to wait in, for a request that begins with `head`."""
 
     def closed(self) -> None:
         """Called when the connection is gone, so that nothing more can be written."""
@@ -71,7 +70,7 @@ class _Rate:
     _bucket: TokenBucket | None = None
 
     def wait_ms(self, most: int, saved_s: int, now_ms: int) -> int:
-        most = max(most, 1)  # Kafka too lets one through in each window
+        most = max(most, 1)  # like Kafka, allow one even at a rate of 0
         if self._bucket is None or self._bucket.rate != most:
             self._bucket = TokenBucket(most, now_ms, saved_s, saved_s)
         return self._bucket.wait_ms(now_ms, 1)
@@ -103,7 +102,7 @@ class _FewPerTurn:
         self._waiting: deque[KafkaConnection] = deque()
 
     def add(self, connection: KafkaConnection) -> bool:
-        """Queue a connection. True if it has to wait longer than for the next turn."""
+        """Queue a connection. True if the queue is too long to reach it in the next event-loop iteration."""
         if not self._waiting:
             asyncio.get_running_loop().call_soon(self._take_turn)
         self._waiting.append(connection)
@@ -128,9 +127,9 @@ class SocketListener:
         throttle_ms: Callable[[str], int] = lambda host: 0,
         node: NodeConnections | None = None,
     ) -> None:
-        """Create an unbound listener. `throttle_ms` counts a new connection against the quota of its address."""
+        """Create an unbound listener. `throttle_ms` charges a connection to its IP's quota, returning a delay."""
         self.wrap: Callable[[KafkaConnection], asyncio.BaseProtocol] = lambda connection: connection
-        """Gives the protocol of an accepted socket, such as TLS around the connection."""
+        """Returns the asyncio protocol for an accepted socket: the connection itself, or a TLS layer around it."""
         self._throttle_ms = throttle_ms
         self._node = node or NodeConnections()
         self._rate = _Rate()
@@ -149,18 +148,18 @@ class SocketListener:
         self.bytes_out = 0
         self._connections: dict[KafkaConnection, None] = {}  # oldest first
         self.unchecked_reads = _READS_PER_CHECK
-        """Connections count it down, and ask `is_crowded` at zero."""
+        """The socket reads left until the next check whether this event-loop iteration has run too long."""
         self._turn_reads = 0
         self._turn_began = 0.0
         self.resting = _FewPerTurn(_LARGE_READS_PER_TURN, KafkaConnection.end_rest)
-        """Connections that receive much take turns, because libuv would read each up to 32 times in one."""
+        """Connections paused after a large read. libuv would otherwise read each up to 32 times in one iteration."""
         self.closing = _FewPerTurn(_CLOSES_PER_TURN, KafkaConnection.close)
-        """Thousands of peers may close at once, and each close takes 20 µs."""
+        """Spreads closes over event-loop iterations: thousands of clients may close at once, and each takes 20 µs."""
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
 
     async def bind(self, host: str, port: int, backlog: int = 4096) -> None:
-        """Take the address (an empty host is every address); accepts nothing yet. Raises OSError."""
+        """Bind the socket (an empty host means all interfaces) without accepting connections yet. Raises OSError."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(
             lambda: self.wrap(KafkaConnection(self)),
@@ -179,7 +178,7 @@ class SocketListener:
         assert self._server is not None, "bind comes first"
         for bound in self._server.sockets:
             with bound.dup() as same:
-                same.listen()  # uvloop would raise nothing
+                same.listen()  # uvloop would hide a failure of listen()
         await self._server.start_serving()
 
     @property
@@ -208,7 +207,7 @@ class SocketListener:
             connection.abort()
 
     def is_crowded(self) -> bool:
-        """Whether many requests have made this turn long. Further ones then queue as long work."""
+        """Whether this event-loop iteration has served so many reads, for so long, that further requests must queue."""
         loop = asyncio.get_running_loop()
         now = getattr(loop, "slice_clock", perf_counter)()  # see `slices`
         if not self._turn_reads:
@@ -276,7 +275,7 @@ class SocketListener:
         self.refusals.warn(reason, "connection from %s rejected: %s", connection.peer_host, reason)
 
     def _make_room(self) -> None:
-        """For a connection of another node, close one of a client: an idle one, or else the oldest."""
+        """Make room for an inter-broker connection by closing a client's: an idle one, or else the oldest."""
         oldest = list(islice(self._node.of_clients, _CANDIDATES))
         if oldest:
             closed = min(oldest, key=lambda one: one.is_active)
@@ -296,10 +295,10 @@ class SocketListener:
 
 
 class KafkaConnection(asyncio.BufferedProtocol):
-    """One accepted socket, which passes request frames to its session and writes the responses.
+    """One accepted socket, which passes Kafka requests to its handler and writes the responses.
 
-    Reading stops while the session is busy, a request waits for memory (`inbox`), or a response waits for the client
-    (`outbox`). A connection that is silent for `connections.max.idle.ms` is closed."""
+    Reading stops while the handler is busy, a request waits for memory, or the client has not read earlier responses. A
+    connection that is silent for `connections.max.idle.ms` is closed."""
 
     __slots__ = (
         "_active",
@@ -344,11 +343,11 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._outbox: Outbox | None = None  # while responses wait for the socket
         self._corked: list[Part] | None = None
         self._corked_bytes = 0
-        self._has_leftover = False  # the reader keeps a part of the stream
+        self._has_leftover = False  # part of a request is buffered
         self._taken = 0  # frames passed to the session
-        self._draining = False  # long work takes the frames that have arrived
-        self._sending = False  # long work empties the outbox, or waits for the disk
-        self._resting = False  # it has read much, and pauses until a later turn of the loop
+        self._draining = False  # received requests are being passed to the session
+        self._sending = False  # a background job sends the outbox, or waits for the disk
+        self._resting = False  # paused after a large read, until a later loop iteration
         self._busy = False  # the session wants no more frames now
         self._muted = False  # a quota throttles the client
         self._choked = False  # the peer does not read what we wrote
@@ -455,7 +454,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
     # -- the session's side
 
     def write(self, parts: Sequence[Part]) -> None:
-        """Send one answer, perhaps of no bytes. Answers to frames that arrived together leave in one write."""
+        """Send one response, which may be empty. Responses to requests that arrived together share one socket write."""
         handler, transport = self._handler, self.transport
         if handler is None or transport is None or transport.is_closing():
             return
@@ -473,7 +472,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         else:
             if sole is None:
                 self._transmit(parts, size)
-            else:  # most responses, which save a call
+            else:  # the common case, inlined to save a call
                 self._active = True
                 self._listener.bytes_out += size
                 transport.write(sole)
@@ -481,9 +480,9 @@ class KafkaConnection(asyncio.BufferedProtocol):
                 self.close()  # a half-closed peer has all its answers
 
     def release_when_sent(self, reservation: MemoryClaim) -> None:
-        """Keep the reservation of the last response, with size 0, until the outbox has sent that response.
+        """Keep a response's memory reservation, shrunk to 0 bytes, until the socket has accepted that response.
 
-        Otherwise each slow reader in turn would get the one reservation that may exceed the memory limit."""
+        One reservation at a time may exceed the memory limit. If released earlier, each slow reader in turn would."""
         if self._outbox is None:
             reservation.release()
         else:
@@ -491,12 +490,12 @@ class KafkaConnection(asyncio.BufferedProtocol):
             self._outbox.reservations.append(reservation)
 
     def resume(self) -> None:
-        """Go on passing frames to the session, which is no longer busy."""
+        """Resume passing requests to the handler, which is no longer busy."""
         self._busy = False
         self._drain()
 
     def mute(self) -> None:
-        """Take no frames until `unmute`."""
+        """Stop reading and handling requests until `unmute`."""
         self._muted = True
         self._set_reading()
 
@@ -505,7 +504,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._drain()
 
     def close(self) -> None:
-        """Flush what was written, then close; a peer that does not read is not waited for long."""
+        """Close the connection after sending the pending responses. Abort it if the client does not read them soon."""
         transport = self.transport
         self._end_session()
         if transport is not None and not transport.is_closing():
@@ -527,14 +526,14 @@ class KafkaConnection(asyncio.BufferedProtocol):
         protocol.connection_made(transport)
 
     def limit_frames(self, bytes_max: int | None) -> None:
-        """Lowers `socket.request.max.bytes` from the next frame on. None restores it."""
+        """Lower `socket.request.max.bytes` for this connection's next requests, as during SASL. None restores it."""
         usual = self._listener.limits.frame_bytes_max
         self._reader.frame_bytes_max = usual if bytes_max is None else min(bytes_max, usual)
 
     # -- the listener's side
 
     def stop_reading(self) -> None:
-        """Take no further request; answers to those taken still go out."""
+        """Stop reading requests. Those already being handled still get their responses."""
         self._stopping = True
         self._set_reading()
 
@@ -544,7 +543,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
 
     @property
     def is_active(self) -> bool:
-        """Whether it has moved bytes since the last check for `connections.max.idle.ms`."""
+        """Whether the connection has sent or received bytes since the last check for `connections.max.idle.ms`."""
         return self._active
 
     def abort(self) -> None:
@@ -559,7 +558,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         return not (self._inbox and self._inbox.is_waiting)
 
     def _drain(self, must_queue: bool = False) -> None:
-        """Give the session the frames that have arrived."""
+        """Pass the buffered requests to the handler, yielding to the event loop if there are many."""
         if not self._draining:
             self._draining = True
             if must_queue:
@@ -579,7 +578,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._settle()
 
     def _take_frames(self) -> bool:
-        """Pass a few frames to the session. True if there may be more."""
+        """Pass a few buffered requests to the handler. True if there may be more."""
         self._corked, self._corked_bytes = [], 0
         try:
             for _ in range(_FRAMES_PER_STEP):
@@ -662,7 +661,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         while self._outbox is not None and self._outbox.parts and not self._choked:
             try:
                 piece, is_pending = self._outbox.next_piece(self._send_soon)
-            except Exception as error:  # the size of the response is sent, so it cannot end early
+            except Exception as error:  # the size prefix is already sent, so only closing is left
                 self._drop_outbox()
                 self._reject(error)
                 return

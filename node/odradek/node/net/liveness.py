@@ -1,10 +1,9 @@
 """Asks the kernel whether a client is still connected, and whether it still reads its responses.
 
-The event loop cannot tell. It reports a close only after all earlier bytes, and not while reading is paused. Linux
-reports a socket as writable only when a third of its buffer is free, which may be more than a megabyte.
+The event loop cannot detect either. It reports a close only after all earlier bytes, and not while reading is paused.
+Linux reports a socket as writable only when a third of its buffer is free, which may be more than a megabyte.
 
-Source: tcp(7), and `struct tcp_info` in linux/tcp.h.
-"""
+Source: tcp(7), and `struct tcp_info` in linux/tcp.h."""
 
 from __future__ import annotations
 
@@ -21,7 +20,9 @@ _KERNEL_TICK_MS: Final = 10
 
 
 class ClientLiveness:
-    """Tracks when a client was last connected, for `requests/request_order`. Times are µs of the loop's clock."""
+    """Tracks when a client was last connected, so that a request that it has abandoned cannot undo a later one.
+
+    `requests/request_order` compares these times, which are µs of the event loop's clock."""
 
     __slots__ = ("_began_us", "_is_over", "_seen_us", "_transport")
 
@@ -32,7 +33,7 @@ class ClientLiveness:
         self._is_over = False
 
     def end(self) -> None:
-        """Notes that the client has closed its side."""
+        """Records that the client has closed its side of the connection."""
         self._is_over = True
 
     def is_connected(self) -> bool:
@@ -43,11 +44,11 @@ class ClientLiveness:
         return not self._is_over
 
     def last_seen_us(self, now_us: int) -> int:
-        """When the client was last known to be there: `now_us`, or a time before it left."""
+        """Return `now_us` if the client is still connected, or else a time no later than its disconnect."""
         if self.is_connected():
             self._seen_us = now_us
         elif self._seen_us is None:
-            # A process that was stopped accepts connections which were closed long ago.
+            # After a pause (SIGSTOP), this process may accept connections that their clients closed long ago.
             _, silent_ms = self._info() or (0, 0)
             if silent_ms > _KERNEL_TICK_MS:
                 silent_ms += _KERNEL_TICK_MS
@@ -65,13 +66,13 @@ def loop_us() -> int:
 
 
 def is_sending(sock: socket.socket | None, within_s: float) -> bool:
-    """Whether the kernel has bytes for the peer, and has sent some in that time. False where that is unknown."""
+    """Whether the socket has undelivered bytes, and TCP sent some in the last `within_s`. False if unknown."""
     unacknowledged, silent_ms, unsent = tcp_info(sock, _SENT) or (0, 0, 0)
     return bool((unacknowledged or unsent) and silent_ms < 1000 * within_s)
 
 
 def tcp_info(sock: socket.socket | None, fields: Struct) -> tuple[int, ...] | None:
-    """Fields of the kernel's `struct tcp_info`. None where there is none."""
+    """Read `fields` from the kernel's `struct tcp_info` for a socket. None on an error, or if this is not Linux."""
     if sock is None or sys.platform != "linux":
         return None
     try:

@@ -1,8 +1,7 @@
-"""Buffers the responses of one connection that its socket has not taken yet.
+"""Buffers the responses of one connection that do not fit into its socket yet.
 
-They leave in pieces, as fast as the peer reads. Records are read from their file only for the piece that is next. So a
-consumer that asks for 50 MB and does not read costs one piece.
-"""
+They are written in pieces, as fast as the client reads. Records are read from their file only for the next piece. So a
+consumer that fetches 50 MB and does not read costs the memory of one piece."""
 
 from __future__ import annotations
 
@@ -17,10 +16,10 @@ from odradek.storage.log.region import Region
 Part = Buffer | Region
 
 DIRECT_BYTES_MAX: Final = 512 * 1024
-"""A response up to this size is written at once, so it must have no Region."""
+"""A response up to this size is written at once, so all its records must be in memory rather than in a file."""
 PIECE_BYTES: Final = 256 * 1024
 _LARGE_PIECE_BYTES: Final = 1024 * 1024 + 4096
-"""What a consumer gets of one partition by default, with its header. One write of it is cheaper than four."""
+"""A piece that fits a consumer's default 1 MiB for one partition, with headers. One write is cheaper than four."""
 _LARGE_PIECES_BELOW_USED_BYTES: Final = 8 * 1024 * 1024
 _PIECE_PARTS_MAX: Final = 64
 _PART_OBJECT_BYTES: Final = 100
@@ -39,7 +38,7 @@ class Outbox:
         self.claim = MemoryClaim(memory)
         self.claim.hold(max(buffered_bytes, self._piece_bytes))
         self.reservations: list[MemoryClaim] = []
-        """The reservations of the queued responses: see `KafkaConnection.release_when_sent`."""
+        """The memory reservations of the queued responses, which are released when all have been sent."""
 
     def close(self) -> None:
         for claim in self.claim, *self.reservations:
@@ -51,7 +50,8 @@ class Outbox:
         self.claim.hold(self.claim.size + copied + _PART_OBJECT_BYTES * len(parts))
 
     def next_piece(self, on_ready: Callable[[], None]) -> tuple[list[Buffer], bool]:
-        """Return the next buffers, and whether the rest awaits the disk and `on_ready`. Raises RegionGoneError."""
+        """Dequeue the next buffers to write. Also return whether the rest must first be read from disk; `on_ready` is
+        then called when it has been. Raises RegionGoneError if the records can no longer be read."""
         parts, room = self.parts, self._piece_bytes
         piece: list[Buffer] = []
         while parts and room and len(piece) < _PIECE_PARTS_MAX:

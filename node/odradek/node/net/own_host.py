@@ -16,13 +16,13 @@ EVERYWHERE: Final = bootstrap.EVERYWHERE
 
 
 def own_host(config: NodeConfig) -> str:
-    """A host for other nodes and their clients. Clients of this node are told the address that they used."""
+    """Return the host to advertise by default: the machine's name in a cluster, or else localhost."""
     has_peers = len(config.quorum_voters) > 1 or (config.quorum_bootstrap_servers and not config.is_alone)
     return _name_of_this_machine() if has_peers else "localhost"
 
 
 def controller_addresses(config: NodeConfig) -> dict[str, tuple[str, int]]:
-    """Where others reach the controller listeners of this node, by their names. May wait for the name server."""
+    """Return the advertised address of each of this node's controller listeners, by name. May block on DNS."""
     others = bootstrap.other_controllers(config)
     listed = [host for host, port in config.quorum_bootstrap_servers if (host, port) not in others]
     listed += [voter.host for voter in config.quorum_voters if voter.node_id == config.node_id]

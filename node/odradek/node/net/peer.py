@@ -31,7 +31,7 @@ CLIENT_ID = "odradek"
 _RECEIVE_BUFFER_BYTES = 256 * 1024
 _FRAME_BYTES_MAX = 1024 * 1024 * 1024
 _TURN_BYTES_MAX = 1024 * 1024
-"""The bytes of a response read in one turn. libuv would read 32 buffers, and fresh memory can take 3 ms a MB."""
+"""The most bytes read per event-loop iteration. libuv would read 32 buffers, and new memory can cost 3 ms per MB."""
 _IDLE_PER_PEER_MAX = 32
 
 
@@ -76,7 +76,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         self._next_correlation_id = 0
         self.address: Address | None = None
         self.usable_until = math.inf
-        """The time of the event loop after which a request might arrive in an expired SASL session."""
+        """The event-loop time until which the connection may be reused. After it, its SASL session may have expired."""
 
     @property
     def is_open(self) -> bool:
@@ -118,12 +118,12 @@ class PeerConnection(asyncio.BufferedProtocol):
         client_id: str = CLIENT_ID,
         claim: MemoryClaim | None = None,
     ) -> Message:
-        """Send a request and return the response. Closes and raises on PeerUnavailableError and TimeoutError."""
+        """Send a request and return the response. Closes the connection on PeerUnavailableError or TimeoutError."""
         assert self._answer is None, "one request at a time"
         key = api_key_of(message)
         self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
         header = RequestHeader(int(key), version, self._next_correlation_id, client_id)
-        # First, because an EncodeError must leave the connection free.
+        # Encode first, so that an EncodeError leaves the connection usable.
         parts = await slices.run(request_frame_steps(header, message))
         if self._transport is None or self._transport.is_closing():
             raise PeerNotReachedError("the connection is closed")
@@ -147,7 +147,7 @@ class PeerConnection(asyncio.BufferedProtocol):
             self._answer = self._claim = None
 
     def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
-        """Give the socket to another protocol. The other node must not have sent anything in that protocol yet."""
+        """Give the socket to another asyncio protocol. The other node must not have sent anything for that one yet."""
         transport, self._transport = self._transport, None
         if transport is None:
             raise PeerUnavailableError("the connection is closed")
@@ -184,7 +184,7 @@ class Peers:
         connect_timeout_ms: int = 2_000,
         handshake_id: str = "",
     ) -> None:
-        """Create the pool. `handshake_id` is the client id that marks a broker: see `requests/context`.
+        """Create the pool. New connections send `handshake_id` as client id, to identify this node as a broker.
 
         A pool that is used only for `is_listening` needs no `connect`."""
         self._handshake_id = handshake_id
@@ -207,7 +207,7 @@ class Peers:
     ) -> Message:
         """Send a request to `node_id` and return the response. Raises PeerUnavailableError, TimeoutError.
 
-        The response's bytes are added to `claim` as they arrive, without waiting for room. The caller releases them."""
+        `claim` counts the response against the memory limit, without ever waiting. The caller releases it."""
         address = self._resolve(node_id)
         if address is None:
             raise PeerNotReachedError(f"node {node_id} has not registered an address")
@@ -227,7 +227,7 @@ class Peers:
                 connection.close()
 
     async def is_listening(self, node_id: int, timeout_ms: int = 250) -> bool:
-        """False only if a connection to `node_id` is refused: the process is gone."""
+        """Probe a node with a TCP connection. False only if that is refused, which shows that its process is gone."""
         address = self._resolve(node_id)
         if address is None:
             return True
@@ -237,7 +237,7 @@ class Peers:
         except ConnectionRefusedError:
             return False
         except OSError:
-            return True  # no answer in time, or nothing was asked: this node has no descriptor, or no route
+            return True  # a timeout, or a local failure (no descriptor, no route), proves nothing
         transport.abort()
         return True
 
@@ -267,7 +267,7 @@ class Peers:
                     await connection.request(
                         ApiVersionsRequest(), 0, self._connect_timeout_ms, self._handshake_id
                     )
-        except OSError as error:  # TimeoutError is one
+        except OSError as error:  # includes TimeoutError
             reason = str(error) or f"no answer in {self._connect_timeout_ms} ms"
             raise PeerNotReachedError(
                 f"this node cannot reach node {node_id} at {address[0]}:{address[1]} (advertised.listeners and"

@@ -1,12 +1,11 @@
 """Acknowledges the writes that wait in a partition, as soon as they cannot be lost.
 
-`acks=all` needs no lease: a record below the high watermark is on every replica that the controller may elect, whatever
-it has decided meanwhile (`replica`). An unclean election loses such a record whenever it was acknowledged.
+`acks=1` waits until the broker holds its lease, the period in which the controller cannot have fenced it: a record on
+this disk alone is safe only while no other broker leads. An error instead would make the producer send a duplicate. A
+fenced broker regains its lease only after its partitions have applied the fencing, which fails their waiting writes.
 
-`acks=1` waits for the broker's lease, because a record on this disk alone is safe only while no other broker leads. An
-error instead would make the producer resend what this leader keeps. A fenced broker gets no lease before its partitions
-know of the fence, which fails their waiting writes.
-"""
+`acks=all` needs no lease: a record below the high watermark is on every replica that the controller may elect, even if
+it has already replaced this leader. An unclean election would lose the record however late it was acknowledged."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ _UNPAUSED_STEPS: Final = 24
 
 
 class Acknowledgements:
-    """Completes waiting writes, or fails them if a metadata change in `updates` has ended the leadership."""
+    """Acknowledges waiting Produce requests, or fails them if new metadata has ended this broker's leadership."""
 
     def __init__(self, node_id: int, ports: ReplicationPorts, updates: SerialQueue) -> None:
         self._node_id = node_id
@@ -31,11 +30,11 @@ class Acknowledgements:
         self._awaiting_lease: dict[LocalPartition, None] = {}
 
     def on_committed(self, partition: LocalPartition) -> None:
-        """Answers the writes that the high watermark has passed."""
+        """Acknowledges the acks=all writes that are now below the high watermark."""
         self._confirm(partition, partition.produce_waiters.advance(partition.replica.offsets.high_watermark))
 
     def on_durable(self, partition: LocalPartition) -> None:
-        """Answers the writes that waited for this node's disk."""
+        """Acknowledges the acks=0 and acks=1 writes that are on disk now, as soon as the broker holds its lease."""
         if self._ports.is_lease_held():
             end = partition.replica.offsets.acknowledgeable_end
             self._confirm(partition, partition.durable_waiters.advance(end))
@@ -61,7 +60,7 @@ class Acknowledgements:
                 waiter.on_passed(partition)
 
     def _is_deposed(self, partition: LocalPartition) -> bool:
-        """Whether a metadata image that has not reached the partition yet has ended this broker's leadership."""
+        """Whether the newest metadata, not yet applied to the partition, has deleted it or ended this leadership."""
         topic = self._ports.image().topic(partition.topic)
         if topic is None or topic.topic_id != partition.topic_id:
             return True

@@ -1,15 +1,14 @@
-"""The rules for a replica whose log has lost a part (`storage/log/damage`): when it may lead, and how it is repaired.
+"""The rules for a replica with corrupt or missing records (`storage/log/damage`): when it may lead, how it is repaired.
 
 1. While another replica is in the ISR or the eligible leader replicas (ELR), that one has the missing records. The
    damaged replica does not lead. It reports its directory as LOST (`log_dirs/directories`), and so leaves both sets.
 2. As a follower outside the ISR and the ELR, it truncates its log at the first loss and fetches everything from there
    on (`CatchUp.repair`). Then it joins the ISR like any other follower.
-3. If no other replica is in either set, the damaged one has the most, so it leads and serves what it has. Its log start
+3. If no other replica is in either set, the damaged one is the best, so it leads and serves what it has. Its log start
    offset stays, so that followers with the older records keep them. When one of them is in sync, rule 1 holds.
-4. The only replica of a partition starts at the first record that is left.
+4. The only replica of a partition moves its log start offset past records that are missing at its beginning.
 
-The controller never removes the last electable replica, because several replicas may be damaged at once.
-"""
+The controller never removes the last electable replica, because several replicas may be damaged at once."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ from odradek.node.metadata.image import PartitionImage
 
 
 def must_leave_isr(partition_image: PartitionImage, node_id: int, damaged_offset: int) -> bool:
-    """Whether this broker's replica is damaged, and is in the ISR or the ELR together with another replica."""
+    """Whether the local replica has lost records, and is in the ISR or eligible leader replicas along with another."""
     if damaged_offset < 0:
         return False
     complete = {*partition_image.isr, *partition_image.eligible_leader_replicas}

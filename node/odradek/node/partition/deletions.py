@@ -15,7 +15,7 @@ from odradek.storage.manager.deleted_topics import DeletedTopics
 class TopicDeletions:
     """The queue of topics whose partitions still have to be deleted on this broker.
 
-    The queue is separate, so that a change of leader does not wait for it. A deletion that pauses is noted on disk
+    It is separate from other metadata changes, so that they do not wait. An unfinished deletion is recorded on disk
     (`storage/manager/deleted_topics`), so that the next start completes it after a stop or a kill."""
 
     def __init__(
@@ -62,7 +62,8 @@ class TopicDeletions:
             self._remove(topic, index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
     def stop(self) -> None:
-        """Leave the rest to the next start, unless the disk had no room for the note."""
+        """Stop, and leave the remaining deletions to the next start. If a full disk kept them from being recorded,
+        finish them now instead."""
         self._queue.stop()
         if not self._is_noted:
             finish(self._purge_all(list(self.pending)))

@@ -1,14 +1,13 @@
 """The leader's view of each follower's progress, and the ISR changes that it proposes to the controller.
 
-A follower's log end offset is its fetch offset: it fetches on only when it has all earlier records, on disk if the
-topic requires that. It is caught up if that offset was the leader's log end at some time in the last
-`replica.lag.time.max.ms`. If it reaches what was the log end at its previous fetch, it was caught up at that time.
+A follower's log end offset is its fetch offset: it fetches from an offset only when it has all earlier records, fsynced
+if the topic requires that. It is caught up if that offset was the leader's log end at some time in the last
+`replica.lag.time.max.ms`. Reaching the log end as of its previous fetch counts as caught up at that fetch.
 
 Invariants: a partition has one proposal at a time. Until the response or a newer metadata image arrives, the members of
 both the old and the proposed ISR count as in sync (the maximal ISR), because the controller may have either.
 
-Source: KIP-497 (AlterPartition), KIP-903 (broker epochs), Kafka's Replica and Partition.
-"""
+Source: KIP-497 (AlterPartition), KIP-903 (broker epochs), Kafka's Replica and Partition."""
 
 from __future__ import annotations
 
@@ -48,9 +47,9 @@ class FollowerProgress:
         self.fetched_ms = _LONG_AGO_MS
         self.leader_end_at_fetch = UNKNOWN_OFFSET
         self.keeps_up = False
-        """Whether its last fetch got all that the leader had. A follower caught up a moment ago may lack gigabytes."""
+        """Whether its last fetch got all that the leader had then. Having been caught up recently does not imply it."""
         self.is_joining = False
-        """Outside the ISR, but so close that the high watermark waits for it. Otherwise it could never join."""
+        """Whether it is outside the ISR but so close that the high watermark waits for it, to let it catch up."""
 
     def on_fetch(
         self, fetch_offset: int, log_start_offset: int, leader_end: int, now_ms: int, broker_epoch: int
@@ -112,7 +111,7 @@ class IsrOutcome(Enum):
     """The leader's metadata is stale, or the change was applied before. The next metadata image shows which."""
     RETRY = "retry"
     OUTDATED = "outdated"
-    """The replica has dropped the proposal meanwhile."""
+    """The proposal is no longer the replica's current one, so the response is ignored."""
 
 
 _REFUSALS: Final = frozenset((ErrorCode.OPERATION_NOT_ATTEMPTED, ErrorCode.INELIGIBLE_REPLICA))
@@ -129,7 +128,7 @@ _VIEW_IS_OLD: Final = frozenset(
 
 
 def outcome_of(error: ErrorCode) -> IsrOutcome:
-    """Classify an AlterPartition error code. The replica checks whether the proposal is still current."""
+    """Map an AlterPartition error code to what the leader has to do with its ISR proposal."""
     if error is ErrorCode.NONE:
         return IsrOutcome.APPLIED
     if error in _REFUSALS:
@@ -138,6 +137,6 @@ def outcome_of(error: ErrorCode) -> IsrOutcome:
 
 
 def lag_deadline_ms(followers: Sequence[FollowerProgress], leader_end: int, lag_ms_max: int) -> int | None:
-    """When the first of the followers will have lagged for too long; None while all are at the log end."""
+    """Return when the first follower will exceed `lag_ms_max`; None while all are at the leader's log end."""
     behind = [follower.caught_up_ms for follower in followers if follower.log_end_offset != leader_end]
     return min(behind) + lag_ms_max + 1 if behind else None

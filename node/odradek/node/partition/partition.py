@@ -65,15 +65,14 @@ class LocalPartition:
         self.replica = replica
         self.sequence_gaps = gaps
         self.traffic = TopicTraffic()
-        """The counters of its topic."""
         self.is_closed = False
         self.image: PartitionImage | None = None
         """The partition's metadata that was last applied to the replica."""
         self.long_append: Steps[None] | None = None
-        """An append that has paused. Other batches for this partition follow it."""
+        """The unfinished append of a large batch, which yields to the event loop. Other batches wait for it."""
         self.appended_bytes = 0
         self.visible_bytes = 0
-        """An upper bound of how many of `appended_bytes` are committed. Both only grow; `min_bytes` counts by them."""
+        """An upper bound of the bytes ever committed. A parked Fetch compares its growth with `min_bytes`."""
         self.produce_waiters: OffsetWaiters[OffsetWaiter] = OffsetWaiters()
         """The writes that wait for the high watermark (acks=all)."""
         self.durable_waiters: OffsetWaiters[OffsetWaiter] = OffsetWaiters()
@@ -81,7 +80,7 @@ class LocalPartition:
         self.start_waiters: OffsetWaiters[OffsetWaiter] = OffsetWaiters()
         """The DeleteRecords requests that wait until no live replica has records below an offset."""
         self.sent: dict[int, tuple[int, int]] = {}
-        """For each follower: from which offset it was last sent records, and how often in a row."""
+        """For each follower: the first offset of the records last sent to it, and how often in a row they were sent."""
         self.is_lag_watched = False
         """Whether `IsrTracker` has scheduled a check for lagging followers."""
         self.on_durable: Callable[[LocalPartition], None] | None = None
@@ -95,11 +94,11 @@ class LocalPartition:
         return self.log.offsets.last_stable
 
     def purge_point_for(self, follower_id: int, fetch_offset: int) -> PurgePoint | None:
-        """The leader's purge point, if tombstones or markers may be missing from a follower's fetch offset on.
+        """Return up to where compaction has removed tombstones and markers, if a follower may lack them; else None.
 
-        A purge point can make the follower copy the whole log again. A follower that can be elected or join the ISR
-        gets none: only committed records are purged, and it has those. A new leader's high watermark may still be too
-        low to show that. A follower with records that this log has lost gets none either."""
+        The follower then copies the whole log again. So None is also returned for one that is electable or may join the
+        ISR: it has all committed records, even if a new leader's high watermark is still too low to show that, and only
+        those are removed. The same goes for a follower that has records which this log has lost."""
         point, replica, partition_image = self.log.purge_point, self.replica, self.image
         if fetch_offset >= point.offset or 0 <= self.log.damaged_offset < fetch_offset:
             return None

@@ -23,7 +23,7 @@ class ReplicationPorts:
     image: Callable[[], MetadataImage]
     log_config: Callable[[str], LogConfig]
     throttle_rates: Callable[[], tuple[int, int]]
-    """The replication throttles in bytes a second, as leader and as follower."""
+    """Returns the replication throttle rates in bytes per second, as leader and as follower."""
     clock: Callable[[], int]
     """Wall-clock ms."""
     monotonic: Callable[[], int]
@@ -41,6 +41,5 @@ class ReplicationPorts:
     directory_ids: Callable[[], Mapping[str, bytes]]
     """The ids of the online log directories, by path."""
     report_directory: Callable[..., None]
-    """Tells the controller where a replica is: `(topic id, partition, directory id, is_damaged=False)`.
-
-    A damaged replica counts as lost if another replica is electable."""
+    """Tells the controller a replica's log directory: `(topic id, partition, directory id, is_damaged=False)`. With
+    `is_damaged`, the controller treats the replica as lost only if another one is electable."""

@@ -12,12 +12,11 @@ Records below the high watermark are committed, and consumers may read them. It 
 
 The high watermark stands still while the controller could elect a replica that lacks the newest records: while the ISR
 is smaller than `min.insync.replicas`, while there are eligible leader replicas (KIP-966), and after a replica left the
-ISR until the metadata shows whether it became eligible. The controller may know another minimum than this node, because
-settings differ between nodes and metadata arrives late.
+ISR until the metadata shows whether it became eligible. The first condition alone is not enough: the controller's
+`min.insync.replicas` may differ from this node's, and metadata arrives late.
 
 Invariants: the high watermark is not above the log end, and goes back only with a truncation. Leader epoch and
-partition epoch never go back. Source: Kafka's Partition; KIP-101, KIP-497, KIP-903, KIP-966.
-"""
+partition epoch never go back. Source: Kafka's Partition; KIP-101, KIP-497, KIP-903, KIP-966."""
 
 from __future__ import annotations
 
@@ -64,7 +63,7 @@ class Replica:
     def __init__(
         self, node_id: int, offsets: PartitionOffsets, high_watermark: int = 0, min_insync_replicas: int = 1
     ) -> None:
-        """Start without a role, at the checkpointed `high_watermark`."""
+        """Create a replica that is neither leader nor follower yet, at the checkpointed `high_watermark`."""
         self.node_id = node_id
         self.min_insync_replicas = min_insync_replicas
         self.is_leader = False
@@ -83,7 +82,7 @@ class Replica:
         """The ids of the log directories that the replicas are in, by node, as far as the metadata has them."""
         self.proposal: IsrProposal | None = None
         self.has_enough_replicas = True
-        """Whether the ISR meets `min.insync.replicas` (at most all replicas), here and at the controller."""
+        """Whether the ISR meets `min.insync.replicas` (capped at the replica count), also in the controller's view."""
         self._counted: list[FollowerProgress] = []  # the followers that the high watermark waits for
         self._has_eligible_others = False  # the controller may elect replicas that are not in sync
         self._awaits_image = False  # the ISR shrank: the next image says which replicas became eligible
@@ -104,7 +103,7 @@ class Replica:
     # -- leadership
 
     def is_outdated(self, partition_image: PartitionImage) -> bool:
-        """Whether `partition_image` is older than this replica's state: an AlterPartition response may come first."""
+        """Whether this metadata is older than the replica's state, which AlterPartition responses update too."""
         return (
             partition_image.leader_epoch < self.leader_epoch
             or partition_image.partition_epoch < self.partition_epoch
@@ -148,7 +147,7 @@ class Replica:
     def become_follower(self, partition_image: PartitionImage) -> bool:
         """Apply metadata under which this broker does not lead. True if the leader or its epoch has changed.
 
-        If the metadata names no leader, or this broker although its log is damaged, the replica follows nobody."""
+        The replica follows nobody if there is no leader, or if this broker is named leader but has lost records."""
         assert not self.is_outdated(partition_image), (
             f"epochs {self.leader_epoch}, {self.partition_epoch} back to {partition_image}"
         )
@@ -176,7 +175,7 @@ class Replica:
         return ErrorCode.UNKNOWN_LEADER_EPOCH
 
     def check_leader_epoch(self, current_leader_epoch: int) -> ErrorCode:
-        """Check the leader epoch of a request that only the leader may answer, and that this replica leads."""
+        """Return the error for a leader-only request if its leader epoch is wrong or this replica is not the leader."""
         if self.is_leader or (current_leader_epoch != -1 and current_leader_epoch != self.leader_epoch):
             return self.check_epoch(current_leader_epoch)
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -184,13 +183,13 @@ class Replica:
     # -- the log of this node
 
     def on_local_append(self, base_offset: int, now_ms: int) -> None:
-        """Record an append of the leader at `base_offset`."""
+        """After the leader appends at `base_offset`, mark the followers that were at the log end as caught up now."""
         for follower in self.followers.values():
             if follower.log_end_offset == base_offset:
-                follower.caught_up_ms = now_ms  # it was at the log end until this append
+                follower.caught_up_ms = now_ms
 
     def on_replicated(self, leader_high_watermark: int) -> bool:
-        """Take over the leader's high watermark after a follower's append. True if the high watermark advanced."""
+        """Adopt the leader's high watermark on a follower, capped at its log end. True if that advanced it."""
         assert not self.is_leader, f"a leader of epoch {self.leader_epoch} replicates"
         known = min(leader_high_watermark, self.offsets.log_end)
         if known <= self.offsets.high_watermark:
@@ -212,7 +211,7 @@ class Replica:
     # -- followers
 
     def check_follower(self, broker_id: int, broker_epoch: int, current_leader_epoch: int) -> ErrorCode:
-        """Check that a Fetch comes from a current follower of this leader. Call it after the leader epoch's check."""
+        """Check that a Fetch comes from a current follower of this leader. The caller checks the leader epoch first."""
         follower = self.followers.get(broker_id)
         if follower is None:
             # A follower that knows the leader epoch has a newer image than this node, and should retry.
@@ -225,7 +224,7 @@ class Replica:
     def on_follower_fetch(
         self, broker_id: int, fetch_offset: int, log_start_offset: int, now_ms: int, broker_epoch: int
     ) -> bool:
-        """Record that a follower has all below `fetch_offset` on disk. True if the high watermark advanced."""
+        """Record that a follower has all records below `fetch_offset` on disk. True if the high watermark advanced."""
         follower = self.followers[broker_id]
         follower.on_fetch(fetch_offset, log_start_offset, self.offsets.log_end, now_ms, broker_epoch)
         return self.advance()
@@ -246,8 +245,8 @@ class Replica:
     ) -> IsrProposal | None:
         """Propose an ISR that includes this follower, if it has caught up.
 
-        `eligible`: the metadata has it unfenced and with the broker epoch that it fetched with (KIP-841, KIP-903).
-        `is_asking`: it fetches at this moment. Otherwise it must have caught up recently."""
+        `eligible`: its broker is unfenced, and it fetched with its registered broker epoch (KIP-841, KIP-903).
+        `is_asking`: its Fetch triggered this call. Otherwise it must have been caught up within `lag_ms_max`."""
         follower = self.followers.get(broker_id)
         if follower is None or not self.is_leader or self.is_maximal_member(broker_id):
             return None
@@ -264,11 +263,11 @@ class Replica:
         return self._propose((*self.isr, broker_id), own_broker_epoch)
 
     def lag_deadline_ms(self, lag_ms_max: int) -> int | None:
-        """When to call `propose_shrink`; None while all followers that the high watermark waits for are at the end."""
+        """Return when a follower that holds back the high watermark will have lagged too long; None if none lags."""
         return lag_deadline_ms(self._counted, self.offsets.log_end, lag_ms_max)
 
     def propose_shrink(self, own_broker_epoch: int, now_ms: int, lag_ms_max: int) -> IsrProposal | None:
-        """Propose the ISR without the followers that have lagged for too long. These no longer count as joining."""
+        """Propose an ISR without the followers that lag too long, and stop waiting for those not yet in the ISR."""
         late = {
             follower.broker_id
             for follower in self._counted
@@ -283,7 +282,7 @@ class Replica:
         return self._propose(kept, own_broker_epoch)
 
     def on_proposal_answered(self, proposal: IsrProposal, answer: IsrAnswer) -> IsrOutcome:
-        """Apply the controller's response to an ISR proposal. Call `advance` if it was applied or refused."""
+        """Apply the AlterPartition response to an ISR proposal. The caller then tries to advance the high watermark."""
         if self.proposal is not proposal:
             return IsrOutcome.OUTDATED
         outcome = outcome_of(answer.error)
@@ -331,7 +330,7 @@ class Replica:
         self._count()
 
     def _count(self) -> None:
-        """Find the followers that the high watermark waits for, so that `advance` need not."""
+        """Recompute which followers the high watermark waits for, and whether `min.insync.replicas` is met."""
         for broker_id, follower in self.followers.items():
             if self.is_maximal_member(broker_id):
                 follower.is_joining = False
@@ -344,7 +343,7 @@ class Replica:
         self.has_enough_replicas = len(self.isr) >= wanted and not self._has_eligible_others
 
     def advance(self) -> bool:
-        """Move the high watermark as far as it may go. True when it moved."""
+        """On a leader, raise the high watermark to the offset that all in-sync replicas have. True if it moved."""
         end = self.offsets.acknowledgeable_end
         if end <= self.offsets.high_watermark or not self.is_leader:
             return False

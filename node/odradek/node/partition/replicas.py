@@ -1,10 +1,8 @@
 """Holds the partitions that are open on this broker, appends to them, and wakes the requests that wait for them.
 
-Fetch requests are woken once per turn of the event loop, however many of their partitions changed in it. A new metadata
-image reaches the partitions in time slices; meanwhile `find` updates a partition before a request uses it.
-
-A broker appends only while it holds its lease, because a broker that was paused may have been replaced as leader.
-"""
+A Fetch is woken once per event-loop iteration, however many of its partitions changed. New metadata is applied to the
+partitions gradually, so `find` first updates a partition that a request needs. A broker appends only while it holds its
+lease (the controller cannot have fenced it yet), because one that was paused may have been replaced as leader."""
 
 from __future__ import annotations
 
@@ -42,16 +40,16 @@ class FetchWaiter(Protocol):
     """A parked Fetch request or a fetch session that is notified when its partitions change."""
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
-        """Note a change of a watched partition (the flags in `waiters`). True asks for a call of `wake`."""
+        """Receive the change flags of a watched partition, such as HW_ADVANCED. Return True to have `wake` called."""
 
     def wake(self) -> None:
-        """Read again, because there may be a response now."""
+        """Reread the partitions, because the Fetch request may be complete now."""
 
 
 class Replicas:
     """The open partitions of this broker, each opened at its first use. It resembles Kafka's ReplicaManager.
 
-    `on_behind` is called for a partition whose followers are behind, unless its lag is watched already."""
+    `on_behind` is called to schedule a lag check for a partition whose followers have records to fetch."""
 
     def __init__(
         self,
@@ -74,7 +72,7 @@ class Replicas:
         """The metadata changes that have not reached all partitions yet."""
         self.acknowledgements = Acknowledgements(node_id, ports, self.updates)
         self.on_outdated: Callable[[LocalPartition], None] = lambda partition: None
-        """Called for a partition that a request needs before `updates` has reached it."""
+        """Called to apply the newest metadata to a partition that a request needs before its queued update has run."""
         self.on_closed: Callable[[LocalPartition], None] = lambda partition: None
         self.traffic = Traffic()
         self.deletions = TopicDeletions(logs.deleted_topics, self.traffic, self.remove, _UNPAUSED_STEPS)
@@ -99,7 +97,7 @@ class Replicas:
         return found
 
     def get_leader(self, topic: str, index: int) -> LocalPartition | None:
-        """Return the partition if this broker leads it and it needs no opening or update. For the fast path."""
+        """Return the partition if this broker leads it and it is open and up to date, or else None. A cheap `find`."""
         partition = self._partitions.get((topic, index))
         if partition is None or self.updates or self._deleted or not partition.replica.is_leader:
             return None
@@ -127,7 +125,7 @@ class Replicas:
         return self._partitions.get((topic, index))
 
     def prepare(self, topic: str, index: int) -> Steps[None]:
-        """Load a long log in steps, so that the next `find` is short."""
+        """Load a partition's log while yielding to the event loop, so that opening the partition does not block."""
         if (topic, index) not in self._partitions and self._logs.where(topic, index) is not None:
             log = self.find_log(topic, index)
             if log is not None and not log.is_blank:
@@ -137,7 +135,7 @@ class Replicas:
         return self._partitions.get((topic, index))
 
     def find_log(self, topic: str, index: int) -> PartitionLog | None:
-        """Return the log of an existing partition without loading it, for callers that do not serve it."""
+        """Return a partition's log without loading it or opening the replica; None if the partition does not exist."""
         topic_image = self._ports.image().topic(topic)
         if topic_image is None or not 0 <= index < len(topic_image.partitions):
             return None
@@ -165,7 +163,7 @@ class Replicas:
         return self._partitions
 
     def open(self, topic: str, index: int, *, as_follower: bool) -> LocalPartition | ErrorCode:
-        """Open a partition in the role that the metadata gives it. A follower is opened only with `as_follower`."""
+        """Open a partition in the role that the metadata gives it. Without `as_follower`, only a leader is opened."""
         topic_image = self._ports.image().topic(topic)
         if topic_image is None or not 0 <= index < len(topic_image.partitions):
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -242,7 +240,7 @@ class Replicas:
 
     @property
     def is_lease_held(self) -> bool:
-        """Whether this broker can be sure that no other has replaced it as a leader."""
+        """Whether this broker's lease from the controller is valid, so that it cannot have been replaced as leader."""
         return self._ports.is_lease_held()
 
     # -- what happens to a partition
@@ -257,7 +255,7 @@ class Replicas:
         bulk: Hashable = None,
         checked: Validated | Rejected | None = None,
     ) -> AppendResult:
-        """Append one client batch; safe once the high watermark (or, with acks=1, the durable end) is past it."""
+        """Append a producer's batch as leader. The caller waits for replication or fsync before it acknowledges."""
         replica = partition.replica
         gaps = partition.sequence_gaps
         if not self._ports.is_lease_held():
@@ -276,7 +274,7 @@ class Replicas:
             if replica.followers or not log.offsets.waits_for_sync:
                 self._after_append(partition, result.base_offset)
         elif result.error.retriable and result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
-            gaps.on_refused(records)  # a full disk, say, on which the next, smaller batch may find room
+            gaps.on_refused(records)  # e.g. a full disk, where a later, smaller batch might still fit
         if result.log_start_offset < 0 and not log.is_offline:
             return replace(result, log_start_offset=log.log_start_offset)
         return result
@@ -290,7 +288,7 @@ class Replicas:
         version: int,
         now_ms: int,
     ) -> ErrorCode:
-        """Append the end of a transaction, under the rules of acks=all. `version`: that of the transaction."""
+        """Append a commit or abort marker, with the checks of acks=all. `version` is the transaction version."""
         replica = partition.replica
         if not self._ports.is_lease_held():
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -326,7 +324,7 @@ class Replicas:
             self.acknowledgements.on_durable(partition)
 
     def advance(self, partition: LocalPartition) -> None:
-        """Complete the writes and wake the fetches that waited for the high watermark, which has moved."""
+        """After the high watermark has moved, acknowledge the writes and wake the fetches that waited for it."""
         if partition.replica.offsets.first_unstable is not None:
             partition.log.update_first_unstable()
         partition.visible_bytes = partition.appended_bytes
@@ -335,7 +333,7 @@ class Replicas:
         self._wake_soon(partition, HW_ADVANCED)
 
     def delete_before(self, partition: LocalPartition, offset: int) -> ErrorCode:
-        """Advance the log start offset of a partition that this broker leads, and tell its followers at once."""
+        """Advance a leader's log start offset, and answer the followers' parked fetches so that they learn of it."""
         error = partition.log.advance_log_start_offset(offset)
         if error is ErrorCode.NONE:
             self._wake_soon(partition, START_MOVED)
@@ -352,7 +350,7 @@ class Replicas:
             waiter.on_passed(partition)
 
     def note_change(self, partition: LocalPartition, change: int) -> None:
-        """Wake the fetches of a partition whose log the caller has changed. `change` has the flags in `waiters`."""
+        """Wake the parked fetches of a partition after a change to its log, given as flags such as START_MOVED."""
         self._wake_soon(partition, change)
 
     def _wake_soon(self, partition: LocalPartition, change: int) -> None:
@@ -380,7 +378,7 @@ class Replicas:
     # -- image and failures
 
     def on_topics_created(self, topic_ids: Iterable[bytes]) -> None:
-        """Note topics that were created while this broker runs, so that they have no records on its disks."""
+        """Record topics created while this broker runs, whose logs can be assumed not to exist on disk yet."""
         self._created.update(topic_ids)
 
     def close(self, partition: LocalPartition, error: ErrorCode) -> None:
@@ -461,7 +459,7 @@ class Replicas:
     def _fail_waiters_soon(
         self, partition: LocalPartition, waiters: Sequence[OffsetWaiter], error: ErrorCode
     ) -> None:
-        """Fail the waiters in the next turn: a response admits the next request, which needs a consistent state."""
+        """Fail waiting requests in the next loop iteration, as a response may start a new request in mid-update."""
 
         def fail() -> None:
             for waiter in waiters:

@@ -1,16 +1,15 @@
 """Decides when a batch with a gap in its sequence numbers gets a retriable error, not OUT_OF_ORDER_SEQUENCE_NUMBER.
 
-A producer has several batches in flight. If the first is refused, or lost in a change of leader, the later ones must
-not be appended: a client takes their success for that of the first too. Nor may they be called out of order: librdkafka
-then bumps its epoch and rewrites all unconfirmed batches, in every partition. So they are asked for again.
+A producer has several batches in flight. If the first is refused, or lost in a leader change, the later ones must not
+be appended: the client would treat the first as written too. OUT_OF_ORDER_SEQUENCE_NUMBER is harmful as well:
+librdkafka then bumps its epoch and rewrites all unacknowledged batches, in every partition.
 
-A producer is asked for REPEATED_WITHIN_MS after the gap was first seen, and after its last refused batch. An unknown
-producer is then accepted, beginning with the earliest batch that it was asked for.
+So they get a retriable error, until REPEATED_WITHIN_MS after both the first gap and the last refused batch. Then a
+known producer gets the real error, because it must learn of a real loss. One that the log has no state for is accepted,
+beginning with the earliest batch that it had to retry.
 
-Invariants: a broker that has always led, without followers, asks only producers that it refused. Nobody is asked for
-ever, because a producer must learn of a real loss. An entry is dropped only after its time; while the table is full,
-further producers are treated as in Kafka.
-"""
+A broker that has always led, without followers, does this only for producers whose batch it refused. Entries are never
+evicted early; while the table is full, further producers are treated as in Kafka."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, par
 from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 REPEATED_WITHIN_MS: Final = 2_000
-"""A producer resends a refused batch within this time, after the batches that were in flight behind it."""
+"""The time within which a producer is expected to resend a refused batch."""
 
 _FORGOTTEN_AFTER_MS: Final = 60_000
 _MOST: Final = 4_096
@@ -39,7 +38,7 @@ class _ProducerGap:
     def __init__(self) -> None:
         self.refused_ms = _NEVER
         self.gap: tuple[int, int] | None = None  # the producer's epoch and last offset in this log
-        self.sequence = 0  # the lowest sequence number that was asked for again
+        self.sequence = 0  # the lowest sequence number that the producer had to retry
         self.since_ms = self.asked_ms = _NEVER
 
     def is_over(self, now: int) -> bool:
@@ -47,7 +46,7 @@ class _ProducerGap:
 
 
 class SequenceGaps:
-    """Tracks the producers of one partition that are asked to resend. Implements storage's `SequenceGapPolicy`."""
+    """Tracks the producers of one partition whose out-of-sequence batches get a retriable error for a short time."""
 
     __slots__ = ("_asked", "_clock", "_new_below", "_swept_ms", "_was_led_elsewhere")
 
@@ -62,13 +61,13 @@ class SequenceGaps:
         self._was_led_elsewhere = True
 
     def become_leader(self, epoch_start_offset: int, *, is_new: bool, is_followed: bool) -> None:
-        """Note that producers without a batch from `epoch_start_offset` on may have lost one at an earlier leader."""
+        """Record where this leader's epoch begins: producers that last wrote before it may have lost a batch."""
         if is_new:
             self._asked.clear()
         self._new_below = epoch_start_offset if is_followed or self._was_led_elsewhere else _NOBODY
 
     def on_refused(self, records: bytearray | memoryview | None) -> None:
-        """Note the producer of a batch that got a retriable error."""
+        """Record that a producer's batch got a retriable error, so that its next batches will have a sequence gap."""
         try:
             producer_id = parse_header(records or b"").producer_id
         except InvalidBatchError:
@@ -79,7 +78,7 @@ class SequenceGaps:
             asked.refused_ms = now
 
     def ask_again(self, header: BatchHeader, last_offset: int) -> bool:
-        """Whether to ask for a batch with a gap again. `last_offset` ends its producer's last batch, or is -1."""
+        """Whether a batch with a sequence gap gets a retriable error. `last_offset` is its producer's last, or -1."""
         now = self._clock()
         asked = self._asked.get(header.producer_id)
         is_refused = asked is not None and now - asked.refused_ms < REPEATED_WITHIN_MS

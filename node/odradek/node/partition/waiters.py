@@ -39,7 +39,7 @@ class OffsetWaiters(Generic[W]):
         return len(self._queue) if self._queue else 0
 
     def add(self, end_offset: int, waiter: W) -> None:
-        """Queue `waiter` until `end_offset`. A duplicate batch waits with the newest, so the queue stays sorted."""
+        """Queue a request until `end_offset` is reached. A lower offset than the last is raised, to keep the order."""
         queue = self._queue
         if queue is None:
             queue = self._queue = deque()
@@ -56,7 +56,6 @@ class OffsetWaiters(Generic[W]):
         return passed
 
     def clear(self) -> list[W]:
-        """Remove and return all waiters."""
         everyone = [waiter for _, waiter in self._queue or ()]
         self._queue = None
         return everyone
@@ -89,7 +88,7 @@ class PartitionWatchers(Generic[P, W]):
                 del self._partitions_of[watcher]
 
     def discard(self, watcher: W) -> Steps[None]:
-        """Remove the watcher from all its partitions, in steps. Until the last step, `of` may still return it."""
+        """Remove a watcher from all its partitions, yielding after each. Until the end it may still be notified."""
         for partition in self._partitions_of.pop(watcher, ()):
             self._forget(partition, watcher)
             yield

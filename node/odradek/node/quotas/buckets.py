@@ -1,7 +1,7 @@
 """Counts what clients use of their quotas on this node, and computes their throttle times.
 
 Kafka measures a rate over windows, so a client above its quota alternates between bursts and long pauses. Here each
-quota is a token bucket, which spreads the same rate evenly. The bucket saves up the gain of all windows."""
+quota is a token bucket, which spreads the same rate evenly. Its capacity is the quota for all windows together."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from odradek.node.runtime.token_bucket import TokenBucket
 from odradek.proto.kafka.api import ApiKey
 
 CLIENTS_MAX = 50_000
-"""The most clients and addresses whose buckets the node keeps. It forgets the one that was silent longest."""
+"""The most clients and IP addresses whose token buckets are kept. The least recently used one is evicted."""
 THROTTLE_MS_MAX: Final = 600_000
-"""Throttles are capped, because the node does not notice that the peer of a throttled connection is gone."""
+"""The longest throttle time, because the node does not notice if a throttled client has disconnected."""
 FIRST_REQUEST_WAIT_MS_MAX: Final = 10_000
 """The longest wait of a connection's first request: well below the request timeout of clients."""
 _FREE_FIRST_REQUESTS: Final = 8
@@ -48,10 +48,10 @@ class QuotaBucket(TokenBucket):
         return min(self.wait_ms(now_ms), THROTTLE_MS_MAX)
 
     def first_request_wait_ms(self, now_ms: int, cost_ms: int) -> int:
-        """Returns how long a connection's first request waits. Above FIRST_REQUEST_WAIT_MS_MAX it is not served.
+        """Returns the delay of a connection's first request. Above FIRST_REQUEST_WAIT_MS_MAX the request is refused.
 
-        A throttle follows its request, so a client could escape it by reconnecting. While the bucket is in debt, first
-        requests are therefore admitted at the rate of the quota, except for a few."""
+        A request is throttled only afterwards, so a client could evade its quota by reconnecting. While the quota is
+        exceeded, first requests are therefore admitted at the quota's rate, except for the first few."""
         self._entries = self._entries + 1 if self.wait_ms(now_ms) else 0
         if self._entries <= _FREE_FIRST_REQUESTS:
             self._next_entry_ms = now_ms + cost_ms
@@ -63,7 +63,8 @@ class QuotaBucket(TokenBucket):
 
 
 class Quotas:
-    """Keeps the buckets of all clients and follows the quotas in the metadata, like Kafka's ClientQuotaManager."""
+    """Keeps the token buckets of all clients in line with the quotas in the metadata, like Kafka's
+    ClientQuotaManager."""
 
     def __init__(
         self,
@@ -72,7 +73,6 @@ class Quotas:
         monotonic_ms: Callable[[], int],
         is_node: Callable[[RequestContext], bool] = lambda context: context.is_node,
     ) -> None:
-        """`is_node` tells whether a request comes from another node of the cluster."""
         self._config = config
         self._image = image
         self.now_ms = monotonic_ms
@@ -81,7 +81,7 @@ class Quotas:
         self.is_used = False
         """Whether any quota is set."""
         self.on_change: dict[Callable[[], None], None] = {}
-        """Called after each change of the quotas, for connections that are throttled."""
+        """The callbacks of throttled connections, called after each change of the quotas."""
         self._table: QuotaTable = EMPTY_IMAGE.quotas
         self._version = 0
         # Keys are hashes, because a client id may have 32 KB.
@@ -116,7 +116,7 @@ class Quotas:
             return True
         if context.is_of_broker(self._image()):
             return True
-        # A controller has no incarnation id, and a broker calls controllers before it has registered its own.
+        # Controllers and unregistered brokers fail the check above, which needs a registered incarnation id.
         return (
             api.is_inter_broker
             or api.key == ApiKey.WRITE_TXN_MARKERS
@@ -152,7 +152,8 @@ class Quotas:
         return 0 if bucket is None else bucket.throttle_ms(self.now_ms())
 
     def request_seconds_max(self, bucket: QuotaBucket) -> float:
-        """Caps one request's cost at a window, as in Kafka, so that a slow moment does not end a group membership."""
+        """Returns the most time that one request is charged: one quota window's worth, as in Kafka. Otherwise one slow
+        request could throttle a consumer out of its group."""
         return bucket.rate * self.window_s
 
     @cached_property
@@ -160,7 +161,7 @@ class Quotas:
         return _number(self._config(), "quota.window.size.seconds")
 
     def admit(self, client_host: str) -> int:
-        """Returns 0 if a new connection is within its address's quota, or else the ms after which to close it."""
+        """Charges a new connection to its IP's quota. Returns 0, or if exceeded the ms after which to close it."""
         if not self.is_used:
             return 0
         key, address = hash(client_host), _plain(client_host)

@@ -30,7 +30,7 @@ class QuotaType(Enum):
 def client_limits(
     table: QuotaTable, user: str, client_id: str
 ) -> Iterator[tuple[QuotaType, float, QuotaEntity]]:
-    """Yields the type and limit of each quota of a client, and the entity (without defaults) that shares its bucket."""
+    """Yields the type and limit of each quota that applies to a client, and the user and/or client id that share it."""
     levels: list[QuotaEntity] = []
     for name in user, None:
         levels += [((CLIENT_ID, one), (USER, name)) for one in (client_id, None)] + [((USER, name),)]
@@ -41,7 +41,7 @@ def client_limits(
 def address_limits(
     table: QuotaTable, address: str, name: str
 ) -> Iterator[tuple[QuotaType, float, QuotaEntity]]:
-    """Yields the connection quota of an IP address, which may also be set on its host `name`."""
+    """Yields the connection rate quota of an IP address: its own, or else that of its host `name`, or the default."""
     return _limits(table, [((IP, one),) for one in (address, name, None)], {IP: address})
 
 

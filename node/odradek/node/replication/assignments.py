@@ -1,12 +1,11 @@
 """Applies metadata changes to this broker's replicas: it starts to lead, follow or delete partitions.
 
-Only the partitions that changed are visited. Deltas are applied in order and in time slices, and each step uses the
-newest image. New followers are opened in slices too; leaders are opened at their first use. A replica that is not in
-the log directory that the metadata names does not fetch until that is corrected (`log_dirs/directories`).
+Only the partitions that changed are visited. Metadata deltas are applied in order, yielding to the event loop, and
+always with the newest image. New followers are opened in the background, leaders at their first use. A replica that is
+not in the log directory that the metadata names does not fetch until that is corrected (`log_dirs/directories`).
 
 The log of a reassigned replica is deleted, also at the first image after a start. The log of a topic that the metadata
-does not know stays on disk and is logged; the next topic of that name moves it aside.
-"""
+does not know stays on disk and causes a warning; it is renamed when a new topic needs its name."""
 
 from __future__ import annotations
 
@@ -78,7 +77,8 @@ class ReplicaAssignments:
         replicas.on_outdated, replicas.on_closed = self._on_outdated, self._forget
 
     def applied_index(self) -> int:
-        """The metadata index for heartbeats. It lags until a fence has reached all partitions, to delay unfencing."""
+        """Return the metadata offset for BrokerHeartbeat. On a fenced broker it omits the changes that have not reached
+        all partitions, so that the controller does not unfence the broker before they have."""
         return (self._deltas[0].before if self._is_rejoining() else self._image()).applied_index
 
     def _is_rejoining(self) -> bool:
@@ -93,7 +93,7 @@ class ReplicaAssignments:
             self._opening.cancel()
 
     def on_image(self, delta: MetadataDelta, image: object) -> None:
-        """Apply a metadata change. Called for every image in order; the first has the state from before the start."""
+        """Apply a metadata change to the replicas. Called for each in order; the first has the whole state at start."""
         is_first, self._is_first = self._is_first, False
         deleted = list(delta.deleted_topics.values())
         if is_first:
@@ -125,7 +125,7 @@ class ReplicaAssignments:
         self._begin_opening()
 
     def on_damaged(self, topic: TopicImage, index: int) -> None:
-        """Apply the metadata again to a replica in whose log a read has found a loss."""
+        """Reapply the metadata to a replica after a read found corrupt or missing records, so that it may resign."""
         self._apply_partition(topic.topic_id, index)
 
     def _on_outdated(self, partition: LocalPartition) -> None:
@@ -232,7 +232,7 @@ class ReplicaAssignments:
         self._begin_opening()
 
     def _begin_opening(self) -> None:
-        """Start to open new followers. A fenced broker applies its deltas first, as it serves nothing before."""
+        """Open new followers in the background. A fenced broker first applies all pending metadata changes."""
         is_idle = self._opening is None or self._opening.done()
         if self._to_open and is_idle and not self._is_rejoining():
             self._fetchers.limit_max_wait(_WAIT_WHILE_OPENING_MS)

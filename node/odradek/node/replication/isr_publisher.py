@@ -25,7 +25,7 @@ from odradek.proto.kafka.messages.controller import AlterPartitionRequest, Alter
 log = logging.getLogger(__name__)
 
 PROPOSALS_MAX: Final = 500
-"""A request becomes one entry of the metadata log, which other changes wait for."""
+"""The most ISR changes in a request. It becomes one entry of the metadata log, which other changes wait for."""
 RETRY_MS_MIN: Final = 20
 RETRY_MS_MAX: Final = 1_000
 
@@ -58,7 +58,9 @@ def build_request(
 
 
 class IsrPublisher:
-    """Batches and retries AlterPartition, like Kafka's AlterPartitionManager. `on_answer` returns True to retry."""
+    """Batches the ISR changes of all partitions into AlterPartition requests, like Kafka's AlterPartitionManager.
+
+    `on_answer` is called with each partition's result, and returns True to have that change sent again."""
 
     def __init__(
         self,
@@ -97,7 +99,7 @@ class IsrPublisher:
             self._task = None
 
     async def _send(self) -> bool:
-        """Send one request. False if some of its proposals have to be sent again."""
+        """Send one AlterPartition request. False if some of its proposals have to be sent again."""
         waiting = {key: self._waiting.pop(key) for key in list(islice(self._waiting, PROPOSALS_MAX))}
         sent = {key: one for key, one in waiting.items() if one[0].replica.proposal is one[1]}
         try:
@@ -108,7 +110,7 @@ class IsrPublisher:
         return not is_kept
 
     async def _ask(self, sent: dict[Key, tuple[LocalPartition, IsrProposal]]) -> None:
-        """Send the proposals, and leave in `sent` those that have to be sent again."""
+        """Send the proposals in an AlterPartition request, and leave in `sent` only those that must be retried."""
         request = await slices.run(build_request(self._node_id, self._broker_epoch(), sent))
         try:
             response = await self._alter_partition(request)

@@ -22,7 +22,7 @@ _REFUSED_AGAIN_MS: Final = 500
 
 
 class IsrTracker:
-    """Passes the ISR proposals of leader replicas to the `IsrPublisher`, and the controller's responses back.
+    """Checks followers for joining or leaving the ISR, sends the changes to the controller, and applies its responses.
 
     All partitions share one timer, in monotonic ms. A partition is checked only when a follower may have lagged for
     `replica.lag.time.max.ms`, so never while all followers are at the log end."""
@@ -71,7 +71,7 @@ class IsrTracker:
                     self._maybe_add(partition, broker_id, now_ms, is_asking=False)
 
     def on_brokers_changed(self, broker_ids: Collection[int]) -> None:
-        """Check the followers of all partitions after brokers were added, removed, fenced or unfenced."""
+        """After a broker's registration or fencing has changed, recheck ISR expansion and waiting DeleteRecords."""
         if any(broker_id != self._replicas.node_id for broker_id in broker_ids):
             self._visit(list(self._replicas.opened().values()), self._check_followers)
 
@@ -81,7 +81,7 @@ class IsrTracker:
             self._replicas.check_starts(partition)
 
     def _visit(self, partitions: list[LocalPartition], check: Callable[[LocalPartition], None]) -> None:
-        """Call `check`, in time slices, for the partitions that this broker still leads."""
+        """Call `check` for those of the partitions that this broker still leads, yielding to the event loop."""
 
         def steps() -> Steps[None]:
             for partition in partitions:
@@ -119,7 +119,7 @@ class IsrTracker:
         return outcome is IsrOutcome.RETRY
 
     def watch(self, partition: LocalPartition) -> None:
-        """Schedule a check for lagging followers, because they have records to fetch."""
+        """Schedule a check of the partition for the time when a follower could exceed `replica.lag.time.max.ms`."""
         if not partition.is_lag_watched:
             now_ms = self._timer.monotonic_ms()
             due_ms = partition.replica.lag_deadline_ms(self._lag_ms_max)

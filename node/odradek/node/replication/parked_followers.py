@@ -27,7 +27,7 @@ class ParkedFollowers:
         del self._parked[follower_id][answer]
 
     def expect(self, follower_ids: Collection[int], now_ms: int) -> None:
-        """Answer these followers now. Their metadata may lag, so their next requests wait only briefly too."""
+        """Answer these followers' parked fetches now, and keep their next waits short, as their metadata may lag."""
         for follower_id in follower_ids:
             self._expected_until_ms[follower_id] = now_ms + EXPECTED_FOR_MS
             for answer in list(self._parked.get(follower_id, ())):

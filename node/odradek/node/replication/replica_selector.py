@@ -21,7 +21,7 @@ class ReplicaView(NamedTuple):
 
 
 def select(client_rack: str, leader: ReplicaView, followers: Iterable[ReplicaView], offset: int) -> int:
-    """The broker to read `offset` from."""
+    """Return the id of the broker in the client's rack to read `offset` from, or else the leader's."""
     if leader.rack == client_rack:
         return leader.broker_id
     near = [

@@ -78,7 +78,7 @@ class Replication:
             self.fetchers.on_throttle_changed()
 
     def on_damage(self, name: str) -> None:
-        """Reconsider the role of the replica `topic-partition`, in whose log a read has found a loss."""
+        """Reconsider whether the replica `topic-partition` may lead, after a read found corrupt or missing records."""
 
         def apply_again() -> None:
             topic_name, _, index = name.rpartition("-")

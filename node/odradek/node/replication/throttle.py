@@ -1,12 +1,10 @@
 """Replication throttles: how fast replicas that are not in sync may be brought up to date.
 
-A topic names the replicas that are throttled (`leader.replication.throttled.replicas` on the sending side,
-`follower.replication.throttled.replicas` on the receiving side, as partition:broker, or *), a broker how many bytes a
-second they get in all (`leader.replication.throttled.rate`, `follower.replication.throttled.rate`). Replicas in sync
-are never held back, because writes wait for them.
-
-Source: KIP-73. Kafka measures over windows; here it is a token bucket that may be overdrawn by one answer.
-"""
+The topic configs `leader.replication.throttled.replicas` (sending) and `follower.replication.throttled.replicas`
+(receiving) list the throttled replicas, as partition:broker or *. The broker configs
+`leader.replication.throttled.rate` and `follower.replication.throttled.rate` limit their total bytes per second.
+In-sync replicas are never throttled, because writes wait for them. Source: KIP-73. Kafka measures over windows; here
+one response may overdraw a token bucket."""
 
 from __future__ import annotations
 
@@ -29,7 +27,6 @@ class ReplicationThrottle:
         self._follower: TokenBucket | None = None
 
     def set_rates(self, leader_bytes_per_second: int, follower_bytes_per_second: int) -> None:
-        """Apply the broker's throttle rates, which are dynamic settings."""
         self._leader = self._bucket(self._leader, leader_bytes_per_second)
         self._follower = self._bucket(self._follower, follower_bytes_per_second)
 
@@ -41,7 +38,7 @@ class ReplicationThrottle:
         return bucket
 
     def may_send(self, partition: LocalPartition, follower_id: int) -> bool:
-        """Whether records may go to a follower now."""
+        """Whether the leader's replication throttle allows sending this partition's records to the follower now."""
         bucket = self._leader
         if bucket is None or not self._is_leader_throttled(partition, follower_id):
             return True

@@ -19,7 +19,7 @@ async def attempt_until_done(
     pause_ms_min: int,
     pause_ms_max: int,
 ) -> None:
-    """Call `attempt` as long as `is_left` is true. An attempt that returns False is followed by a pause."""
+    """Call `attempt` as long as `is_left` returns true, with exponential backoff after it returns False or raises."""
     pause_ms = pause_ms_min
     while is_left():
         try:

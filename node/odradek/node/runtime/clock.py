@@ -14,10 +14,9 @@ ELAPSED: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
 
 def wall_ms() -> int:
-    """Milliseconds since the epoch."""
     return time.time_ns() // 1_000_000
 
 
 def elapsed_ms() -> int:
-    """Milliseconds since some moment: never set back or forward, and counted while the machine is suspended, too."""
+    """Monotonic milliseconds that, unlike `time.monotonic`, include the time in which the machine was suspended."""
     return time.clock_gettime_ns(ELAPSED) // 1_000_000

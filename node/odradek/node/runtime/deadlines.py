@@ -16,7 +16,7 @@ GRANULARITY_MS = 8
 
 
 class Deadlines(Generic[K]):
-    """A set of items with a deadline in ms. An item is due at the end of its bucket, at most GRANULARITY_MS late."""
+    """A set of items, each with a deadline in ms, which is rounded up to a multiple of GRANULARITY_MS."""
 
     __slots__ = ("_bucket_of", "_buckets", "_order")
 
@@ -53,7 +53,7 @@ class Deadlines(Generic[K]):
         return None
 
     def pop_due(self, now_ms: int) -> list[K]:
-        """Remove and return what is due, earliest first, in the order it was added."""
+        """Remove and return the items that are due, by rounded deadline and then in the order they were added."""
         due: list[K] = []
         while (deadline_ms := self.next_deadline_ms()) is not None and deadline_ms <= now_ms:
             bucket = self._buckets.pop(heapq.heappop(self._order))

@@ -1,8 +1,7 @@
 """A lightweight future, which the hot path returns instead of a coroutine.
 
-A task costs 3 to 6 µs and an asyncio future about 2. A Produce request waits for exactly one event (its group commit),
-so one slot for a value and one for a callback are enough. Coroutines await it with `wait`.
-"""
+A task costs 3 to 6 µs and an asyncio future about 2. A Produce request waits for exactly one event (the fsync of its
+records), so one slot for a value and one for a callback are enough. Coroutines await it with `wait`."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ _PENDING = object()
 
 
 class Deferred(Generic[T]):
-    """A result that is set once, later. Its single callback runs then, or at once if the result is set already."""
+    """A lightweight future with a single callback, which runs when the result is set, or at once if it already is."""
 
     __slots__ = ("_callback", "_on_abandon", "_value")
 
@@ -42,7 +41,7 @@ class Deferred(Generic[T]):
         return cast(T, self._value)
 
     def abandon(self) -> None:
-        """Tell the producer of the result that nobody waits for it any more, as after a broken connection."""
+        """Drop the callback and notify whoever computes the result that it is not needed, as after a disconnect."""
         self._callback = None
         on_abandon, self._on_abandon = self._on_abandon, None
         if on_abandon is not None:
@@ -51,7 +50,7 @@ class Deferred(Generic[T]):
     def resolve(self, value: T) -> None:
         assert self._value is _PENDING, f"resolved twice: first {self._value!r}, then {value!r}"
         self._value = value
-        # Break the cycle with the producer, or the value, perhaps a megabyte, would wait for the garbage collector.
+        # Break the reference cycle, or the value, perhaps a megabyte, would wait for the garbage collector.
         self._on_abandon = None
         callback = self._callback
         if callback is not None:
@@ -66,7 +65,7 @@ class Deferred(Generic[T]):
         self._callback = callback
 
     def map(self, function: Callable[[T], U]) -> Deferred[U]:
-        """A Deferred of `function(value)`."""
+        """Return a new future that resolves to `function` applied to this one's result."""
         mapped: Deferred[U] = Deferred(self.abandon)
         self.then(lambda value: mapped.resolve(function(value)))
         return mapped

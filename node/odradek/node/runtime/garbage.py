@@ -1,11 +1,10 @@
 """Controls when Python's cyclic garbage collector runs, to keep its pauses short.
 
-A pass of Python's collector cannot pause, and takes about 0.1 s for each million objects that it visits. So the node
-runs the passes itself, and freezes the survivors as soon as there are many. Later passes skip frozen objects.
+A pass of Python's collector cannot be interrupted, and takes about 0.1 s for each million objects that it visits. So
+the node runs the passes itself, and freezes the survivors as soon as there are many. Later passes skip frozen objects.
 
 A frozen object still dies by reference count, but not as part of a cycle. So connections, requests, partitions and
-groups break their cycles when they end. A rare pass over all objects finds the cycles that libraries leave.
-"""
+consumer groups break their cycles when they end. A rare pass over all objects finds the cycles that libraries leave."""
 
 from __future__ import annotations
 
@@ -18,10 +17,10 @@ from odradek.common import slices
 
 INTERVAL_S: Final = 0.02
 BUSY_INTERVAL_S: Final = 0.003
-"""The interval while long work runs, which creates a thousand objects in a millisecond."""
+"""The check interval while time-sliced jobs (`common/slices`) run, as they create 1,000 objects per millisecond."""
 UNFROZEN_MAX: Final = 5_000
 START_S: Final = 5.0
-"""No pass runs for so long while the node starts, because nearly all objects of a start stay."""
+"""How long collection is suspended while the node starts, because nearly all objects created then stay alive."""
 FULL_INTERVAL_S: Final = 3600.0
 FULL_GROWTH: Final = 2
 """A full pass runs only if the heap has grown by this factor since the last one."""
@@ -30,7 +29,9 @@ _REUSED_BYTES: Final = 6 * 1024 * 1024
 
 
 class GarbageCollector:
-    """Replaces automatic garbage collection while it is entered. It is process-wide, so test brokers omit it."""
+    """A context manager that replaces automatic garbage collection by short passes that a timer runs.
+
+    It affects the whole process, so in-process test brokers do not use it."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -38,7 +39,7 @@ class GarbageCollector:
 
     def __enter__(self) -> GarbageCollector:
         gc.disable()
-        # After it has freed such a block, glibc keeps twice as much for reuse (M_MMAP_THRESHOLD in mallopt(3)).
+        # Allocate and free a large block: glibc then keeps twice as much for reuse (M_MMAP_THRESHOLD in mallopt(3)).
         # Otherwise the buffer of each large frame needs new pages from the kernel.
         bytes(_REUSED_BYTES)
         self._timer = self._loop.call_later(START_S, self.on_started)
@@ -46,7 +47,7 @@ class GarbageCollector:
 
     def __exit__(self, *_: object) -> None:
         self._timer.cancel()
-        gc.freeze()  # the interpreter's last pass would take a large node apart for seconds
+        gc.freeze()  # the collection at interpreter exit would take seconds on a large node
         gc.enable()
 
     def on_started(self) -> None:
@@ -74,7 +75,7 @@ class GarbageCollector:
     def _collect(self, *, is_busy: bool) -> None:
         if _unfrozen() <= UNFROZEN_MAX:
             return
-        if not is_busy:  # most objects of long work survive, so a second pass would double the pause
+        if not is_busy:  # most objects of time-sliced jobs survive, so two passes would double the pause
             gc.collect(0)
         if _unfrozen() > UNFROZEN_MAX // 2:
             # Not generation 2: its pass untracks dicts of plain values, which then escape the freeze.

@@ -1,8 +1,7 @@
-"""Counts and logs each turn of the event loop above 100 ms, with its cause.
+"""Counts and logs each iteration ("turn") of the event loop that takes more than 100 ms, with its cause.
 
-A timer on the loop notes the time. While the timer is late, a thread samples the loop's stack. The request is found in
-the variables of that stack, so requests pay nothing for being named.
-"""
+A periodic timer runs on the loop. While it is overdue, a thread samples the loop's stack, and finds the request being
+served in the local variables. So requests need no instrumentation."""
 
 from __future__ import annotations
 
@@ -21,7 +20,7 @@ from odradek.proto.kafka.schema import Message
 
 LONG_TURN_S: Final = 0.1
 TICK_S: Final = 0.02
-"""A turn is measured from the tick before it, so it can seem longer by this much."""
+"""The period of the timer that detects a blocked event loop. Measured durations can be too long by this much."""
 _SAMPLED_FROM_S: Final = 0.06
 _PLUMBING: Final = (
     "odradek.node.cli",
@@ -34,11 +33,11 @@ _FUNCTIONS_SHOWN: Final = 4
 log = logging.getLogger(__name__)
 
 COUNTS: Final[Counter[str]] = Counter()
-"""The long turns of this process, by `Cause.name`."""
+"""The number of event-loop iterations above 100 ms in this process, by the API or function that caused them."""
 
 
 class Cause(NamedTuple):
-    """What the event loop was running during a long turn: a name for the metric, and details for the log."""
+    """What was running while the event loop was blocked: a label for the metric, and details for the log."""
 
     name: str
     """A Kafka API, a gRPC method, or the function that does the node's own work. Clients cannot choose it."""
@@ -49,7 +48,7 @@ _UNKNOWN: Final = Cause("unknown", " (a library ran, or the process was paused o
 
 
 class LongTurns:
-    """Watches the event loop for long turns while it is entered. Enter it on the loop's thread."""
+    """A context manager that logs and counts event-loop iterations above 100 ms. Enter it on the loop's thread."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -87,9 +86,7 @@ class LongTurns:
 
 
 def cause_of(innermost: FrameType) -> Cause:
-    """Find the request that a stack works on, by its variables `request`, `route`, `method` and `context`.
-
-    They may also be attributes of `self`."""
+    """Find which request and client a Python stack is serving, from its frames' local variables and `self`."""
     name = client = ""
     functions = []
     for frame, _ in walk_stack(innermost):

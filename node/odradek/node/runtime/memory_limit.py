@@ -1,12 +1,11 @@
 """Limits the memory of all requests and responses in flight on a node (`queued.max.request.bytes`).
 
-Each holder has a `MemoryClaim`. It *reserves* memory before it allocates, and may have to wait. It *holds* what it has
-already, which never waits. Requests up to SMALL_BYTES need no claim, so they are served when the limit is reached.
+Whatever uses such memory has a `MemoryClaim`. It *reserves* memory before it allocates, and may have to wait. It
+*holds* (only counts) what it has allocated already. Requests up to SMALL_BYTES are exempt, and so always served.
 
-Reservations of one kind and of similar size wait in one queue. Each queue may have one reservation even above the
-limit. So a request that is larger than the limit is served, and large requests do not block smaller ones. A Produce
-that waits for followers does not block their Fetch either.
-"""
+Reservations of similar size and the same kind of request wait in one queue. Each queue may have one reservation even
+above the limit. So a request that is larger than the limit is served, and large requests do not block smaller ones. A
+Produce that waits for followers does not block their Fetch either."""
 
 from __future__ import annotations
 
@@ -19,23 +18,23 @@ SMALL_BYTES: Final = 32 * 1024
 STALL_S: Final = 2
 """The default of `odradek.connections.max.stall.ms`."""
 PROGRESS_BYTES_MIN: Final = 128 * 1024
-"""A transfer that moves fewer bytes in `stall_s` has stalled."""
+"""A connection that transfers fewer bytes in `odradek.connections.max.stall.ms` counts as stalled."""
 
 _Queue = tuple[int, str]
-"""Size as a power of four, and kind."""
+"""The key of a wait queue: the reservation's size class (a power of four), and the kind of request."""
 
 
 class MemoryLimit:
-    """Counts the memory in use and grants reservations. In a shortage it has stalled connections closed."""
+    """Counts the memory of requests and responses, grants reservations, and finds stalled connections in a shortage."""
 
     def __init__(self, limit_bytes: int, stall_s: float | None = None) -> None:
         self.limit_bytes = limit_bytes
         self.stall_s = STALL_S if stall_s is None else stall_s
         self.used_bytes = 0
         self.is_tight = False
-        """More than half is used. A holder that grows bit by bit must then reserve all that it will need."""
+        """Whether over half of the limit is used. A partly received request must then reserve its full size."""
         self.stalls = 0
-        """The number of connections that were closed for a stall. The holders count them."""
+        """The number of connections that were closed for stalling. Each increments it itself."""
         self._waiting: dict[_Queue, dict[MemoryClaim, tuple[int, Callable[[], object]]]] = {}
         self._granted: Counter[_Queue] = Counter()
         self._watched: dict[MemoryClaim, Callable[[], object]] = {}
@@ -58,7 +57,7 @@ class MemoryLimit:
             loop.call_later(self.stall_s, self._find_stalled, {one: one.moved_bytes for one in self._watched})
 
     def _grant_next(self) -> None:
-        """Grant one waiting reservation. Only one in a turn of the loop, because its holder goes to work at once."""
+        """Grant one waiting reservation. Only one per event-loop iteration, because its request is handled at once."""
         self._is_granting = False
         for queue in sorted(self._waiting):
             claim, (size, on_room) = next(iter(self._waiting[queue].items()))
@@ -80,7 +79,7 @@ class MemoryLimit:
 
 
 class MemoryClaim:
-    """One holder's share of the `MemoryLimit`. The holder must call `release`, and may use the claim again."""
+    """The memory that one request, response or fetcher counts against the limit. It can be reused after `release`."""
 
     __slots__ = ("_memory", "_queue", "is_reserved", "moved_bytes", "size")
 
@@ -97,7 +96,7 @@ class MemoryClaim:
         return self._queue is not None and not self.is_reserved
 
     def hold(self, size: int) -> None:
-        """Count `size` bytes instead of those counted before."""
+        """Set the claim to `size` bytes without waiting, even if that exceeds the memory limit."""
         memory = self._memory
         used = memory.used_bytes = memory.used_bytes + size - self.size
         self.size = size
@@ -106,10 +105,9 @@ class MemoryClaim:
             memory._on_shortage()
 
     def reserve(self, size: int, kind: str, on_room: Callable[[], object]) -> bool:
-        """Hold `size` bytes if there is room. Otherwise return False, and call `on_room` when they are held.
+        """Reserve `size` bytes if they fit. Otherwise return False, and call `on_room` once they are reserved.
 
-        The holder of a reservation must not wait for another one of the same kind.
-        """
+        To avoid deadlock, the owner of a reservation must not wait for another one of the same `kind`."""
         assert self._queue is None, f"a second reservation, after one in {self._queue}"
         memory, queue = self._memory, (size.bit_length() // 2, kind)
         if queue not in memory._waiting and memory._has_room(queue, size - self.size):
@@ -121,13 +119,12 @@ class MemoryClaim:
         return False
 
     async def reserved(self, size: int, kind: str) -> None:
-        """Wait until `size` bytes are reserved."""
         has_room = asyncio.Event()
         if not self.reserve(size, kind, has_room.set):
             await has_room.wait()
 
     def watch(self, on_stall: Callable[[], object]) -> None:
-        """Call `on_stall` after each `stall_s` in which memory is short and the peer makes no progress."""
+        """Call `on_stall` after each stall timeout in which memory is short and the client transfers too few bytes."""
         self._memory._watched[self] = on_stall
 
     def unwatch(self) -> None:

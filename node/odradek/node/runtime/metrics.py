@@ -13,7 +13,7 @@ from typing import Final
 from odradek.common.durations import SUM, Durations, new_durations
 
 LAG_PROBE_INTERVAL_S: Final = 0.25
-"""The probe meets much shorter stalls only by chance, so the histogram shows their share of the time."""
+"""How often the event loop's lag is sampled. Shorter stalls are hit in proportion to their share of the time."""
 
 
 class TopicTraffic:

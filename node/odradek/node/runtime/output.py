@@ -14,7 +14,7 @@ from typing import Final
 STDOUT: Final = 1
 STDERR: Final = 2
 _ATOMIC_BYTES: Final = 4096
-"""What a pipe that is ready for writing takes without blocking: PIPE_BUF of Linux."""
+"""The bytes that a writable pipe accepts without blocking: PIPE_BUF of Linux."""
 
 
 class NonBlockingOutput:
@@ -27,7 +27,7 @@ class NonBlockingOutput:
         self._lost = 0
 
     def write(self, text: str) -> None:
-        """Write as much as is taken at once."""
+        """Write as much of the text as is possible without blocking, and drop the rest."""
         note = f"\n({self._lost} lines are missing here: they could not be written)\n" if self._lost else ""
         data = (note + text).encode(errors="backslashreplace")
         try:

@@ -9,7 +9,7 @@ _RE2_BYTES_MAX: Final = 8 << 20  # RE2's default
 
 
 def compile_pattern(text: str, bytes_max: int = _RE2_BYTES_MAX) -> Pattern[str]:
-    """Raises ValueError with RE2's reason, also if the compiled pattern needs more than `bytes_max` of memory."""
+    """Compile a client's pattern with RE2. Raises ValueError if it is invalid or needs over `bytes_max` of memory."""
     import re2  # here, because few requests have a pattern
 
     options = re2.Options()

@@ -1,4 +1,4 @@
-"""Runs long jobs one after the other, in the time slices of `common/slices`."""
+"""Runs generator jobs one after the other, in time slices that do not block the event loop (`common/slices`)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class SerialQueue(deque[Steps[None]]):
         self._gates: dict[Steps[None], asyncio.Future[None]] = {}
 
     def add(self, steps: Steps[None], gate: asyncio.Future[None] | None = None) -> None:
-        """Queue a job, and start it at once if the queue was empty. With a `gate`, it and later jobs wait for that."""
+        """Queue a job, and start it if the queue was empty. With a `gate`, it and later jobs wait for that future."""
         self.append(steps)
         if gate is not None:
             self._gates[steps] = gate
@@ -31,7 +31,7 @@ class SerialQueue(deque[Steps[None]]):
             self._future = begin(self._work(), self._unpaused)
 
     def stop(self) -> None:
-        """Cancel the running job at its pause, and all queued ones."""
+        """Cancel the running job at the point where it last yielded, and all queued ones."""
         if self._future is not None:
             self._future.cancel()
         while self._gates:

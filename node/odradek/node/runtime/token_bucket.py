@@ -9,7 +9,7 @@ NEVER_MS: Final = 2**63 - 1
 
 
 class TokenBucket:
-    """A bucket that gains `rate` tokens a second, holds `saved_s` seconds' worth, and starts with `first_s`."""
+    """A token bucket that gains `rate` tokens a second. It holds `saved_s` seconds' worth, initially `first_s`."""
 
     __slots__ = ("_at_ms", "_available", "_saved_s", "rate")
 

@@ -1,10 +1,9 @@
 """Changes a follower's log as the leader's Fetch responses require: appends, truncates or starts over.
 
 Records are appended unchanged, with the leader's offsets. Where the logs diverge, the follower truncates
-(`truncation`). It starts over if the leader's log begins after its own ends, or if the leader has purged tombstones or
-markers that it may need (`storage/log/purge_point`). A truncation below the high watermark loses acknowledged records.
-That happens only after an unclean election, and is logged as an error.
-"""
+(`truncation`). It empties its log and starts over if the leader's log begins after its own ends, or if the leader has
+compacted away tombstones or markers that the follower lacks (`storage/log/purge_point`). A truncation below the high
+watermark loses acknowledged records. That happens only after an unclean election, and is logged as an error."""
 
 from __future__ import annotations
 
@@ -38,7 +37,7 @@ class ApplyResult(Enum):
     """What a Fetch response did to a follower's log, which decides when the partition is fetched again."""
 
     MOVED = "moved"
-    """The fetch position has changed. It is sent as soon as the log is on disk up to there."""
+    """The fetch position has changed. The next Fetch is sent once the log is on disk up to there."""
     STAYED = "stayed"
     RETRY = "retry"
     FAILED = "failed"
@@ -48,7 +47,7 @@ class ApplyResult(Enum):
 class CatchUp:
     """Applies a leader's Fetch response to the follower's log. `clock` gives wall-clock ms.
 
-    The caller abandons the work at a pause if the partition has another leader."""
+    Its generators yield to the event loop, and the caller abandons them if the leader has changed meanwhile."""
 
     def __init__(self, replicas: Replicas, clock: Callable[[], int]) -> None:
         self._replicas = replicas
@@ -64,9 +63,9 @@ class CatchUp:
         bulk: Hashable = None,
         purge_point: PurgePoint | None = None,
     ) -> Steps[ApplyResult]:
-        """Append the records of a successful response, and take over its log start offset and high watermark.
+        """Append the records of a successful Fetch response, and adopt its log start offset and high watermark.
 
-        `bulk`: see `Backlog.add`. `purge_point`: the leader's, if the records begin below it."""
+        A `bulk` writer's fsyncs yield to others. `purge_point` is up to where the leader has removed tombstones."""
         if records and (step := self._follow_purges(partition, purge_point, log_start_offset)):
             return step
         moved = False
@@ -100,7 +99,8 @@ class CatchUp:
     def _follow_purges(
         self, partition: LocalPartition, point: PurgePoint | None, log_start_offset: int
     ) -> ApplyResult | None:
-        """Brings the log's purge point into line with the leader's. None if the records can be appended then."""
+        """Adopt the offset up to which the leader has removed tombstones, and empty the log if it may have missed some.
+        Returns None if the fetched records can be appended."""
         store = partition.log
         own, end, step = store.purge_point, store.log_end_offset, None
         if point == own or (point is None and own.offset <= end):
@@ -125,7 +125,7 @@ class CatchUp:
         return step
 
     def repair(self, partition: LocalPartition) -> None:
-        """Truncate a damaged log at its first loss, to fetch the rest again. See `partition/damaged_replica`."""
+        """Truncate the log at its first corrupt or missing record, to refetch the rest, unless it is electable."""
         store, replica = partition.log, partition.replica
         if replica.is_electable:
             return
@@ -136,7 +136,7 @@ class CatchUp:
     def repair_epochs(self, partition: LocalPartition) -> ApplyResult:
         """Truncate the batches from the first one whose leader epoch is above the leader's own.
 
-        Such an epoch comes from damage on disk, because the checksum of a batch does not cover it."""
+        Such an epoch comes from disk corruption, because the checksum of a batch does not cover it."""
         store, leader_epoch = partition.log, partition.replica.leader_epoch
         if store.latest_epoch <= leader_epoch:
             return ApplyResult.RETRY
@@ -161,7 +161,7 @@ class CatchUp:
         return self.truncate_to(partition, truncation_offset(diverging, own, end))
 
     def truncate_to(self, partition: LocalPartition, offset: int) -> Steps[ApplyResult]:
-        """Drop everything from `offset` on."""
+        """Truncate the follower's log to `offset`, yielding to the event loop."""
         before, high_watermark = partition.log.log_end_offset, partition.replica.high_watermark
         yield from _truncate(partition, offset, fully=False)
         if partition.log.truncate_to(offset) is not ErrorCode.NONE:
@@ -170,7 +170,7 @@ class CatchUp:
         return ApplyResult.MOVED
 
     def start_at(self, partition: LocalPartition, offset: int) -> Steps[ApplyResult]:
-        """Empty the log and restart it at `offset`, the leader's log start offset, which is beyond its end."""
+        """Empty the log and restart it at `offset`, the leader's log start, which is beyond the local log end."""
         yield from _truncate(partition, offset, fully=True)
         store = partition.log
         before = store.log_end_offset
@@ -199,7 +199,7 @@ class CatchUp:
 
     @staticmethod
     def _failure(partition: LocalPartition, *, has_moved: bool = False) -> ApplyResult:
-        """The result after a storage error: a full disk and a bad batch are retried, an offline log is not."""
+        """Classify a failed write to the log: a full disk or a bad batch is retried, an offline log is not."""
         if partition.log.is_offline:
             return ApplyResult.FAILED
         partition.replica.on_truncated(partition.log.log_end_offset)  # the failure may have shortened the log
@@ -214,7 +214,7 @@ def _truncate(partition: LocalPartition, offset: int, *, fully: bool) -> Steps[N
 
 
 def _pieces(records: Buffer) -> Iterator[Buffer]:
-    """Split fetched records, between batches, into pieces for one append each. The log validates them."""
+    """Split fetched records at batch boundaries into pieces small enough for one append. Nothing is validated."""
     view = memoryview(records)
     start = end = batches = 0
     while end < len(view):

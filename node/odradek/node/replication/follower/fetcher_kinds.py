@@ -1,9 +1,8 @@
 """Splits the partitions that a follower copies from one leader among three fetchers, so that slow ones delay no others.
 
-A write with acks=all waits for a whole round of each follower: response, appends, fsync, next request. So partitions
-that make a round long have side fetchers, each with its own fetch session. All fetchers share the group commit of the
-log directory, so the side fetchers hand it little at a time.
-"""
+A write with acks=all waits for a whole fetch round of each follower: response, appends, fsync, next request. So lagging
+partitions and those that need new files, which make a round long, have a fetcher and fetch session apart from the main
+one. All three share the log directory's fsyncs, so those two submit only a few files at a time."""
 
 from __future__ import annotations
 
@@ -11,9 +10,9 @@ from enum import IntEnum
 from typing import Final
 
 NEW_LOGS_MAX: Final = 4
-"""The main fetcher creates at most this many logs for one response."""
+"""The most logs that the main fetcher creates for one response. It leaves the rest to the NEW_LOGS fetcher."""
 HAND_OVER_MS: Final = 10
-"""The main fetcher's `max_wait_ms` while a side fetcher has partitions. They can only join it between requests."""
+"""The main fetcher's `max_wait_ms` while the other two have partitions, which can move to it only between requests."""
 LAGGING_BYTES_MIN: Final = 1024 * 1024
 
 
@@ -25,11 +24,11 @@ class FetcherKind(IntEnum):
     LAGGING = 1
     """Partitions below the leader's high watermark. A replica outside the ISR begins here."""
     NEW_LOGS = 2
-    """Partitions whose first records need new files. Writes wait for them, so they do not queue behind LAGGING."""
+    """Partitions whose log files must be created. Apart from LAGGING, because acks=all writes wait for them."""
 
 
 class LaggingPace:
-    """Adapts `max_bytes` of the lagging fetcher: small, unless it then copies less than twice what is produced."""
+    """Sizes `max_bytes` for lagging partitions: as small as lets the follower copy twice as fast as producers write."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max

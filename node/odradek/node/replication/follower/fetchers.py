@@ -13,7 +13,7 @@ from odradek.node.replication.follower.session_handler import FetchState
 
 
 class ReplicaFetchers:
-    """Starts a leader's fetchers with its first partition and stops them with its last, as in Kafka."""
+    """Starts the fetchers for a leader when this broker first follows it, and stops them when no partition is left."""
 
     def __init__(self, ports: FollowerPorts) -> None:
         self._ports = ports
@@ -63,7 +63,7 @@ class ReplicaFetchers:
             source.wait_ms_max = wait_ms_max
 
     def on_throttle_changed(self) -> None:
-        """End the delays of all partitions, because the rate or the throttled replicas may have changed."""
+        """Let delayed partitions be fetched again now, because the replication throttle may have changed."""
         if self._source_of:
             slices.spawn(self._end_delays())
 

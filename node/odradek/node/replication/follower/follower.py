@@ -61,7 +61,7 @@ log = logging.getLogger(__name__)
 
 _RETRY_MS_MIN: Final = 20
 _BULK_FROM: Final = 32
-"""After so many logs of a response, the others let small writes overtake them in group commit."""
+"""After this many logs of one response, the fsyncs of the others get a lower priority than small writes."""
 _SESSION_ERRORS: Final = frozenset(
     (
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
@@ -102,7 +102,7 @@ class LeaderFetchers:
     def __init__(self, node_id: int, ports: FollowerPorts, wait_ms_max: int | None) -> None:
         self.node_id = node_id
         self.wait_ms_max = wait_ms_max
-        """A lower limit of `max_wait_ms`, while more partitions are about to be added."""
+        """If set, a cap on `max_wait_ms`, so that partitions that are about to be added need not wait long."""
         self.refusals = RateLimitedLog(log)
         self.main_returns_soon = asyncio.Event()
         self.main_returns_soon.set()
@@ -131,7 +131,7 @@ class ReplicaFetcher:
         self._of: dict[LocalPartition, FetchState] = {}
         self._unsynced: dict[LocalPartition, None] = {}
         self._claim = MemoryClaim(ports.memory)
-        """The memory of responses. It never waits: Produce requests that hold memory may wait for replication."""
+        """Counts responses against the memory limit without waiting, as Produce requests holding it may need them."""
         self._news = asyncio.Event()
         self._synced = asyncio.Event()
         self._sent_broker_epoch = -1
@@ -214,7 +214,7 @@ class ReplicaFetcher:
         while True:
             try:
                 if self._kind is not FetcherKind.MAIN:
-                    # This request may bring a partition into the ISR, and writes then wait for the main fetcher.
+                    # This Fetch may add a partition to the ISR, so wait until the main fetcher can take it over soon.
                     await self._source.main_returns_soon.wait()
                 await self._wait_for_syncs()
                 wait_ms_max = self._source.wait_ms_max
@@ -222,7 +222,7 @@ class ReplicaFetcher:
                     wait_ms_max = wait_ms_max or HAND_OVER_MS
                 broker_epoch = self._ports.broker_epoch()
                 if broker_epoch != self._sent_broker_epoch:
-                    self.session.start_over()  # the leader notes the epoch for each partition
+                    self.session.start_over()  # the leader stores the broker epoch per partition
                     self._sent_broker_epoch = broker_epoch
                 ask = self.session.next_request(self._ports.monotonic(), wait_ms_max)
                 if ask is None:
@@ -283,7 +283,7 @@ class ReplicaFetcher:
         return response
 
     async def _ask(self, ask: FetchRequestData, broker_epoch: int) -> bool:
-        """Send a request and handle its response. False if the leader rejected the request."""
+        """Send a Fetch to the leader and apply its response. False if the leader rejected the whole request."""
         response = await self._fetch(ask, broker_epoch)
         error = ErrorCode(response.error_code)
         self.session.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
@@ -354,7 +354,8 @@ class ReplicaFetcher:
         self._settle(partition, followed, step)
 
     def _while_current(self, followed: FetchState, work: Steps[ApplyResult]) -> Steps[ApplyResult | None]:
-        """Run `work` while the response is valid for the partition. None if the partition left during a pause."""
+        """Run a generator that changes a follower's log. Abandon it and return None if, while it had yielded, the
+        partition left this fetcher or changed its fetch position."""
         with closing(work):
             while self.session.is_sent(followed):
                 try:
@@ -399,7 +400,7 @@ class ReplicaFetcher:
         self._settle(partition, followed, step)
 
     async def _find_range(self, followed: FetchState) -> None:
-        """Handle OFFSET_OUT_OF_RANGE: ask the leader for both ends of its log, then truncate or start over."""
+        """Handle OFFSET_OUT_OF_RANGE: get the leader's log start and end, then truncate or empty the local log."""
         partition = self._partitions.get(followed)
         if partition is None:
             return

@@ -1,12 +1,11 @@
 """The follower's side of an incremental fetch session (KIP-227): which partitions the next Fetch request names.
 
 A request lists the partitions whose position has changed, and forgets those that have another leader, back off or are
-throttled. The others cost nothing. A session grows by ADDED_MAX partitions a request, also after it was lost, so that
-the round trips stay short for the partitions that are in it.
+throttled. The others cost nothing. A request adds at most ADDED_MAX partitions, also to a session that is rebuilt, so
+that the round trips stay short for the partitions that are in it.
 
-Invariant: a response counts only for a partition whose current position was sent (`is_sent`). So a partition that
-returns from another leader, or has a new leader epoch, ignores the responses to earlier requests.
-"""
+Invariant: a response is applied only to a partition whose current position was sent (`is_sent`). So a partition that
+returns from another leader, or has a new leader epoch, ignores the responses to earlier requests."""
 
 from __future__ import annotations
 
@@ -48,7 +47,7 @@ class FetchState:
         self.index = index
         self.key: Key = (topic_id, index)
         self.kind = kind
-        """The fetcher that sends its next position."""
+        """Which of the leader's three fetchers is to fetch the partition next."""
         self.leader_epoch = -1
         self.fetch_offset = 0
         self.last_epoch = -1
@@ -58,7 +57,7 @@ class FetchState:
         self.is_delayed = False
         self.backoff_ms = BACKOFF_MS_MIN
         self.truncations: TruncationBackoff | None = None
-        """Set from the first truncation of the log on."""
+        """The backoff after repeated truncations; None until the first one."""
         self.held_until_ms = 0
 
 
@@ -75,7 +74,7 @@ class FetchRequestData(NamedTuple):
 class FetchSessionHandler:
     """Tracks one fetch session with a leader, and builds its next request. Times are monotonic ms.
 
-    The caller keeps one request in flight at a time, and sets a position only when all before it is on disk."""
+    The caller keeps one request in flight at a time, and sets a fetch offset only when earlier records are on disk."""
 
     def __init__(self, wait_ms_max: int, backoff_ms_max: int) -> None:
         self._wait_ms_max = wait_ms_max
@@ -151,7 +150,7 @@ class FetchSessionHandler:
             self._withdraw(followed)
 
     def next_request(self, now_ms: int, wait_ms_max: int | None = None) -> FetchRequestData | None:
-        """Build the next request and count it as sent. None while there is nothing to fetch."""
+        """Build the next Fetch request, and mark its positions as sent. None while there is nothing to fetch."""
         for one in self._delayed.pop_due(now_ms):
             self._make_ready(one)
         # The leader watches the partitions of a session until the last of them is forgotten.

@@ -17,10 +17,9 @@ PAUSE_MS_MIN: Final = 10
 
 
 def truncation_offset(diverging: EpochEndOffset, own: EpochEndOffset, log_end_offset: int) -> int:
-    """Return the log end offset to truncate to.
+    """Return the offset to which a diverged follower truncates its log.
 
-    `diverging` is from the leader's response. `own` is the follower's largest epoch that is not above it, with its end.
-    """
+    `diverging` is the leader's epoch and end offset. `own` is the same for the follower's largest epoch up to that."""
     assert diverging.end_offset >= 0, f"a leader without an end offset: {diverging}"
     if own.epoch == UNDEFINED_EPOCH:
         return min(diverging.end_offset, log_end_offset)
@@ -30,10 +29,10 @@ def truncation_offset(diverging: EpochEndOffset, own: EpochEndOffset, log_end_of
 
 
 class TruncationBackoff:
-    """Slows a follower down that truncates again and again, without progress, in one leader epoch.
+    """Backs off a follower that truncates repeatedly, without progress, in one leader epoch.
 
-    A leader with a damaged epoch checkpoint could have the follower truncate what it sends, for ever. So a growing
-    pause follows each truncation that does not go below all earlier ones."""
+    A leader with a corrupt epoch checkpoint could make the follower fetch and truncate the same records forever. So a
+    growing pause follows each truncation that does not go below all earlier ones."""
 
     def __init__(self, pause_ms_max: int) -> None:
         self._pause_ms_max = pause_ms_max
