@@ -16,7 +16,7 @@ class Relay(Protocol):
     """Tunnels Raft's gRPC connections through a port that also serves another protocol, such as Kafka's."""
 
     def caller(self, peer: str) -> tuple[str, str]:
-        """Return the real address of a gRPC peer, and the reason to refuse it (empty if there is none)."""
+        """Return the address of the node behind a relayed gRPC connection, and why to refuse it (or "")."""
 
     def proxy_to(self, address: Address) -> AbstractAsyncContextManager[tuple[str, str] | None]:
         """Provide an HTTP proxy and its CONNECT target for one connection to `address`, or None to connect directly.

@@ -86,7 +86,7 @@ class Aggregate(Generic[S]):
 
 @dataclass(frozen=True, slots=True)
 class Versioned(Generic[S]):
-    """The state of an aggregate with its version (its number of events) and the offset of its last commit, or -1."""
+    """The state of an aggregate with its version (its number of events) and the offset of the last ones, or -1."""
 
     state: S
     version: int = 0

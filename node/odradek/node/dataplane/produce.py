@@ -28,6 +28,7 @@ from odradek.storage.validation.batch_validator import Rejected, Validated, take
 Records = bytearray | memoryview
 """One batch in a writable buffer: the log sets its offsets in place."""
 
+_VALID_ACKS: Final = (ACKS_ALL, 0, 1)
 SMALL_BYTES: Final = 16 * 1024
 """An uncompressed batch up to this size is always appended without yielding to the event loop."""
 _WITHOUT_ID: Final = AppendResult(
@@ -101,7 +102,7 @@ class ProduceService:
         self, found: LocalPartition | ErrorCode, topic_id: bytes | None, acks: int
     ) -> LocalPartition | AppendResult:
         """Validate `acks` and the topic id (None in old versions). Return the partition, or the error result."""
-        if acks not in (ACKS_ALL, 0, 1):
+        if acks not in _VALID_ACKS:
             message = f"acks={acks} is invalid: use -1 (all), 0 or 1"
             return AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message)
         if not isinstance(found, LocalPartition):

@@ -168,7 +168,7 @@ class LogCleaner:
 
 
 async def _let_others_finish(clock: Callable[[], float]) -> float:
-    """Yield until the event loop is idle, or a few times, as a request needs several iterations. Return the time."""
+    """Pause until the event loop is idle, for a few iterations at most, and return the current time."""
     now = clock()
     for _ in range(_FREE_TURNS):
         await asyncio.sleep(0)

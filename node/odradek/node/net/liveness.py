@@ -20,9 +20,9 @@ _KERNEL_TICK_MS: Final = 10
 
 
 class ClientLiveness:
-    """Tracks when a client was last connected, so that a request that it has abandoned cannot undo a later one.
+    """Tracks until when a client was connected, and so still waited for the responses to its requests.
 
-    `requests/request_order` compares these times, which are µs of the event loop's clock."""
+    `requests/request_order` refuses a delayed request whose client left before a later change. Times are loop µs."""
 
     __slots__ = ("_began_us", "_is_over", "_seen_us", "_transport")
 

@@ -32,7 +32,7 @@ class OffsetWaiters(Generic[W]):
     __slots__ = ("_queue",)
 
     def __init__(self) -> None:
-        # Created on demand: a deque takes 600 bytes, and there are two for each of thousands of partitions.
+        # Created on demand: a deque takes 600 bytes, and there are three for each of thousands of partitions.
         self._queue: deque[tuple[int, W]] | None = None
 
     def __len__(self) -> int:

@@ -135,7 +135,7 @@ class Wal:
         self._durable_batch = self._batch
 
     def take_group(self, group_id: int) -> RecoveredGroup:
-        """Return the recovered log, term and vote of a Raft group, and drop them here. Call it before any `append`."""
+        """Return the recovered log, term and vote of a Raft group, and free this copy. Call it before any `append`."""
         record = self._records.pop(group_id, None)
         if record is None:
             record = RecoveredGroup(hard_state_lost=self._unknown_loss)

@@ -26,7 +26,7 @@ SUSPECTS_MAX: Final = 16
 
 @dataclass(slots=True)
 class History:
-    """Identifies the lineage of a node's Raft log, to keep apart logs that diverged under one cluster id.
+    """Identifies the history (lineage) of a node's Raft log, to keep apart logs that diverged under one cluster id.
 
     `ids` is a chain of random ids of equal length, oldest first. One is added when a single node starts a new cluster,
     and one at each `--force-voters`. A node whose chain is a prefix of a peer's was left behind, and may not rejoin.

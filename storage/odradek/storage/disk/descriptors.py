@@ -29,7 +29,7 @@ _lock = threading.Lock()
 
 
 def raise_limit() -> int:
-    """Raise the soft limit of open files as far as the reserve allows, and return the new limit."""
+    """Raise the soft limit of open files to a little below the hard limit, and return it."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     highest = _UNLIMITED if hard == resource.RLIM_INFINITY else hard
     wanted = highest - min(RESERVED, highest // 4)

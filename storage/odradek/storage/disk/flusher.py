@@ -106,7 +106,7 @@ class FlusherFactory(Protocol):
 
 
 class _Callback:
-    """Adapts a plain callback to `FlushedLog`."""
+    """Lets a plain callback wait for a sync in the same way as a log does."""
 
     __slots__ = ("_done",)
 

@@ -1,4 +1,4 @@
-"""Helpers for Fetch: reads for consumers, the list of aborted transactions, and checks of what a follower rejected."""
+"""Helpers for Fetch: reads for consumers, the list of aborted transactions, and a check for corrupt batches."""
 
 from __future__ import annotations
 

@@ -121,7 +121,7 @@ class LocalLog:
     def append(
         self, records: Buffer, base_offset: int, last_offset: int, max_timestamp: int, interval: int
     ) -> None:
-        """Write one batch into the active segment, which has a file."""
+        """Write one batch into the active segment. The caller has made sure that its file exists."""
         if self.ahead is not None:
             records = self._rest_of(records)
         self.active.append(records, base_offset, last_offset, max_timestamp, interval)

@@ -356,7 +356,7 @@ class LogDirectory:
             self.forget(name)
 
     def next_deadline_ms(self, never: int) -> int:
-        """Return when the next removal or checkpoint is due, or `never`."""
+        """Return when a deleted file is next due for removal, or a checkpoint for writing, or `never`."""
         due = self.removals[0][0] if self.removals else never
         if self._start_offsets_due_ms is not None:
             due = min(due, self._start_offsets_due_ms)

@@ -35,7 +35,7 @@ class Tail:
         return bool(self.offsets) and offset >= self.offsets[0]
 
     def position_of(self, offset: int) -> int:
-        """Position of the last batch that begins at or before `offset`, which must be covered."""
+        """Position of the last batch that begins at or before `offset`. One held here must do so."""
         return self.positions[bisect_right(self.offsets, offset) - 1]
 
     def cut(self, position: int) -> int | None:

@@ -4,8 +4,8 @@ A fetcher sends a Fetch, passes the records to the logs (`catch_up`), waits unti
 Fetch. So its fetch offset tells the leader what this broker has on disk.
 
 * Each log directory has fetchers of its own, so a slow disk delays only the partitions on it.
-* A partition changes its fetcher (`fetcher_kinds`) only between a response and the next request. Otherwise its
-  positions could reach the leader out of order, and the high watermark would stand still.
+* A partition that lags moves to another fetcher (`fetcher_kinds`), but only between two requests. Otherwise its
+  fetch offsets could reach the leader out of order, and the high watermark would stand still.
 * When the metadata names another leader, the partition moves at once. Late responses of the old leader are ignored.
 * An unreachable leader is retried as long as it leads anything, and `on_leader_unreachable` is called.
 

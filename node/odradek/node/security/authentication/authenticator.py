@@ -50,7 +50,7 @@ log = logging.getLogger(__name__)
 class Authenticator:
     """Checks the credentials of logins on all listeners, and counts and audits the results.
 
-    `current` waits until this node has the latest metadata. The constructor raises ConfigError."""
+    Awaiting the argument `current` brings the metadata up to date, for users that are new. Raises ConfigError."""
 
     def __init__(
         self,
