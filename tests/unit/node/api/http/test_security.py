@@ -74,6 +74,15 @@ async def test_only_the_health_checks_are_served_without_a_required_certificate(
             await get(broker, ca.client_context(Authority(tmp_path / "other").issue("CN=root")))
 
 
+async def test_no_other_spelling_of_the_path_avoids_the_login(ca):
+    async with Broker(settings=secured(ca, "SASL_PLAINTEXT"), grpc=False) as broker:
+        assert (await get(broker, None, "/%6detrics", basic("root")))[0] == 200
+        assert (await get(broker, None, "/%6detrics", basic("alice")))[0] == 403
+        assert (await get(broker, None, "/%6detrics"))[0] == 401
+        for path in "/healthz/../metrics", "/healthz/%2e%2e/metrics", "/healthz/live%2f..%2f..%2fmetrics":
+            assert (await get(broker, None, path))[0] == 404
+
+
 async def test_acls_see_the_address_of_the_socket_and_not_that_of_a_header(ca):
     async with Broker(settings=secured(ca, "SASL_PLAINTEXT"), grpc=False) as broker:
         server, hosts = broker._server._http, []
