@@ -62,11 +62,6 @@ class Patches:
             setattr(*self._undo.pop())
 
 
-def install(patch, raft):
-    """For scenarios outside this repository: other `RAFT_LIMITS` for all simulated nodes."""
-    patch.setattr(sys.modules[__name__], "RAFT_LIMITS", raft)
-
-
 def everywhere(patch: Patches, name: str, original: object, mutated: object) -> None:
     """Replace a function in every module that has imported it."""
     for module_name, module in list(sys.modules.items()):

@@ -154,8 +154,7 @@ class Node:
         self.controller = Controller(
             config.node_id, self._effective, ports.random, new_timer, settings, probe
         )
-        limits = self.coordinator_config = CoordinatorConfig()
-        limits.follow(config, self.image)
+        limits = self.coordinator_config = CoordinatorConfig(config, self.image)
         self.coordinators = CoordinatorRuntime(
             config.node_id,
             config.coordinator_shards,

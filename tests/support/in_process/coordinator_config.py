@@ -9,8 +9,7 @@ _STANDALONE = NodeConfig()
 
 def coordinator_config(**fields: int) -> CoordinatorConfig:
     """The settings of a standalone node, which has no initial rebalance delay, with these fields changed."""
-    config = CoordinatorConfig()
-    config.follow(_STANDALONE, EMPTY_IMAGE)
+    config = CoordinatorConfig(_STANDALONE, EMPTY_IMAGE)
     for name, value in fields.items():
         assert hasattr(config, name), name
         setattr(config, name, value)

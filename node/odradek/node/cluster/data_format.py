@@ -1,4 +1,4 @@
-"""Raises the data format of an upgraded cluster (the feature `odradek.data.version`) when it is first needed.
+"""Upgrades the data format of a cluster (the feature `odradek.data.version`) when it is first needed.
 
 Transactions and compaction need level 3; ACLs, users, tokens and quotas level 4; and incremental ACL changes level 6.
 An earlier release cannot read such data. So the level is raised before any is written, which the controller permits

@@ -352,7 +352,7 @@ class Controller:
                 pass
         except ControllerError:
             return
-        except Exception:  # nobody awaits this task
+        except Exception:  # no caller awaits this task
             log.exception("leaders could not be balanced")
         finally:
             self._balance_due_ms = None

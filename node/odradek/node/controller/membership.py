@@ -408,7 +408,7 @@ class BrokerMembership:
             is_settled = is_fenced or reason is not None
         except ControllerError as error:
             log.debug("broker %d was not fenced: %s", broker_id, error)
-        except Exception:  # nobody awaits this task; the session will expire again
+        except Exception:  # no caller awaits this task; the session will expire again
             log.exception("broker %d could not be fenced", broker_id)
         session = self._sessions.get(broker_id)
         if is_fenced:

@@ -26,7 +26,7 @@ _FIELDS: Final = {
 
 
 class CoordinatorConfig:
-    """The coordinator settings that all shards of a node share. They are unset until the first call of `follow`."""
+    """The coordinator settings that all shards of a node share."""
 
     min_session_timeout_ms: int
     max_session_timeout_ms: int
@@ -38,6 +38,9 @@ class CoordinatorConfig:
     offsets_retention_check_interval_ms: int
     transaction_max_timeout_ms: int
     transactional_id_expiration_ms: int
+
+    def __init__(self, config: NodeConfig, image: MetadataImage) -> None:
+        self.follow(config, image)
 
     def follow(self, config: NodeConfig, image: MetadataImage) -> None:
         registered = (broker for broker in image.brokers.values() if broker.coordinator_settings)

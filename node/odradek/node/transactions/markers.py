@@ -152,7 +152,7 @@ class MarkerSender:
             return [_confirmed(result) for _, result in zip(taken, response.markers, strict=True)]
         except NoAnswerError:
             pass
-        except Exception:  # nobody awaits this task
+        except Exception:  # no caller awaits this task
             log.exception("sending markers failed and will be retried")
         return [set() for _ in taken]
 

@@ -64,10 +64,6 @@ class PeerProgress:
         self._inflight: deque[tuple[int, int]] = deque()
         self._inflight_bytes = 0
 
-    @property
-    def inflight(self) -> int:
-        return len(self._inflight)
-
     def on_contact(self, now_ms: int, last_index: int) -> None:
         """Note the time of a response, after it was handled. `last_index` is the end of the leader's log."""
         self.contact_ms = now_ms

@@ -17,8 +17,7 @@ def test_voters_follow_the_broker_that_registered_last_and_else_their_own_settin
 
     own = NodeConfig({"offsets.retention.minutes": "1", "group.max.size": "9"})
     assert settings_to_register(own) == ()
-    limits = CoordinatorConfig()
-    limits.follow(own, MetadataImage(brokers={7: broker(7, 20, "3"), 8: broker(8, 10, "2")}))
+    limits = CoordinatorConfig(own, MetadataImage(brokers={7: broker(7, 20, "3"), 8: broker(8, 10, "2")}))
     assert (limits.offsets_retention_ms, limits.max_size) == (180_000, 9)
     limits.follow(own, MetadataImage())
     assert limits.offsets_retention_ms == 60_000

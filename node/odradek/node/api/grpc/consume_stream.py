@@ -136,7 +136,7 @@ async def _read(call: GrpcCall, stream: Stream, consumer: StreamConsumer) -> Non
         consumer.fail(failure)
     except RefusalError as refusal:
         consumer.fail(_WrongRequestError(refusal))
-    except Exception as error:  # nobody awaits this task, and gRPC raises here when the stream breaks
+    except Exception as error:  # no caller awaits this task, and gRPC raises here when the stream breaks
         consumer.fail(ConsumeError(ErrorCode.NETWORK_EXCEPTION, f"the stream cannot be read: {error!r}"))
 
 

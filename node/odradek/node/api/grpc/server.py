@@ -233,7 +233,7 @@ class _Stream:
     async def _watch_login(self) -> None:
         try:
             self._refusal = await self._security.until_refused(self._context)
-        except Exception:  # nobody awaits this task, and a stream must not go on unchecked
+        except Exception:  # no caller awaits this task, and a stream must not go on unchecked
             log.exception("the login of a %s stream cannot be checked", self._method.name)
             self._refusal = refused(ErrorCode.UNKNOWN_SERVER_ERROR, _FAULT)
         if self._interruptible is not None:

@@ -132,7 +132,7 @@ class ConsumeService:
             try:
                 await work
                 await run(consumer.clear())
-            except Exception:  # nobody awaits this task, and the member's session will time out
+            except Exception:  # no caller awaits this task, and the member's session will time out
                 log.exception("a consumer could not leave its group")
 
         consumer.on_client_gone()

@@ -31,7 +31,7 @@ class ListenerMechanisms:
     """The SASL mechanisms that one listener enables, with its PLAIN users, its token validator and its limits."""
 
     def __init__(self, config: NodeConfig, listener: str) -> None:
-        """Raises ConfigError for settings that are invalid or not supported."""
+        """Read the listener's SASL settings. Raises ConfigError if they are invalid or not supported."""
         security = config.security_of(listener)
         self.names = _enabled(config, listener)
         handlers = {

@@ -56,7 +56,7 @@ class SaslClient:
     """Logs this node in to a listener of other nodes with PLAIN, SCRAM or OAUTHBEARER."""
 
     def __init__(self, config: NodeConfig, listener: str) -> None:
-        """Raises ConfigError if the settings lack the node's credentials."""
+        """Read this node's credentials from the settings. Raises ConfigError if they are missing."""
         security, setting = config.security_of(listener), mechanism_setting(config, listener)
         self.mechanism = mechanism = str(config.value(setting))
         if mechanism not in SERVED:

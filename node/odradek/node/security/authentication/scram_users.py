@@ -52,7 +52,7 @@ class ScramUsers:
     node's own login, or that of a user whom another controller names as its own when this node asks it."""
 
     def __init__(self, config: NodeConfig, controller: Controller, data_format: DataFormatUpgrade) -> None:
-        """Raises ConfigError if the users in the settings are malformed."""
+        """Read the users in the settings. Raises ConfigError if they are malformed."""
         self._config = config
         self._controller = controller
         self._data_format = data_format

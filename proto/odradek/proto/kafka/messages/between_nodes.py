@@ -116,7 +116,7 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     cluster_id: str = string("0+")
     has_log: bool = boolean("0+")
     history: str = string("0+")
-    """See `odradek.raft.transport.handshake.History`."""
+    """The ids that identify the lineage of the node's Raft log (`History` in `raft/transport/handshake`)."""
     leader_id: int = int32("0+", default=-1)
     voters: list[int] = array(int32, "0+")
     """Without a log: those that it would found a quorum with."""
