@@ -55,6 +55,9 @@ def test_groups_and_transactions_outlive_the_active_controller_and_a_broker(tmp_
         cluster.kill(cluster.controller())
         copy_in_a_transaction(cluster, member, 10, commits=False)
         cluster.kill(1)
+        # If librdkafka is told a coordinator that then leaves the metadata, send_offsets_to_transaction can wait for
+        # many minutes, whatever its timeout: https://github.com/confluentinc/librdkafka/issues/5511
+        until(lambda: len(cluster.view().brokers) == 1, 60, "broker 1 fenced")
         copy_in_a_transaction(cluster, member, 10)
         assert [int(one.value) for one in read(cluster, "out")] == [*range(10), *range(20, 30)]
         assert member.committed([TopicPartition("in", 0)], 60)[0].offset == 30
