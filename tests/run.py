@@ -1,4 +1,4 @@
-"""`make test`: all tests but those marked `long` or `clients`, in three lanes that run at the same time.
+"""`make test`: all tests but tests/arch and those marked `long` or `clients`, in three lanes that run at once.
 
 * Tests of real processes wait most of the time. Two files run at once, at most one of them with a cluster (see
   tests/compat/conftest).
@@ -29,9 +29,10 @@ INTERRUPTED, NO_TESTS = 2, 5
 
 REAL_PROCESSES = ["tests/compat", "tests/docs", "tests/languages"]
 #: The longest tests first: the end of this part is then made of short ones.
-COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios", "tests/arch"]
+COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios"]
 JEPSEN = ["tests/jepsen"]
-ALL_OTHERS = ["tests", *(f"--ignore={folder}" for folder in REAL_PROCESSES + COMPUTING + JEPSEN)]
+IN_MAKE_CHECK = ["tests/arch"]
+ALL_OTHERS = ["tests", *(f"--ignore={one}" for one in REAL_PROCESSES + COMPUTING + JEPSEN + IN_MAKE_CHECK)]
 BY_FILE = ["-n", "2", "--dist", "loadfile", "--no-loadscope-reorder"]
 BY_TEST = ["-n", "auto", "--maxprocesses", "7", "--dist", "worksteal"]
 
