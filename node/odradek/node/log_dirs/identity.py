@@ -329,7 +329,7 @@ def _initialise(disk: Disk, directory: str, meta: _Meta) -> None:
 
 
 def _look_at(disk: Disk, directory: str, *, is_log_dir: bool) -> _Content:
-    """Inspect a data directory. Raises DiskError, or `ConfigError` if its content is Kafka's, foreign or misplaced."""
+    """Read what a data directory holds. Raises DiskError, or `ConfigError` if the node must not use it."""
     names = disk.listdir(directory)
     if any(trace in names for trace in _KAFKA_TRACES):
         raise ConfigError(

@@ -87,7 +87,7 @@ class Source:
 
 
 def _save_copy(title: str, text: str) -> str:
-    """Write the text beside this module's bytecode, if Python may write there. Returns the path in any case."""
+    """Save generated source in `__pycache__` for debuggers, if Python may write there. Always returns its path."""
     data = text.encode()
     folder = Path(cache_from_source(__file__)).with_name("codecs")
     path = folder / f"{title.replace(' ', '_')}_{zlib.crc32(data):08x}.py"

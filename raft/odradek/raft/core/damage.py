@@ -88,7 +88,7 @@ class RecoveredGroup:
     def add(self, first_index: int, prev_term: int, entries: Sequence[Entry], commit: int) -> None:
         """Replay a write of entries, which replace the log from `first_index` on. Without entries it truncates there.
 
-        If the preceding entry has `prev_term`, none before it is missing (Raft's log matching property).
+        They join the recovered entries only if the one before them has `prev_term` (Raft's log matching property).
         """
         before = first_index - 1
         if before != self.run.last_index or prev_term != self.last_term:

@@ -33,7 +33,7 @@ _STAMP: Final = Struct(">qii")
 def accept_single_record(
     records: bytearray | memoryview, config: LogConfig, offset: int, leader_epoch: int, now_ms: int
 ) -> Validated | None:
-    """Return what `validate` would for a valid batch of one plain record, or None to leave the batch to `validate`."""
+    """Validate a batch of one uncompressed record outside transactions. None leaves the batch to `validate`."""
     size = len(records)
     if not HEADER_SIZE < size <= _BYTES_MAX or size > config.max_message_bytes or size > config.segment_bytes:
         return None

@@ -78,7 +78,7 @@ def distinct_partitions(entries: Iterable[Any], field: str) -> Steps[list[tuple[
 def records_of(
     messages: Iterable[record_pb2.Record], now_ms: int
 ) -> Steps[tuple[list[Entry], dict[int, int]]]:
-    """Convert protobuf records. Also returns the client's explicit partitions by record index. Inlined for speed."""
+    """Convert protobuf records to tuples. Also returns the partitions that the client chose, by record index."""
     records: list[Entry] = []
     partitions: dict[int, int] = {}
     for index, message in enumerate(messages):

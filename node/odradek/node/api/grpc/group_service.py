@@ -280,7 +280,7 @@ async def look_up(
 
 
 async def offsets_of(call: GrpcCall, positions: Sequence[pb.GroupPosition]) -> list[ListedOffset]:
-    """Return the offset and leader epoch of each position. Retries while leaders move. Raises RefusalError."""
+    """Resolve starting points, such as earliest or a time, to offsets and leader epochs. Raises RefusalError."""
     offsets = []
     for first in range(0, len(positions), PARTITIONS_MAX):
         offsets += await _offsets_of_few(call, positions[first : first + PARTITIONS_MAX])

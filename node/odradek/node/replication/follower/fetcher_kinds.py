@@ -35,7 +35,7 @@ class LaggingPace:
         self._bytes = self._copied = self._produced = 0
 
     def note(self, copied: int, produced: int) -> None:
-        """Add how far the follower's log end and the leader's high watermark have moved since the last response."""
+        """Count the offsets that were copied and produced since the last response. They size the next Fetch."""
         self._copied += copied
         self._produced += produced
 

@@ -134,10 +134,10 @@ class ScramUsers:
         return first.get(user, {}).get(mechanism)
 
     def own_user_record(self) -> bytes:
-        """Encodes the SCRAM user with which this node logs in to other controllers, for a controller that starts.
+        """Encodes the SCRAM user with which this node logs in to controllers, so that one that starts can accept it.
 
-        The credentials are left out until this node has the current users, as the asker may have used an old
-        password."""
+        Only the name is sent until this node has the current users: it may have accepted the other controller with a
+        password that is no longer valid."""
         user = next(iter(self._own.get(self._config.controller_listener_names[0], ())), "")
         row = self._controller.image.scram.get(user) if self.are_known else None
         return encode_to_bytes(row or ScramRecord(user=user), 0)
