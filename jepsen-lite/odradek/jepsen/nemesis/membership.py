@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 
+from odradek.jepsen.db.requests import Seen
 from odradek.jepsen.nemesis.administration import Administration, Quorum
 from odradek.jepsen.nemesis.targets import Target
 from odradek.proto.kafka.errors import ErrorCode
@@ -21,6 +22,7 @@ _MOST_KEYS = 3
 _PUT_BACK_S = 30.0
 _TAKE_OUT_S = 10.0
 _SETTLE_S = 5.0
+_NODE_START_S = 30.0
 _POLL_S = 0.1
 _TRIES = 5
 #: Answers to an election after which the first replica leads.
@@ -45,7 +47,7 @@ class Reassign:
 
     def start(self) -> Mapping[str, object]:
         keys = drawn(self._random, self._keys)
-        replicas = self._cluster.replicas(topics_of(keys))
+        replicas = replicas_of(self._cluster, keys)
         wanted = {
             key: other_replicas(self._random, replicas[key].replicas, self._nodes)
             for key in keys
@@ -86,7 +88,7 @@ class LeaderMove:
 
     def start(self) -> Mapping[str, object]:
         keys = drawn(self._random, self._keys)
-        replicas = self._cluster.replicas(topics_of(keys))
+        replicas = replicas_of(self._cluster, keys)
         wanted = {
             key: next_first(replicas[key].replicas, replicas[key].leader) for key in keys if key in replicas
         }
@@ -182,6 +184,18 @@ def until(look: Callable[[], bool], timeout_s: float) -> bool:
             return False
         time.sleep(_POLL_S)
     return True
+
+
+def replicas_of(cluster: Administration, keys: Sequence[str]) -> Mapping[str, Seen]:
+    """The replicas of the keys' topics. Waits for a node to answer: all may be starting after the fault before."""
+    deadline = time.monotonic() + _NODE_START_S
+    while True:
+        try:
+            return cluster.replicas(topics_of(keys))
+        except OSError:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(_POLL_S)
 
 
 def again(ask: Callable[[], dict[str, ErrorCode]]) -> dict[str, ErrorCode]:

@@ -1,6 +1,7 @@
 """Shapes change, factors stay, and a controller that was taken out comes back."""
 
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from tests.support.jepsen_fakes import FakeCluster
@@ -107,6 +108,14 @@ def test_leaders_move():
     assert fault.start()["replicas"] == {"t/0": [2, 3, 1]}
     assert cluster.notes == ["reassign ['t/0']", "elect ['t/0']"]
     fault.stop()
+
+
+@pytest.mark.parametrize(("kind", "more"), [(LeaderMove, ()), (Reassign, ([1, 2, 3],))])
+def test_a_move_waits_for_nodes_that_are_starting(kind, more):
+    cluster = FakeAdministration()
+    cluster.replicas = Mock(side_effect=[ConnectionError("no node answers"), cluster.replicas(["t"])])
+    kind(cluster, Random(1), ["t/0"], *more).start()
+    assert cluster.notes[0] == "reassign ['t/0']"
 
 
 @pytest.mark.parametrize("loses", [0, 1])
