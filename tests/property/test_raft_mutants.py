@@ -286,7 +286,7 @@ REPLACING = ("new disk", "cut", "crash", "hint")
         (second_change_before_the_first_is_committed, 40, MOVING),
         (truncated_configuration_stays_in_force, 40, ("change", "cut", "crash")),
         (snapshot_without_its_configuration, 40, ("change", "cut", "crash")),
-        (damaged_node_heals_at_the_first_append, 20, ROTTING),
+        (damaged_node_heals_at_the_first_append, 120, ROTTING),
         (lost_file_is_taken_for_one_that_never_was, 40, DAMAGING),
         (stale_append_truncates, 40, ("crash", "cut")),
         (second_vote_in_a_term, 40, ("crash", "hint", "transfer")),
