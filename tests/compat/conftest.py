@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -33,13 +32,6 @@ class FilesAndClusters(LoadFileScheduling):  # type: ignore[misc]
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileScheduling | None:
     """Not by the marks of `--dist loadgroup`, which pytest 9.2 made xdist 3.8 lose without a word."""
     return FilesAndClusters(config, log) if config.getvalue("dist") == "loadfile" else None
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _collect_clients() -> Iterator[None]:
-    """A librdkafka client in a reference cycle would keep connecting to its stopped node, and print each failure."""
-    yield
-    gc.collect()
 
 
 @pytest.fixture(scope="session")

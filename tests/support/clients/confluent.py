@@ -48,18 +48,16 @@ def send(
     server: Server | Cluster, topic: str, values: Sequence[bytes], partition: int = 0, **settings: object
 ) -> list[int]:
     """Produce the values to one partition and return their offsets; a failed delivery raises."""
-    offsets: list[int] = []
-
-    def on_delivery(error: Any, message: Message) -> None:
-        if error is not None:
-            raise KafkaException(error)
-        offsets.append(int(message.offset() or 0))
-
+    reports: list[tuple[Any, Message]] = []
     client = producer(server, **settings)
     for value in values:
-        client.produce(topic, value=value, partition=partition, on_delivery=on_delivery)
+        client.produce(topic, value=value, partition=partition, on_delivery=lambda *got: reports.append(got))
     assert client.flush(DEADLINE_S) == 0
-    return offsets
+    # Not in the callback: an exception from there is never freed, and keeps the clients of its frames running.
+    for error, _ in reports:
+        if error is not None:
+            raise KafkaException(error)
+    return [int(message.offset() or 0) for _, message in reports]
 
 
 def poll(client: Consumer, count: int, timeout_s: float = DEADLINE_S) -> list[Message]:
