@@ -7,6 +7,7 @@ ARGS ?=
 DIST ?= dist
 RUNTIME ?= build/runtime
 SOURCES := proto storage raft node client jepsen-lite
+NATIVE := $(shell find $(addsuffix /odradek,$(SOURCES)) -name '*.[ch]')
 
 .DEFAULT_GOAL := help
 .PHONY: help start cluster test test-clients test-languages sim mutants fuzz generate fix clean dist audit release
@@ -134,7 +135,7 @@ fix: $(VENV)/.installed-test ## format the code, and fix what ruff can
 	$(VENV)/bin/ruff check --fix .
 
 clean: ## remove .venv and the files that tools leave behind; ./data stays
-	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache proto/odradek/common/*.so
 	find $(SOURCES) tests -name __pycache__ -type d -prune -exec rm -rf {} +
 
 # pip does not compile an editable install. With PYTHONDONTWRITEBYTECODE, each start would then compile all modules.
@@ -145,12 +146,12 @@ $(VENV)/.python: scripts/make-venv
 	scripts/make-venv $(VENV)
 	@touch $@
 
-$(VENV)/.installed: $(VENV)/.python pyproject.toml
+$(VENV)/.installed: $(VENV)/.python pyproject.toml $(NATIVE)
 	$(PY) -m pip install --quiet --disable-pip-version-check -e .
 	$(COMPILE)
 	@touch $@
 
-$(VENV)/.installed-test: $(VENV)/.python pyproject.toml
+$(VENV)/.installed-test: $(VENV)/.python pyproject.toml $(NATIVE)
 	$(PY) -m pip install --quiet --disable-pip-version-check -e '.[test]'
 	$(COMPILE)
 	@touch $(VENV)/.installed $@

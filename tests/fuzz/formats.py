@@ -101,8 +101,7 @@ class Records(Target):
             assert accept_single_record(bytearray(data), config, 2**40, 5, EPOCH_MS) in (None, result)
             if isinstance(result, Validated):
                 assert isinstance(validate_follower(result.records), ValidatedReplica)
-                if config.is_compacted:  # then the leader has checked every record
-                    assert len(rb.iter_records(result.records)) == result.header.record_count
+                assert len(rb.iter_records(result.records)) == result.header.record_count
         validate_follower(data)
         for read in (partial(rb.iter_records, limit=1 << 20), rb.parse_end_txn_marker):
             with suppress(rb.InvalidBatchError):

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from odradek.common.slices import finish
 from odradek.proto.kafka import record_batch as rb
-from odradek.proto.kafka.compression import CompressionError, compress, decompress, decompress_prefix
+from odradek.proto.kafka.compression import CompressionError, compress, decompress
 from odradek.proto.kafka.record_batch import (
     InvalidBatchError,
     Record,
@@ -20,9 +20,8 @@ from odradek.proto.kafka.record_batch import (
     iter_records,
     parse_header,
 )
-from odradek.proto.kafka.records import RecordError, read_records, scan_records, skip_records
+from odradek.proto.kafka.records import RecordError, read_records, scan_steps
 from odradek.storage.log_config import LogConfig
-from odradek.storage.validation import batch_validator
 from odradek.storage.validation.batch_validator import Rejected, Validated, validate, validate_follower
 
 NOW = 1_700_000_000_000
@@ -43,8 +42,7 @@ def judge(data: bytes) -> None:
         if isinstance(result, Validated):
             header = parse_header(result.records)
             assert header.crc == rb.compute_crc(result.records, 0, len(result.records))
-            if header.record_count <= batch_validator.FULL_SCAN_RECORDS:
-                assert len(iter_records(result.records)) == header.record_count
+            assert len(iter_records(result.records)) == header.record_count
     validate_follower(data)
 
 
@@ -90,14 +88,12 @@ def test_arbitrary_records_areas_under_a_sound_header(count: int, codec: int, ar
 def test_reader_and_scan_accept_the_same_areas(area: bytes, count: int) -> None:
     def accepts(read: object) -> bool:
         try:
-            read(area, count, 0, 0) if read is read_records else scan_records(area, count)
+            read(area, count, 0, 0) if read is read_records else finish(scan_steps(area, count))
         except RecordError:
             return False
         return True
 
-    assert accepts(read_records) == accepts(scan_records)
-    if accepts(scan_records):
-        assert skip_records(area, count, len(area), count) == len(area)
+    assert accepts(read_records) == accepts(scan_steps)
 
 
 @pytest.mark.parametrize("codec", [0, 1, 2, 3, 4])
@@ -107,8 +103,6 @@ def test_decompression_of_anything(codec: int, data: bytes, cut: int) -> None:
         for size in (1, 100, 10_000):
             with contextlib.suppress(CompressionError):
                 assert len(decompress(codec, source, size)) <= size
-            with contextlib.suppress(CompressionError):
-                finish(decompress_prefix(codec, source, size, 10_000))
 
 
 @given(st.binary(max_size=400))

@@ -12,7 +12,7 @@ from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchB
 
 from odradek.proto.kafka import record_batch as rb
 from odradek.proto.kafka.record_batch import Record, build_batch, iter_records, parse_header
-from odradek.proto.kafka.records import append_varint, encode_records, read_records, read_varint, scan_records
+from odradek.proto.kafka.records import append_varint, encode_records, read_records, read_varint, scan_run
 
 CODECS = [0, 1, 2, 3, 4]
 #: kafka-python reads snappy only with a library of its own; aiokafka stands in for it.
@@ -100,7 +100,7 @@ def test_every_reader_reads_what_was_written(records: list[Record], base: int, e
 def test_scan_sees_what_the_reader_reads(records: list[Record]) -> None:
     batch = build_batch(records)
     deltas = [record.timestamp - records[0].timestamp for record in records]
-    scan = scan_records(bytes(batch[rb.HEADER_SIZE :]), len(records))
+    scan = scan_run(batch, rb.HEADER_SIZE, 0, len(records))[:4]
     assert scan == (min(deltas), max(deltas), True, any(record.key is None for record in records))
 
 

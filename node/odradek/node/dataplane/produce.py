@@ -118,8 +118,8 @@ class ProduceService:
     def takes_long(self, partition: LocalPartition, records: Records) -> bool:
         """Whether appending this batch at once would block the event loop too long, so that it needs `append_long`."""
         if _ATTRIBUTES_AT < len(records) <= SMALL_BYTES and not records[_ATTRIBUTES_AT] & CODEC_MASK:
-            return False  # saves parsing the header and reading the clock
-        return takes_long(records, partition.log.config, self._clock())
+            return False  # saves parsing the header
+        return takes_long(records, partition.log.config)
 
     def append_long(
         self,

@@ -73,30 +73,21 @@ def decompress(codec: int, data: Buffer, limit: int) -> bytes:
 
 def decompress_steps(codec: int, data: Buffer, limit: int) -> Steps[bytes]:
     """Decompress all of `data`, up to `limit` bytes, as a generator that yields to the event loop."""
-    out = yield from decompress_prefix(codec, data, limit + 1, limit)
+    view, size = memoryview(data), limit + 1
+    if codec == SNAPPY:
+        parts = _inflate_snappy(view, size, limit)
+    elif codec in (GZIP, LZ4, ZSTD):
+        parts = (_inflate_gzip if codec == GZIP else _inflate_lz4 if codec == LZ4 else _inflate_zstd)(
+            view, size
+        )
+    elif codec == NONE:
+        parts = pieces(view[:size])
+    else:
+        raise CompressionError(f"unknown codec {codec}")
+    out = yield from _join(parts)
     if len(out) > limit:
         raise DecompressionLimitError(f"{_name(codec)} data decompresses to more than {limit} bytes")
     return out
-
-
-def decompress_prefix(codec: int, data: Buffer, size: int, limit: int) -> Steps[bytes]:
-    """Decompress at least the first `size` bytes, or all if there are fewer, yielding to the event loop.
-
-    The rest is not decompressed, except within a raw snappy block. Raises DecompressionLimitError if such a block
-    exceeds `limit`, and CompressionError for malformed data.
-    """
-    view = memoryview(data)
-    if codec == SNAPPY:
-        return _join(_inflate_snappy(view, size, limit))
-    if codec == GZIP:
-        return _join(_inflate_gzip(view, size))
-    if codec == LZ4:
-        return _join(_inflate_lz4(view, size))
-    if codec == ZSTD:
-        return _join(_inflate_zstd(view, size))
-    if codec == NONE:
-        return _join(pieces(view[:size]))
-    raise CompressionError(f"unknown codec {codec}")
 
 
 def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:

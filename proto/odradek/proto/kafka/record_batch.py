@@ -343,7 +343,7 @@ def build_new_batch(
 ) -> bytearray:
     """A batch as a producer makes it, with offsets from 0 on. Faster than `build_batch`."""
     base = _base_timestamp(entries)
-    area, newest = encode_entries(entries, base)
+    area, newest = encode_entries(entries, base, 0)
     header = _new_header(len(entries), codec, base, newest, (producer_id, producer_epoch, base_sequence))
     return assemble(header, compress(codec, area) if codec else area)
 

@@ -10,7 +10,7 @@ from hashlib import sha384
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.proto.kafka.records import RecordError, append_varint, read_varint, read_varlong
+from odradek.proto.kafka.records import RecordError, append_varint, read_varint
 
 DROP: Final = 0
 VALUE: Final = 1
@@ -140,7 +140,7 @@ def copy_records(
             if delta < 128:
                 delta, rest = (delta >> 1) ^ -(delta & 1), body + 2
             else:
-                delta, rest = read_varlong(data, body + 1, pos)
+                delta, rest = read_varint(data, body + 1, pos, 64)
             deltas.append(delta)
             if shift_ms:
                 head = bytearray(data[body : body + 1])

@@ -4,31 +4,12 @@ A produced batch gets its offsets, leader epoch, timestamps and codec here. `pro
 is no I/O, and no input raises: the result is `Validated` or `Rejected`. The fast path `single_record` must agree with
 it.
 
-Kafka decodes every record of every batch. In Python that takes 0.7 us a record, more than everything else that a
-Produce costs. So this module checks less:
+Every field of every record is checked, so a compressed batch is decompressed whole. A wrong greatest timestamp in the
+header is corrected.
 
-* Always: the whole header, the CRC, the counts, and the batch's own time range (base and maximum
-  timestamp) against the bounds. About 3 us, plus 50 us a MiB for the CRC.
-* Always: a *probe* of the first records. At most 16 KiB are decompressed, and the length fields of the first
-  `PROBE_RECORDS` records are walked. If that reaches the batch's end, count and size must agree. 1 to 5 us without
-  compression. With it, what the codec's first block costs: 2 to 20 us, and up to 80 us for the 128 KiB blocks of zstd.
-* A batch of up to `FULL_SCAN_RECORDS` records that fits in the probe: every field of every record, as Kafka does.
-* One batch in 32, picked by its CRC: all of it decompressed and every record length followed (0.15 us a
-  record). That finds a client whose lengths or compression are broken, and nothing inside a record.
-* Every field of every record, in any batch, when a rule needs it: a compacted topic (null keys); a time
-  range that is out of bounds or contradicts itself (then `record_errors` names the records, and a wrong
-  maximum is put right).
-* Everything decompressed, and every length followed, when the topic asks for another codec, or limits what a
-  record may take when decompressed (`max.decompressed.message.bytes`).
-
-With `proto.kafka.records` compiled by mypyc a scan costs 0.02 us a record, and FULL_SCAN_RECORDS is large.
-
-What can slip through, compared with Kafka: in a batch that is not scanned, whatever its producer has covered with
-a valid CRC. A malformed record stops consumers, an offset delta beyond the batch makes them skip records, and
-retention and the time index believe a maximum timestamp that is too low. What is stricter than Kafka: a cut-off
-batch after the first, offset deltas of a scanned batch that do not count 0, 1, 2, a delete horizon, a transactional
-batch without producer id, and a batch that would inflate beyond 64 MiB are refused. What Kafka answers with
-UNKNOWN_SERVER_ERROR (an unknown codec, a records area that does not decompress) has a real error here.
+Stricter than Kafka: a cut-off batch after the first, offset deltas that do not count 0, 1, 2, a delete horizon, a
+transactional batch without producer id, and a batch that would inflate beyond 64 MiB are refused. What Kafka answers
+with UNKNOWN_SERVER_ERROR (an unknown codec, a records area that does not decompress) has a real error here.
 
 Source: KIP-98, KIP-467 (record errors), KIP-937 (timestamp bounds); LogValidator,
 UnifiedLog.analyzeAndValidateRecords, ProduceRequest.validateRecords of Kafka 4.3, whose answers
@@ -46,12 +27,10 @@ from odradek.proto.kafka.compression import (
     GZIP,
     LZ4,
     NONE,
-    SNAPPY,
     ZSTD,
     CompressionError,
     DecompressionLimitError,
     compressed_pieces,
-    decompress_prefix,
     decompress_steps,
 )
 from odradek.proto.kafka.errors import ErrorCode
@@ -77,34 +56,17 @@ from odradek.proto.kafka.record_batch import (
     rewrite_times,
     stamp,
 )
-from odradek.proto.kafka.records import (
-    COMPILED,
-    RecordError,
-    Scan,
-    read_runs,
-    read_varint,
-    scan_records,
-    scan_steps,
-    skip_records,
-    skip_steps,
-)
+from odradek.proto.kafka.records import SCAN_RECORDS, RecordError, Scan, read_runs, scan_steps
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log_config import LogConfig
 
-FULL_SCAN_RECORDS: Final = 4096 if COMPILED else 4
-"""Batches of up to this many records have every field checked, if they also fit in PROBE_BYTES."""
-PROBE_RECORDS: Final = 32
-PROBE_BYTES: Final = 16 * 1024
-AUDIT_MASK: Final = 31
-"""A batch whose CRC has these bits clear has all its record lengths checked, which samples one batch in 32."""
 MAX_DECOMPRESSED_BYTES: Final = DEFAULT_DECOMPRESSION_LIMIT
 MAX_SCANNED_RECORDS: Final = 1_000_000
-"""The most records in a compressed batch that must be scanned. It bounds the work of a decompression bomb."""
+"""The most records in a compressed batch. It bounds the work of a decompression bomb."""
 _MAX_LENGTH_SIZE: Final = 5
 LARGE_BYTES: Final = 1280 * 1024
 """A batch larger than this is validated and written in pieces, so that it does not block the event loop."""
-_LONG_SCAN_BYTES: Final = 32 * 1024
-_LONG_SNAPPY_BYTES: Final = 256 * 1024
+_LONG_COMPRESSION_BYTES: Final = 32 * 1024
 MAX_RECORD_ERRORS: Final = 1000
 """Record errors reported for one batch; the batch is refused whole in any case."""
 
@@ -181,22 +143,16 @@ def validate(
     return finish(validate_steps(records, config, next_offset, leader_epoch, now_ms, produce_version))
 
 
-def takes_long(records: Buffer, config: LogConfig, now_ms: int) -> bool:
+def takes_long(records: Buffer, config: LogConfig) -> bool:
     """Whether validating and writing this batch may block the event loop for more than a few milliseconds."""
     size = len(records)
     if not HEADER_SIZE <= size <= LARGE_BYTES:
         return size > LARGE_BYTES
     header = parse_header(records)
-    codec = header.attributes & CODEC_MASK
-    if codec == NONE and size <= _LONG_SCAN_BYTES:
-        return False
     return (
-        not header.crc & AUDIT_MASK
-        or (codec == SNAPPY and size > _LONG_SNAPPY_BYTES)  # the probe decompresses a whole block
-        or (codec != NONE and config.max_decompressed_message_bytes < MAX_DECOMPRESSED_BYTES)
-        or (config.compression_type != "producer" and _target_codec(config) != codec)
-        or config.is_compacted
-        or _times_need_scan(header, config, now_ms)
+        header.attributes & CODEC_MASK != NONE  # a few bytes may decompress to many
+        or header.record_count > SCAN_RECORDS
+        or (size > _LONG_COMPRESSION_BYTES and config.compression_type not in ("producer", "uncompressed"))
     )
 
 
@@ -358,28 +314,21 @@ def _append(
     leader_epoch: int,
     now_ms: int,
 ) -> Steps[Validated | Rejected]:
-    """Check the records as needed, assign offsets and timestamps, and recompress if `compression.type` requires it."""
+    """Check the records, assign offsets and timestamps, and recompress if `compression.type` requires it."""
     codec = header.attributes & CODEC_MASK
     target = codec if config.compression_type == "producer" else _target_codec(config)
     append_time = config.message_timestamp_type == "LogAppendTime"
-    compacted = config.is_compacted
-    must_scan = compacted or (not append_time and _times_need_scan(header, config, now_ms))
-    area = (records if type(records) is memoryview else memoryview(records))[HEADER_SIZE:]
+    data: Buffer | None = memoryview(records)[HEADER_SIZE:]
     most = config.max_decompressed_message_bytes
-    if (
-        codec != NONE
-        and most < MAX_DECOMPRESSED_BYTES
-        and (yield from _has_larger_record(area, header, most))
-    ):
+    if codec != NONE:
+        data = yield from _decompress(records, header, most)
+    scan = None if data is None else (yield from scan_steps(data, header.record_count))
+    if data is None or scan is None or (codec != NONE and scan.largest_record_bytes > most):
         return _invalid(f"A record is larger than max.decompressed.message.bytes allows, which is {most}")
-    data, scan = yield from _inspect(area, header, must_scan, must_inflate=target != codec)
-    max_timestamp = header.max_timestamp
-    if scan is not None:
-        rejected = yield from _check_scan(data, header, scan, config, now_ms)
-        if rejected is not None:
-            return rejected
-        newest = header.base_timestamp + scan.max_timestamp_delta
-        max_timestamp = newest if newest > NO_TIMESTAMP else NO_TIMESTAMP
+    rejected = yield from _check_scan(data, header, scan, config, now_ms)
+    if rejected is not None:
+        return rejected
+    max_timestamp = max(header.base_timestamp + scan.max_timestamp_delta, NO_TIMESTAMP)
     attributes = header.attributes & ~LOG_APPEND_TIME
     if append_time:
         attributes |= LOG_APPEND_TIME
@@ -418,74 +367,22 @@ def _append(
     )
 
 
-def _has_larger_record(area: memoryview, header: BatchHeader, most: int) -> Steps[bool]:
-    """Whether a record of the compressed batch has more than `most` bytes. Raises CompressionError, RecordError."""
-    room = header.record_count * (most + _MAX_LENGTH_SIZE)
+def _decompress(records: Buffer, header: BatchHeader, record_bytes_max: int) -> Steps[bytes | None]:
+    """Decompress a batch's records. None if they are more than its count of the largest records would take."""
+    count = header.record_count
+    if count > MAX_SCANNED_RECORDS:
+        raise DecompressionLimitError(f"{count} records in one batch, {MAX_SCANNED_RECORDS} are allowed")
+    room = min(count * (record_bytes_max + _MAX_LENGTH_SIZE), MAX_DECOMPRESSED_BYTES)
     try:
-        data = yield from decompress_steps(
-            header.attributes & CODEC_MASK, area, min(room, MAX_DECOMPRESSED_BYTES)
-        )
+        return (yield from decompress_steps(header.codec, memoryview(records)[HEADER_SIZE:], room))
     except DecompressionLimitError:
         if room < MAX_DECOMPRESSED_BYTES:
-            return True
+            return None
         raise
-    pos, end, length = 0, len(data), 0
-    while end - pos > most and 0 <= length <= most:
-        length, pos = read_varint(data, pos, end)
-        pos += length
-        yield
-    return length > most
-
-
-def _inspect(
-    area: memoryview, header: BatchHeader, must_scan: bool, must_inflate: bool
-) -> Steps[tuple[bytes, Scan | None]]:
-    """Check a batch's first records, or all. Returns the uncompressed bytes read, and the result of any full scan.
-
-    Raises CompressionError, RecordError, and DecompressionLimitError for a batch that inflates beyond the limit.
-    """
-    codec = header.attributes & CODEC_MASK
-    count = header.record_count
-    if not must_scan and not must_inflate and header.crc & AUDIT_MASK:
-        if codec == NONE:
-            return _probe(area[:PROBE_BYTES].tobytes(), count, len(area))
-        head = yield from decompress_prefix(codec, area, PROBE_BYTES + 1, MAX_DECOMPRESSED_BYTES)
-        return _probe(head, count, len(head) if len(head) <= PROBE_BYTES else MAX_DECOMPRESSED_BYTES)
-    data = yield from decompress_steps(codec, area, len(area) if codec == NONE else MAX_DECOMPRESSED_BYTES)
-    if must_scan or count <= FULL_SCAN_RECORDS:
-        if count > MAX_SCANNED_RECORDS and codec != NONE:
-            raise DecompressionLimitError(f"{count} records in one batch, {MAX_SCANNED_RECORDS} are allowed")
-        return data, (yield from scan_steps(data, count))
-    yield from skip_steps(data, count)
-    return data, None
-
-
-def _probe(head: bytes, count: int, size: int) -> tuple[bytes, Scan | None]:
-    """Check the first records in `head`, the uncompressed start of a batch's records of at most `size` bytes."""
-    if count <= FULL_SCAN_RECORDS and len(head) == size:
-        return head, scan_records(head, count)
-    pos = skip_records(head, count, size, PROBE_RECORDS)
-    # With only the beginning at hand, all that can be checked is that the records do not end inside it.
-    if 0 <= pos < len(head) or (pos >= 0 and len(head) == size and pos != size):
-        raise RecordError(f"bytes after the last of {count} records, at {pos}")
-    return head, None
-
-
-def _times_need_scan(header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
-    """Whether the header's timestamps are out of bounds or contradict each other, so each record must be checked."""
-    base = header.base_timestamp
-    most = header.max_timestamp
-    return (
-        most < base
-        or most > now_ms + config.message_timestamp_after_max_ms
-        or (base < now_ms - config.message_timestamp_before_max_ms and base != NO_TIMESTAMP)
-        or (most != base and header.record_count == 1)
-        or header.attributes & LOG_APPEND_TIME != 0
-    )
 
 
 def _check_scan(
-    data: bytes, header: BatchHeader, scan: Scan, config: LogConfig, now_ms: int
+    data: Buffer, header: BatchHeader, scan: Scan, config: LogConfig, now_ms: int
 ) -> Steps[Rejected | None]:
     """Reject a batch whose scan found an invalid record. The records are decoded only to name the invalid ones."""
     if not scan.is_sequential:

@@ -20,7 +20,7 @@ from odradek.proto.kafka.record_batch import (
     OFFSET_OF_ATTRIBUTES,
     BatchHeader,
 )
-from odradek.proto.kafka.records import RecordError, scan_records
+from odradek.proto.kafka.records import RecordError, scan_run
 from odradek.storage.log_config import LogConfig
 from odradek.storage.validation.batch_validator import Validated
 
@@ -84,6 +84,6 @@ def _is_one_record(data: bytes, needs_key: bool) -> bool:
             value += data[at] * 128 - 128
         if not value & 1 and at + (value >> 1) + 1 == last and not data[last]:
             return True
-        return scan_records(data[start:], 1).is_sequential  # it has headers or a null value
+        return scan_run(data, start, 0, 1)[-1] == len(data)  # it has headers or a null value
     except (IndexError, RecordError):
         return False

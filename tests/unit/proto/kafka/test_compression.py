@@ -8,7 +8,6 @@ import lz4.frame
 import pytest
 import zstandard
 
-from odradek.common.slices import finish
 from odradek.proto.kafka.compression import (
     GZIP,
     LZ4,
@@ -19,7 +18,6 @@ from odradek.proto.kafka.compression import (
     DecompressionLimitError,
     compress,
     decompress,
-    decompress_prefix,
 )
 
 CODECS = [NONE, GZIP, SNAPPY, LZ4, ZSTD]
@@ -41,14 +39,6 @@ def test_round_trip(codec, data, wrap):
 def test_one_byte_more_than_the_limit_is_refused(codec):
     with pytest.raises(DecompressionLimitError):
         decompress(codec, compress(codec, TEXT), len(TEXT) - 1)
-
-
-@pytest.mark.parametrize("codec", CODECS)
-@pytest.mark.parametrize("size", [1, 1000, len(TEXT), len(TEXT) + 1])
-def test_prefix_is_what_the_whole_begins_with(codec, size):
-    prefix = finish(decompress_prefix(codec, compress(codec, TEXT), size, len(TEXT)))
-    assert TEXT.startswith(prefix)
-    assert len(prefix) >= min(size, len(TEXT))
 
 
 @pytest.mark.parametrize("level", [1, 9])

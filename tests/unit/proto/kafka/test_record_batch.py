@@ -18,7 +18,7 @@ from odradek.proto.kafka.record_batch import (
     new_batch_steps,
     parse_header,
 )
-from odradek.proto.kafka.records import RecordError, read_records, scan_records, skip_records
+from odradek.proto.kafka.records import RecordError, read_records, scan_steps
 
 NOW = 1_700_000_000_000
 RECORDS = [
@@ -192,28 +192,7 @@ def test_reader_and_scan_agree_on_damage(area, count):
     with pytest.raises(RecordError):
         read_records(area, count, 0, 0)
     with pytest.raises(RecordError):
-        scan_records(area, count)
-
-
-def test_scan_sees_what_validation_asks():
-    scan = scan_records(AREA, 3)
-    assert scan == (-5, 300, True, True)
-    assert scan_records(bytes(build_batch([Record(0, NOW, b"", b"")])[61:]), 1) == (0, 0, True, False)
-    gap = bytes(build_batch([Record(0, NOW, b"k", b""), Record(5, NOW, b"k", b"")])[61:])
-    assert not scan_records(gap, 2).is_sequential
-
-
-def test_skip_records_follows_lengths_within_its_window():
-    area = bytes(build_batch([Record(i, NOW, None, bytes(i)) for i in range(200)])[61:])
-    assert skip_records(area, 200, len(area), 1000) == len(area)
-    assert skip_records(area, 200, len(area), 10) == -1
-    for window in range(300):
-        assert skip_records(area[:window], 200, len(area), 1000) == -1
-    with pytest.raises(RecordError):
-        skip_records(area, 201, len(area), 1000)
-    with pytest.raises(RecordError):
-        skip_records(area, 5000, len(area), 10)
-    assert skip_records(area, 199, len(area), 1000) < len(area)
+        finish(scan_steps(area, count))
 
 
 def test_header_keys_that_are_not_utf8_are_written_as_they_were_read():

@@ -1,7 +1,8 @@
-"""The records area of a batch: varints, records, walks of three depths, and what is not one."""
+"""The records area of a batch: varints, records, and what is not one."""
 
 import pytest
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.records import (
     Record,
     RecordError,
@@ -9,8 +10,7 @@ from odradek.proto.kafka.records import (
     encode_records,
     read_records,
     read_varint,
-    scan_records,
-    skip_records,
+    scan_steps,
 )
 
 RECORDS = [
@@ -19,6 +19,10 @@ RECORDS = [
     Record(12, 990, b"", None),
 ]
 AREA = bytes(encode_records(RECORDS, 10, 1000))
+
+
+def scan_records(data, count):
+    return finish(scan_steps(data, count))
 
 
 @pytest.mark.parametrize("value", [2**31 - 1, -(2**31), 2**63 - 1, -(2**63)])
@@ -45,15 +49,9 @@ def test_what_was_written_is_read():
 
 
 def test_a_scan_finds_the_bounds_of_time_and_the_null_keys():
-    scan = scan_records(AREA, 3)
-    assert (scan.min_timestamp_delta, scan.max_timestamp_delta, scan.is_sequential) == (-10, 7, True)
+    assert scan_records(AREA, 3) == (-10, 7, True, True, 307)
+    assert scan_records(encode_records(RECORDS[:1], 10, 1000), 1) == (0, 0, True, False, 12)
     assert not scan_records(bytes(encode_records([RECORDS[0], RECORDS[2]], 10, 1000)), 2).is_sequential
-
-
-def test_skipping_follows_lengths_as_far_as_asked():
-    assert skip_records(AREA, 3, len(AREA), 10) == len(AREA)
-    assert skip_records(AREA, 3, len(AREA), 2) == -1
-    assert skip_records(AREA[:20], 3, len(AREA), 10) == -1
 
 
 @pytest.mark.parametrize("count", [2, 4])

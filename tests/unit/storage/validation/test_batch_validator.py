@@ -64,15 +64,6 @@ def with_area(count, codec, area):
     return rb.assemble(header._replace(attributes=codec), area)
 
 
-def audited(make):
-    """The first of the batches made from 0, 1, 2, ... that the validator picks for a closer look."""
-    return next(b for b in map(make, range(10_000)) if not parse_header(b).crc & batch_validator.AUDIT_MASK)
-
-
-def not_audited(make):
-    return next(b for b in map(make, range(10_000)) if parse_header(b).crc & batch_validator.AUDIT_MASK)
-
-
 # ---- accepted
 
 
@@ -310,7 +301,7 @@ def test_a_maximum_that_cannot_be_true_is_put_right_in_a_large_batch():
 
 
 def test_the_maximum_of_one_large_record_is_put_right():
-    batch = build_batch([Record(0, TIME, None, bytes(2 * batch_validator.PROBE_BYTES))])
+    batch = build_batch([Record(0, TIME, None, bytes(32_000))])
     assert accept(edited(batch, 35, ">q", TIME + 7)).max_timestamp == TIME
 
 
@@ -383,33 +374,22 @@ BIG = 2000
 BIG_AREA = bytes(encode_records([Record(i, TIME, b"key", bytes(100)) for i in range(BIG)], 0, TIME))
 
 
-def _salted(area, codec):
-    header = parse_header(build_batch(records(BIG)))._replace(attributes=codec)
-    compressed = compress(codec, area)
-    return lambda salt: rb.assemble(header._replace(max_timestamp=TIME + BIG + salt), compressed)
-
-
 @pytest.mark.parametrize("codec", CODECS)
-def test_damage_at_the_beginning_of_a_large_batch_is_always_found(codec):
-    damaged = BIG_AREA[:200] + b"\xff" * 30 + BIG_AREA[230:]
-    assert reject(not_audited(_salted(damaged, codec))).error == ErrorCode.INVALID_RECORD
+def test_every_field_of_every_record_of_a_large_batch_is_checked(codec):
+    accept(with_area(BIG, codec, compress(codec, BIG_AREA)))
+    key_length = BIG_AREA.rindex(b"\x06key")
+    for at, byte in ((key_length, 8), (key_length - 1, 0x7F), (len(BIG_AREA) - 1, 2)):  # key, offset, headers
+        damaged = BIG_AREA[:at] + bytes([byte]) + BIG_AREA[at + 1 :]
+        assert reject(with_area(BIG, codec, compress(codec, damaged))).error == ErrorCode.INVALID_RECORD
+    for claimed in (BIG - 1, BIG + 1):
+        assert reject(with_area(claimed, codec, compress(codec, BIG_AREA))).error == ErrorCode.INVALID_RECORD
 
 
-@pytest.mark.parametrize("codec", CODECS)
-def test_damage_behind_the_probe_is_found_by_the_audit_and_by_every_rule_that_reads_on(codec):
-    damaged = BIG_AREA[:100_000] + b"\xff" * 300 + BIG_AREA[100_300:]
-    assert reject(audited(_salted(damaged, codec))).error == ErrorCode.INVALID_RECORD
-    unseen = not_audited(_salted(damaged, codec))
-    assert reject(unseen, COMPACTED).error == ErrorCode.INVALID_RECORD
-    other = "gzip" if codec != 1 else "lz4"
-    assert reject(unseen, LogConfig(compression_type=other)).error == ErrorCode.INVALID_RECORD
-
-
-@pytest.mark.parametrize("codec", CODECS)
-def test_a_wrong_count_of_a_large_batch_is_found_when_its_end_is_in_sight(codec):
-    area = bytes(encode_records(records(20), 0, TIME))
-    for claimed in (19, 21):
-        assert reject(with_area(claimed, codec, compress(codec, area))).error == ErrorCode.INVALID_RECORD
+def test_a_greatest_timestamp_that_the_header_understates_is_corrected():
+    batch = build_batch(records(50))
+    header = parse_header(batch)
+    understated = rb.assemble(header._replace(max_timestamp=header.base_timestamp), batch[rb.HEADER_SIZE :])
+    assert accept(understated).header.max_timestamp == header.max_timestamp > header.base_timestamp
 
 
 def test_a_count_that_cannot_fit_is_always_found():
@@ -474,8 +454,8 @@ def test_follower_refuses_damage():
 
 @pytest.mark.parametrize("codec", range(5))
 def test_a_long_scan_has_steps_and_sees_the_last_record(codec):
-    entries = [(TIME, b"k", bytes(300), ())] * 2999 + [(TIME, None, b"", ())]
+    entries = [(TIME, b"k", bytes(30), ())] * 19_999 + [(TIME, None, b"", ())]
     batch, config = build_new_batch(entries, codec=codec), LogConfig(cleanup_policy=frozenset({"compact"}))
-    assert batch_validator.takes_long(batch, config, TIME)
+    assert batch_validator.takes_long(batch, config)
     assert len(list(batch_validator.validate_steps(batch, config, 0, 0, TIME, 9))) >= 26
-    assert [fault.batch_index for fault in validate(batch, config, 0, 0, TIME).record_errors] == [2999]
+    assert [fault.batch_index for fault in validate(batch, config, 0, 0, TIME).record_errors] == [19_999]

@@ -1,0 +1,80 @@
+/* The module odradek.common._native, and the helpers that native.h declares. */
+
+#include "native.h"
+
+PyObject *imported(PyObject **cache, const char *module, const char *name) {
+    if (!*cache) {
+        PyObject *found = PyImport_ImportModule(module);
+        if (found) *cache = PyObject_GetAttrString(found, name);
+        Py_XDECREF(found);
+    }
+    return *cache;
+}
+
+bool open_cursor(Cursor *in, const Py_buffer *buffer, Py_ssize_t pos) {
+    if (pos < 0 || pos > buffer->len) {
+        PyErr_Format(PyExc_ValueError, "position %zd is outside of %zd bytes", pos, buffer->len);
+        return false;
+    }
+    *in = (Cursor){(const uint8_t *)buffer->buf + pos, (const uint8_t *)buffer->buf + buffer->len};
+    return true;
+}
+
+void put(Output *out, const void *data, Py_ssize_t size) {
+    if (size <= 0 || out->failed) return;
+    if (size > out->capacity - out->size) {
+        bool fits = size < PY_SSIZE_T_MAX / 4 - out->size;
+        Py_ssize_t capacity = fits ? 2 * out->size + size + 256 : 0;
+        uint8_t *grown = fits ? PyMem_Realloc(out->data, capacity) : NULL;
+        out->failed = !grown;
+        if (!grown) return;
+        out->data = grown;
+        out->capacity = capacity;
+    }
+    memcpy(out->data + out->size, data, size);
+    out->size += size;
+}
+
+static int encode_unsigned(uint8_t encoded[10], uint64_t value) {
+    int size = 0;
+    for (; value > 0x7f; value >>= 7) encoded[size++] = (uint8_t)(value | 0x80);
+    encoded[size] = (uint8_t)value;
+    return size + 1;
+}
+
+void put_unsigned(Output *out, uint64_t value) {
+    uint8_t encoded[10];
+    put(out, encoded, encode_unsigned(encoded, value));
+}
+
+void put_zigzag(Output *out, int64_t value) {
+    put_unsigned(out, ((uint64_t)value << 1) ^ (value < 0 ? UINT64_MAX : 0));
+}
+
+void insert_unsigned(Output *out, Py_ssize_t start, uint64_t value) {
+    uint8_t encoded[10];
+    int size = encode_unsigned(encoded, value);
+    Py_ssize_t moved = out->size - start;
+    put(out, encoded, size);
+    if (out->failed) return;
+    memmove(out->data + start + size, out->data + start, moved);
+    memcpy(out->data + start, encoded, size);
+}
+
+PyObject *finish_output(Output *out) {
+    if (out->failed && !PyErr_Occurred()) PyErr_NoMemory();
+    PyObject *bytes = PyErr_Occurred() ? NULL : PyBytes_FromStringAndSize((char *)out->data, out->size);
+    PyMem_Free(out->data);
+    *out = (Output){0};
+    return bytes;
+}
+
+static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "_native", .m_size = -1};
+
+PyMODINIT_FUNC PyInit__native(void) {
+    PyObject *module = PyModule_Create(&definition);
+    bool failed = !module || PyModule_AddStringConstant(module, "SOURCES", SOURCES) < 0;
+    failed = failed || add_records(module) < 0;
+    if (failed) Py_CLEAR(module);
+    return module;
+}
