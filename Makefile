@@ -41,7 +41,8 @@ sim: $(VENV)/.installed-test ## simulate whole clusters in virtual time: SEEDS=1
 mutants: $(VENV)/.installed-test ## simulate nodes with planted faults: the simulation must find each (ARGS="--only NAME")
 	$(PY) -m tests.sim.mutants $(ARGS)
 
-fuzz: $(VENV)/.installed-test ## send millions of malformed frames to the codecs and to whole nodes (ARGS="node --runs 5000 --seed 2")
+fuzz: $(VENV)/.installed-test ## send millions of malformed frames to the C part, the codecs and whole nodes (ARGS="node --runs 5000 --seed 2")
+	$(if $(ARGS),,$(PY) -m pytest -q -rs -m long tests/fuzz)
 	$(PY) -m tests.fuzz $(ARGS)
 
 # Long enough for 30 faults, 8 power cuts (2 on all nodes) and 200,000 records, also with six nodes on two slow cores.

@@ -21,7 +21,9 @@ def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--hypothesis-profile") != "random":
         # Hypothesis also draws constants from the modules that are imported, and those depend on the tests before.
         providers.is_local_module_file = lambda _: False
-    config.addinivalue_line("markers", "long: too slow for make test (make sim, test-clients or jepsen)")
+    config.addinivalue_line(
+        "markers", "long: too slow for make test (make sim, fuzz, test-clients or jepsen)"
+    )
 
 
 @pytest.hookimpl(tryfirst=True)

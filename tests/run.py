@@ -4,7 +4,8 @@
   tests/compat/conftest).
 * Tests with sockets and timers in their own process are divided between the processors. tests/jepsen follows them,
   because both remove what killed runs of jepsen-lite left on the machine.
-* Tests that only compute have a low priority: they use the processors while the others wait.
+* Tests that only compute have a low priority: they use the processors while the others wait. Then the
+  tests of the paths that have C run again, with its twins in Python.
 
 tests/support/make_targets names the make target that runs a marked test.
 
@@ -31,6 +32,14 @@ REAL_PROCESSES = ["tests/compat", "tests/docs", "tests/languages"]
 #: The longest tests first: the end of this part is then made of short ones.
 COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios"]
 JEPSEN = ["tests/jepsen"]
+WITH_TWINS = [
+    "tests/unit/proto/kafka/test_records.py",
+    "tests/unit/proto/kafka/test_record_batch.py",
+    "tests/unit/storage/validation",
+    "tests/unit/storage/compaction",
+    "tests/unit/node/gateway/test_publish.py",
+    "tests/unit/node/api/kafka/handlers/test_produce.py",
+]
 IN_MAKE_CHECK = ["tests/arch"]
 ALL_OTHERS = ["tests", *(f"--ignore={one}" for one in REAL_PROCESSES + COMPUTING + JEPSEN + IN_MAKE_CHECK)]
 BY_FILE = ["-n", "2", "--dist", "loadfile", "--no-loadscope-reorder"]
@@ -44,6 +53,7 @@ class Part(NamedTuple):
     arguments: list[str]
     first_slice: int = 0
     niceness: int = 0
+    environment: dict[str, str] = {}
 
 
 class Outcome(NamedTuple):
@@ -57,8 +67,11 @@ class Outcome(NamedTuple):
 LANES = [
     [Part("real processes", [*BY_FILE, *REAL_PROCESSES])],
     [Part("in process", [*BY_TEST, *ALL_OTHERS], first_slice=2), Part("jepsen", JEPSEN)],
-    # The timeout includes the time in which a test waits for a processor.
-    [Part("computing", [*BY_TEST, "--timeout=900", *COMPUTING], first_slice=9, niceness=10)],
+    [
+        # The timeout includes the time in which a test waits for a processor.
+        Part("computing", [*BY_TEST, "--timeout=900", *COMPUTING], first_slice=9, niceness=10),
+        Part("pure Python", WITH_TWINS, environment={"ODRADEK_PURE_PYTHON": "1"}),
+    ],
 ]
 
 
@@ -66,7 +79,7 @@ def run_part(part: Part, arguments: Sequence[str]) -> Outcome:
     """Print each line of pytest behind the name of the part."""
     command = ["nice", "-n", str(part.niceness), sys.executable, "-m", "pytest", "-q"]
     command += ["-m", "not clients and not long", *part.arguments, *arguments]
-    environment = os.environ | {"TESTS_FIRST_PORT_SLICE": str(part.first_slice)}
+    environment = os.environ | part.environment | {"TESTS_FIRST_PORT_SLICE": str(part.first_slice)}
     began, failures = time.monotonic(), []
     with subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE) as process:
         for line in process.stdout:

@@ -8,6 +8,7 @@ TARGETS = {
         "compat": "test-clients",
         "apis": "test-clients",
         "jepsen": "jepsen",
+        "fuzz": "fuzz",
     },
     "clients": {"compat": "test-clients", "languages": "test-languages"},
 }
