@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from odradek.client.records import Header
@@ -22,6 +23,14 @@ class BatchIdentity(NamedTuple):
     producer_id: int
     producer_epoch: int
     is_transactional: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class EntryList:
+    """The records of one `send_many`, and the size of each."""
+
+    entries: list[Entry]
+    sizes: list[int]
 
 
 ANONYMOUS: Final = BatchIdentity(-1, -1)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from grpc.aio import AioRpcError
 
-    from odradek.client.records import ConsumerRecord, TopicPartition
+    from odradek.client.records import ConsumerRecord, RecordMetadata, TopicPartition
     from odradek.v1.error_pb2 import Error
 
 _DETAILS_KEY: Final = "grpc-status-details-bin"
@@ -152,6 +152,22 @@ class CommitFailedError(OdradekError):
             first, f"offsets were not committed for {listed}", code_of(first), first in _REBALANCING
         )
         self.failed = dict(failed)
+
+
+class SendFailedError(OdradekError):
+    """Some or all records of a `send_many` failed. `reason` and `__cause__` are those of the first.
+
+    By index in the list, `failed` has the error of each such record, and `written` says where the others are.
+    """
+
+    def __init__(self, failed: Mapping[int, BaseException], written: Mapping[int, RecordMetadata]) -> None:
+        self.failed = dict(sorted(failed.items()))
+        self.written = dict(written)
+        index, first = next(iter(self.failed.items()))
+        like = first if isinstance(first, OdradekError) else OdradekError("CLIENT_ERROR", repr(first))
+        counts = f"{len(failed)} of {len(failed) + len(written)} records failed"
+        super().__init__(like.reason, f"{counts}, first record {index}: {like.message}", like.code)
+        self.__cause__ = first
 
 
 class DeserializationError(OdradekError):

@@ -1,4 +1,4 @@
-"""Checks and serializes the arguments of `send`, before a record joins a batch.
+"""Checks and serializes the arguments of `send` and `send_many`, before a record joins a batch.
 
 Invariant: a record that passes can be encoded. A wrong argument would otherwise fail the other records of its batch.
 """
@@ -6,16 +6,19 @@ Invariant: a record that passes can be encoded. A wrong argument would otherwise
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from itertools import repeat
 from time import time
 from typing import Any, Final, TypeAlias
 
-from odradek.client.encoding import Entry, size_of
+from odradek.client.encoding import RECORD_OVERHEAD, Entry, EntryList, size_of
 from odradek.client.errors import RecordTooLargeError
 from odradek.client.records import Headers, check_int
 from odradek.client.serializers import converter_of, serialized
 
 Checked: TypeAlias = tuple[str, int | None, Entry, int]
 """A validated record: its topic, partition, content, and size in bytes."""
+CheckedList: TypeAlias = tuple[str, int | None, EntryList, int]
+"""The same for a list of records."""
 
 _TIMESTAMP_MAX: Final = (1 << 62) - 1
 """The largest timestamp, chosen so that the delta between any two fits the 64 bits of the batch format."""
@@ -23,7 +26,7 @@ _HEADERS_ARE_PAIRS: Final = 'headers must be a list of pairs, such as [("currenc
 
 
 class RecordChecker:
-    """Validates and serializes one record for `send`. It is immutable, so any thread can use it."""
+    """Validates and serializes records for the producer. It is immutable, so any thread can use it."""
 
     def __init__(self, settings: Mapping[str, Any], max_bytes: int) -> None:
         self._of_key = converter_of(settings, "key_serializer")
@@ -59,6 +62,57 @@ class RecordChecker:
             text = f"the record has {size} bytes, and max_buffered_bytes is {self._max_bytes}"
             raise RecordTooLargeError("MESSAGE_TOO_LARGE", text, 10)
         return topic, partition, (timestamp_ms, key, value, headers), size
+
+    def check_many(
+        self,
+        topic: str,
+        values: Iterable[Any],
+        keys: Iterable[Any] | None,
+        headers: Iterable[Headers] | None,
+        partition: int | None,
+        timestamps_ms: Iterable[int | None] | None,
+    ) -> CheckedList:
+        """Return a list of records ready for batches. Raises the errors of `check`, with a note of the index."""
+        _check_text("topic", topic)
+        if partition is not None:
+            partition = check_int("partition", partition, 0)
+        values = _listed("values", values)
+        keys = _beside(values, "keys", keys)
+        has_extras = headers is not None or timestamps_ms is not None or self._of_key or self._of_value
+        if not has_extras and {*map(type, values), *map(type, keys)} <= {bytes, type(None)}:
+            # Plain bytes need no call for each record, which would cost more than the rest of sending it.
+            sizes = [
+                RECORD_OVERHEAD + len(key or b"") + len(value or b"")
+                for key, value in zip(keys, values, strict=True)
+            ]
+            if max(sizes, default=0) <= self._max_bytes:
+                entries: list[Entry] = list(zip(repeat(int(time() * 1000)), keys, values, repeat(())))
+                return topic, partition, EntryList(entries, sizes), sum(sizes)
+        extras = _beside(values, "headers", headers), _beside(values, "timestamps_ms", timestamps_ms)
+        listed = EntryList([], [])
+        for value, key, pairs, timestamp_ms in zip(values, keys, *extras, strict=True):
+            try:
+                _, _, entry, size = self.check(topic, value, key, pairs, None, timestamp_ms)
+            except Exception as error:
+                error.add_note(f"this is record {len(listed.sizes)} of the list, and none of them was sent")
+                raise
+            listed.entries.append(entry)
+            listed.sizes.append(size)
+        return topic, partition, listed, sum(listed.sizes)
+
+
+def _listed(name: str, items: object) -> list[Any]:
+    if isinstance(items, Mapping | str | bytes | bytearray | memoryview) or not isinstance(items, Iterable):
+        raise TypeError(f"{name} must be a list with an item for each record, not {type(items).__name__}")
+    return list(items)
+
+
+def _beside(values: list[Any], name: str, items: object) -> list[Any]:
+    """Return `items` as a list that is as long as `values`. None stands for a list of None."""
+    listed = [None] * len(values) if items is None else _listed(name, items)
+    if len(listed) != len(values):
+        raise ValueError(f"{name} has {len(listed)} items, and values has {len(values)}")
+    return listed
 
 
 def _check_text(name: str, text: object) -> None:

@@ -14,7 +14,7 @@ PUBLIC = {
         CommitUnknownError Consumer ConsumerRecord DeliveryTimeoutError DeserializationError FencedError
         GroupNotEmptyError InvalidRecordError InvalidRequestError NodeUnavailableError NotControllerError
         NotEnoughReplicasError OdradekError OffsetOutOfRangeError OutputRecord Position Producer
-        RecordMetadata RecordTooLargeError Security SequenceError TopicExistsError TopicPartition
+        RecordMetadata RecordTooLargeError Security SendFailedError SequenceError TopicExistsError TopicPartition
         TransactionAbortedError UnknownGroupError UnknownTopicError json_deserializer json_serializer
     """,
     "odradek.client.sync": "Admin Consumer Producer",

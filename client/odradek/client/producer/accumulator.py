@@ -10,21 +10,25 @@ In a transaction the first record that fails also fails all others, and a partit
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from random import Random
 from typing import Final, NamedTuple
 
-from odradek.client.encoding import BATCH_OVERHEAD, BatchIdentity, Entry
+from odradek.client.encoding import BATCH_OVERHEAD, BatchIdentity, Entry, EntryList
 from odradek.client.errors import (
     DeliveryTimeoutError,
     OdradekError,
     TransactionAbortedError,
     UnknownTopicError,
 )
-from odradek.client.producer.batches import PartitionQueue, ProducerBatch, Promise
+from odradek.client.producer.batches import PartitionQueue, ProducerBatch
 from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.producer.outcomes import BatchAction, batch_outcome, is_worth_splitting
+from odradek.client.producer.promises import ListPart, Promise
 from odradek.client.records import check_int
 from odradek.proto.kafka.partitioner import Partitioner
 
@@ -52,10 +56,10 @@ class BatchLimits:
 
 
 class WaitingRecord(NamedTuple):
-    """A record that waits for the metadata of its topic."""
+    """A record, or a list of them, that waits for the metadata of its topic."""
 
     partition: int | None
-    entry: Entry
+    entry: Entry | EntryList
     size: int
     promise: Promise
     since_ms: int
@@ -78,6 +82,10 @@ class _TopicQueues:
         self.partition_count = partition_count
         self.queues: dict[int, PartitionQueue] = {}
         self.sticky: int | None = None
+
+    def add_queue(self, topic: str, partition: int) -> PartitionQueue:
+        queue = self.queues[partition] = PartitionQueue(topic, partition)
+        return queue
 
 
 class RecordAccumulator:
@@ -109,29 +117,30 @@ class RecordAccumulator:
     # -- records in
 
     def append(
-        self, topic: str, partition: int | None, entry: Entry, size: int, promise: Promise, now_ms: int
+        self,
+        topic: str,
+        partition: int | None,
+        entry: Entry | EntryList,
+        size: int,
+        promise: Promise,
+        now_ms: int,
     ) -> bool:
-        """Add a record to a batch. Returns True if a batch was opened or filled, so that the sender should wake up.
+        """Add a record to a batch, or a list of records with its `ListPart`. Returns True if the sender should wake up.
 
-        If the partitioner raises, the error propagates and the record is not added."""
+        If the partitioner raises, the error propagates and nothing is added."""
         known = self._topics.get(topic)
         if known is None:
             self._waiting.setdefault(topic, []).append(WaitingRecord(partition, entry, size, promise, now_ms))
             self._cluster.mark_stale(topic)
             return True
+        if isinstance(entry, EntryList):
+            assert isinstance(promise, ListPart)
+            for chosen, indexes in self._by_partition(known, topic, partition, entry.entries).items():
+                self._append_run(known, topic, chosen, entry, promise.part(indexes), now_ms)
+            return True
         if partition is None:
-            key = entry[1]
-            if key is not None:
-                partition = self._partitioner(key, known.partition_count)
-                if partition.__class__ is not int or partition < 0:
-                    partition = check_int("the result of partitioner", partition, 0)
-            else:
-                partition = known.sticky
-                if partition is None:
-                    partition = known.sticky = self._random.choice(self._cluster.led_partitions(topic))
-        queue = known.queues.get(partition)
-        if queue is None:
-            queue = known.queues[partition] = PartitionQueue(topic, partition)
+            partition = self._partition_of(known, topic, entry[1])
+        queue = known.queues.get(partition) or known.add_queue(topic, partition)
         batch = queue.open
         limit = self._limits.batch_bytes
         if batch is not None and batch.size + size <= limit:
@@ -142,12 +151,64 @@ class RecordAccumulator:
             return False
         if batch is not None:
             self._close(known, queue)
-        batch = queue.open = ProducerBatch(queue, now_ms, now_ms + self._limits.delivery_timeout_ms)
+        batch = self._open(queue, now_ms)
         batch.append(entry, size, promise)
-        self._active[queue] = None
         if batch.size >= limit:
             self._close(known, queue)
         return True
+
+    def _partition_of(self, known: _TopicQueues, topic: str, key: bytes | None) -> int:
+        if key is None:
+            if known.sticky is None:
+                known.sticky = self._random.choice(self._cluster.led_partitions(topic))
+            return known.sticky
+        partition = self._partitioner(key, known.partition_count)
+        if partition.__class__ is not int or partition < 0:
+            return check_int("the result of partitioner", partition, 0)
+        return partition
+
+    def _by_partition(
+        self, known: _TopicQueues, topic: str, partition: int | None, entries: list[Entry]
+    ) -> Mapping[int | None, Sequence[int]]:
+        """Return the indexes of a list's records for each partition. None: any partition, as no record has a key."""
+        keys = [entry[1] for entry in entries] if partition is None else []
+        if keys.count(None) == len(keys):
+            return {partition: range(len(entries))}
+        indexes: dict[int | None, list[int]] = defaultdict(list)
+        for index, key in enumerate(keys):
+            indexes[self._partition_of(known, topic, key)].append(index)
+        return indexes
+
+    def _append_run(
+        self,
+        known: _TopicQueues,
+        topic: str,
+        partition: int | None,
+        listed: EntryList,
+        promise: ListPart,
+        now_ms: int,
+    ) -> None:
+        """Fill batches with the records of a list that `promise` stands for."""
+        indexes, limit, first = promise.indexes, self._limits.batch_bytes, 0
+        ends = list(accumulate([listed.sizes[index] for index in indexes], initial=0))
+        while first < len(indexes):
+            chosen = self._partition_of(known, topic, None) if partition is None else partition
+            queue = known.queues.get(chosen) or known.add_queue(topic, chosen)
+            batch = queue.open or self._open(queue, now_ms)
+            fitting = bisect_right(ends, ends[first] + limit - batch.size) - 1
+            until = max(fitting, first if batch.entries else first + 1)
+            if taken := indexes[first:until]:
+                batch.entries += [listed.entries[index] for index in taken]
+                batch.promises.append(promise.part(taken))
+                batch.size += ends[until] - ends[first]
+            if until < len(indexes) or batch.size >= limit:
+                self._close(known, queue)
+            first = until
+
+    def _open(self, queue: PartitionQueue, now_ms: int) -> ProducerBatch:
+        queue.open = ProducerBatch(queue, now_ms, now_ms + self._limits.delivery_timeout_ms)
+        self._active[queue] = None
+        return queue.open
 
     @staticmethod
     def _close(known: _TopicQueues, queue: PartitionQueue) -> None:

@@ -9,23 +9,17 @@ switches to a new producer id, so that the leader cannot mistake a later batch f
 from __future__ import annotations
 
 from collections import deque
-from itertools import count
-from typing import Final, Protocol
+from itertools import count, repeat
+from operator import itemgetter
+from typing import Final
 
 from odradek.client.encoding import ANONYMOUS, BATCH_OVERHEAD, NO_SEQUENCE, BatchIdentity, Entry, encode_batch
 from odradek.client.errors import OdradekError
+from odradek.client.producer.promises import ListPart, Promise
 from odradek.client.records import RecordMetadata
 
 _MAX_SEQUENCE: Final = 0x7FFFFFFF
 _ids = count()
-
-
-class Promise(Protocol):
-    """Receives the result of one record: an `asyncio.Future`, or the future of the synchronous producer."""
-
-    def done(self) -> bool: ...
-    def set_result(self, result: RecordMetadata, /) -> None: ...
-    def set_exception(self, exception: BaseException, /) -> None: ...
 
 
 class ProducerBatch:
@@ -54,6 +48,7 @@ class ProducerBatch:
         self.deadline_ms = deadline_ms
         self.entries: list[Entry] = []
         self.promises: list[Promise] = []
+        """In the order of `entries`: a future for each record, or a `ListPart` for several."""
         self.size = BATCH_OVERHEAD
         self.identity = ANONYMOUS
         self.base_sequence = NO_SEQUENCE
@@ -77,15 +72,15 @@ class ProducerBatch:
 
     def succeed(self, base_offset: int, log_append_time_ms: int) -> None:
         """Complete the future of every record. `base_offset` is -1 if the batch was written at an unknown offset."""
-        topic, partition = self.queue.topic, self.queue.partition
-        step = 0 if base_offset < 0 else 1
-        offset = base_offset
-        make = tuple.__new__  # half the cost of RecordMetadata(...), which is paid for every record
-        for entry, promise in zip(self.entries, self.promises, strict=True):
+        offsets = repeat(-1) if base_offset < 0 else count(base_offset)
+        times = map(itemgetter(0), self.entries) if log_append_time_ms < 0 else repeat(log_append_time_ms)
+        fields = zip(repeat(self.queue.topic), repeat(self.queue.partition), offsets, times)
+        # This has half the cost of RecordMetadata(...), which is paid for every record.
+        results = map(tuple.__new__, repeat(RecordMetadata), fields)
+        for promise in self.promises:
+            result = results if promise.__class__ is ListPart else next(results)
             if not promise.done():
-                timestamp = entry[0] if log_append_time_ms < 0 else log_append_time_ms
-                promise.set_result(make(RecordMetadata, (topic, partition, offset, timestamp)))
-            offset += step
+                promise.set_result(result)
 
     def fail(self, error: OdradekError) -> None:
         for promise in self.promises:
@@ -191,6 +186,9 @@ class PartitionQueue:
         assert self.closed and self.closed[0] is batch and not batch.is_unknown
         self.forget_numbers(batch)
         self.closed.popleft()
+        promises: list[Promise] = []
+        for one in batch.promises:
+            promises += [one.part((at,)) for at in one.indexes] if isinstance(one, ListPart) else [one]
         middle = len(batch.entries) // 2
         # The sizes of single records are not kept, so each half gets a share by its number of records.
         content = batch.size - BATCH_OVERHEAD
@@ -199,6 +197,6 @@ class PartitionQueue:
             half = ProducerBatch(self, batch.created_ms, batch.deadline_ms)
             half.id = batch.id
             half.entries = batch.entries[part]
-            half.promises = batch.promises[part]
+            half.promises = promises[part]
             half.size = BATCH_OVERHEAD + size
             self.closed.appendleft(half)

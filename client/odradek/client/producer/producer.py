@@ -1,4 +1,4 @@
-"""The asyncio producer: takes records, and returns a future for the delivery of each.
+"""The asyncio producer: takes records, and returns a future for the delivery of each record or list.
 
 This module has the settings, the limit of the buffer and the `transaction` block. `accumulator` batches the records,
 and `sender` sends them.
@@ -10,7 +10,7 @@ import asyncio
 import logging
 import warnings
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from random import Random
@@ -20,14 +20,20 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypedDict,
 
 from odradek.client.connection import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.encoding import codec_number
-from odradek.client.errors import ClosedError, InvalidRequestError, OdradekError, TransactionAbortedError
+from odradek.client.errors import (
+    ClosedError,
+    InvalidRequestError,
+    OdradekError,
+    SendFailedError,
+    TransactionAbortedError,
+)
 from odradek.client.event_loop import check_loop, check_process, let_others_run
 from odradek.client.producer.accumulator import BatchLimits, RecordAccumulator
-from odradek.client.producer.batches import Promise
 from odradek.client.producer.metadata import ProducerMetadata
+from odradek.client.producer.promises import ListPart, Promise
 from odradek.client.producer.sender import Sender
 from odradek.client.producer.transactions import ProducerTransactions
-from odradek.client.record_checks import Checked, RecordChecker
+from odradek.client.record_checks import Checked, CheckedList, RecordChecker
 from odradek.client.records import Headers, K, RecordMetadata, V, check_int, check_settings
 from odradek.client.security import Security
 from odradek.proto.kafka.partitioner import Partitioner, partition_for
@@ -127,7 +133,8 @@ class Producer(Generic[V, K]):
             name: one for name, one in settings.items() if not name.endswith("_serializer")
         }
         chosen = _ProducerConfig(**own)
-        self._check = RecordChecker(settings, chosen.max_buffered_bytes).check
+        checker = RecordChecker(settings, chosen.max_buffered_bytes)
+        self._check, self._check_many = checker.check, checker.check_many
         random = Random()
         self._max_buffered_bytes = chosen.max_buffered_bytes
         self._acks = record_pb2.ACKS_ALL if chosen.acks == "all" else record_pb2.ACKS_LEADER
@@ -231,13 +238,42 @@ class Producer(Generic[V, K]):
             promise.add_done_callback(_retrieve)
         return promise
 
-    async def _buffer(self, record: Checked, promise: Promise) -> None:
-        """Wait for room in the buffer, and add a validated record. This is the part of `send` that needs the loop."""
+    async def send_many(
+        self,
+        topic: str,
+        values: Iterable[V | None],
+        keys: Iterable[K | None] | None = None,
+        *,
+        headers: Iterable[Headers] | None = None,
+        partition: int | None = None,
+        timestamps_ms: Iterable[int | None] | None = None,
+    ) -> asyncio.Future[list[RecordMetadata]]:
+        """Buffer a record for each of `values`, and return one future for all. Many times as fast as `send`.
+
+        `keys`, `headers` and `timestamps_ms` have an item for each value. Order, retries and transactions are those of
+        `send`. The call buffers all records or none: it waits until the buffer has room for the list, or is empty.
+
+        Raises the errors of `send`. The future ends when every record has a result: with a list in the order of
+        `values`, or with SendFailedError, which says which records have failed and which are written.
+        """
+        if not self._is_closed:
+            check_loop(self._loop)
+        future: asyncio.Future[list[RecordMetadata]] = asyncio.Future()
+        listed = self._check_many(topic, values, keys, headers, partition, timestamps_ms)
+        await self._buffer(listed, ListPart.whole(future, len(listed[2].entries)))
+        if self._transactions is not None:
+            future.add_done_callback(_retrieve)
+        return future
+
+    async def _buffer(self, record: Checked | CheckedList, promise: Promise) -> None:
+        """Wait for room in the buffer, and add a validated record or list. This part of sending needs the loop."""
         sender, accumulator = self._sender, self._accumulator
         if sender is None or self._is_closed or self._open is None:
             raise self._why_not()
         topic, partition, entry, size = record
-        if self._room or self._taken_bytes - accumulator.freed_bytes + size > self._max_buffered_bytes:
+        if not size:  # an empty list
+            return
+        if self._room or not self._has_room(size):
             await self._wait_for_room(size)
         else:
             self._taken_bytes += size
@@ -255,6 +291,10 @@ class Producer(Generic[V, K]):
             await asyncio.sleep(0)
         elif now_ms >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
+
+    def _has_room(self, size: int) -> bool:
+        buffered = self._taken_bytes - self._accumulator.freed_bytes
+        return buffered + size <= self._max_buffered_bytes or not buffered
 
     def _why_not(self) -> OdradekError:
         if self._failure is not None:
@@ -341,7 +381,7 @@ class Producer(Generic[V, K]):
                     cause = failure
             failed = self._accumulator.failure
             if error is not None and (
-                error is failed or (failed and isinstance(error, TransactionAbortedError))
+                error is failed or (failed and isinstance(error, TransactionAbortedError | SendFailedError))
             ):
                 cause, error = failed, None  # the block awaited a failed record
             self._accumulator.fail_all(
@@ -448,7 +488,7 @@ class Producer(Generic[V, K]):
         while self._room:
             size, granted = self._room[0]
             if not granted.done():
-                if not self._is_closed and self.buffered_bytes + size > self._max_buffered_bytes:
+                if not self._is_closed and not self._has_room(size):
                     break
                 self._taken_bytes += size
                 granted.set_result(None)
@@ -470,6 +510,6 @@ def _misuse(message: str) -> InvalidRequestError:
     return InvalidRequestError("INVALID_TXN_STATE", message, 48)
 
 
-def _retrieve(promise: asyncio.Future[RecordMetadata]) -> None:
+def _retrieve(promise: asyncio.Future[Any]) -> None:
     if not promise.cancelled():
         promise.exception()

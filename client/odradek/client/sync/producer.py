@@ -10,15 +10,16 @@ import asyncio
 import logging
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Final, Generic, Unpack
+from typing import Any, Final, Generic, TypeVar, Unpack
 
 from odradek.client import producer
 from odradek.client.errors import ClosedError
-from odradek.client.record_checks import Checked
+from odradek.client.producer.promises import ListPart, Promise
+from odradek.client.record_checks import Checked, CheckedList
 from odradek.client.records import Headers, K, RecordMetadata, V
 from odradek.client.sync.background import BackgroundLoop, BlockingClient
 from odradek.client.sync.consumer import Consumer
@@ -26,11 +27,13 @@ from odradek.client.sync.consumer import Consumer
 QUEUE_BYTES: Final = 128 * 1024
 """After so many bytes, `send` waits until the queue has moved into the buffer of the producer."""
 
+T = TypeVar("T")
+
 log = logging.getLogger(__name__)
 
 
-class _Delivery(Future[RecordMetadata]):
-    """The future that the synchronous `send` returns for one record.
+class _Delivery(Future[T]):
+    """The future that the synchronous producer returns for a record or a list.
 
     Threads wait on a separate lock, because Ctrl-C or a signal handler can leave the Future's own lock held, which
     would block the event loop when it completes the future."""
@@ -63,14 +66,14 @@ class _Delivery(Future[RecordMetadata]):
         self._wait(timeout)
         return self._exception
 
-    def result(self, timeout: float | None = None) -> RecordMetadata:
+    def result(self, timeout: float | None = None) -> T:
         if (error := self.exception(timeout)) is not None:
             raise error
         assert self._result is not None
         return self._result
 
-    def add_done_callback(self, fn: Callable[[Future[RecordMetadata]], object]) -> None:
-        def guarded(future: Future[RecordMetadata]) -> None:
+    def add_done_callback(self, fn: Callable[[Future[T]], object]) -> None:
+        def guarded(future: Future[T]) -> None:
             try:
                 fn(future)
             except SystemExit as error:  # Future only logs an Exception; this one would stop the event loop
@@ -84,7 +87,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
 
     def __init__(self, bootstrap: str, settings: producer.ProducerSettings[Any, Any]) -> None:
         super().__init__(bootstrap, **settings)
-        self._queue: deque[tuple[Checked, Future[RecordMetadata]]] = deque()
+        self._queue: deque[tuple[Checked | CheckedList, Promise]] = deque()
         self._draining = asyncio.Lock()
         self._drains: set[asyncio.Task[None]] = set()
         self._is_drain_due = False
@@ -93,13 +96,26 @@ class _QueueProducer(producer.Producer[Any, Any]):
         """The size of the queued records. It is an estimate, because threads add to it without a lock."""
 
     def put(self, background: BackgroundLoop, *arguments: Any, is_reported: bool) -> Future[RecordMetadata]:
+        self._check_may_send()
+        future: Future[RecordMetadata] = _Delivery(self._report if is_reported else None)
+        self._enqueue(background, self._check(*arguments), future)
+        return future
+
+    def put_many(self, background: BackgroundLoop, *arguments: Any) -> Future[list[RecordMetadata]]:
+        self._check_may_send()
+        future: Future[list[RecordMetadata]] = _Delivery(self._report)
+        listed = self._check_many(*arguments)
+        self._enqueue(background, listed, ListPart.whole(future, len(listed[2].entries)))
+        return future
+
+    def _check_may_send(self) -> None:
         if self._is_ended:
             raise ClosedError("the producer is closed")
         if self._open is None:
             raise self._outside()
-        record = self._check(*arguments)
-        future = _Delivery(self._report if is_reported else None)
-        self._queue.append((record, future))
+
+    def _enqueue(self, background: BackgroundLoop, record: Checked | CheckedList, promise: Promise) -> None:
+        self._queue.append((record, promise))
         self.queued_bytes += record[-1]
         if not self._is_drain_due:
             try:
@@ -108,7 +124,6 @@ class _QueueProducer(producer.Producer[Any, Any]):
             except BaseException:  # Ctrl-C
                 self._is_drain_due = False
                 raise
-        return future
 
     def drain(self) -> asyncio.Future[None]:
         """Move the queued records into the producer's buffer. This survives cancellation, so no record is dropped."""
@@ -178,11 +193,31 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
 
         A wrong argument raises here. A failed delivery is the error of the future, and a warning in the log.
         """
+        background = self._with_room()
+        return self._client.put(
+            background, topic, value, key, headers, partition, timestamp_ms, is_reported=True
+        )
+
+    def send_many(
+        self,
+        topic: str,
+        values: Iterable[V | None],
+        keys: Iterable[K | None] | None = None,
+        *,
+        headers: Iterable[Headers] | None = None,
+        partition: int | None = None,
+        timestamps_ms: Iterable[int | None] | None = None,
+    ) -> Future[list[RecordMetadata]]:
+        """Buffer a record for each of `values`, and return one future for all, as the asyncio producer does."""
+        background = self._with_room()
+        return self._client.put_many(background, topic, values, keys, headers, partition, timestamps_ms)
+
+    def _with_room(self) -> BackgroundLoop:
+        """Start the producer, and wait while its queue is full."""
         background = self._started()
-        client = self._client
-        if client.queued_bytes > QUEUE_BYTES and not background.is_current_thread:
-            background.run(client.drain)
-        return client.put(background, topic, value, key, headers, partition, timestamp_ms, is_reported=True)
+        if self._client.queued_bytes > QUEUE_BYTES and not background.is_current_thread:
+            background.run(self._client.drain)
+        return background
 
     def publish(
         self,

@@ -22,6 +22,17 @@ def test_threads_share_a_producer_and_keep_their_order(broker):
         producer.send("t", 1)
 
 
+def test_a_list_keeps_its_place_among_single_records_and_names_its_failures(broker, caplog):
+    with broker.producer() as producer:
+        producer.send("t", b"a")
+        whole = producer.send_many("t", [b"b", b"c"])
+        partly = producer.send_many("t", [b"x", b"d"], timestamps_ms=[time.time_ns(), None])
+        producer.send("t", b"e")
+    assert [one.offset for one in whole.result(0)] == [1, 2]
+    assert list(partly.exception(0).failed) == [0] and "1 of 2 records failed" in caplog.text
+    assert b"".join(one.value for one in broker.records("t")) == b"abcde"
+
+
 def test_a_serializer_runs_in_the_thread_of_the_caller(broker):
     with broker.producer(value_serializer=lambda _: threading.current_thread().name) as producer:
         producer.publish("t", 1)

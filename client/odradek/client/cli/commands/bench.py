@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 from functools import partial
+from itertools import cycle, islice
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
@@ -40,6 +41,7 @@ def fill(parser: CommandParser) -> None:
         "write records, and measure how fast they are acknowledged",
         output=True,
         examples="  odradek bench produce load -n 1000000 --size 100\n"
+        "  odradek bench produce load -n 5000000 --list 1000          with send_many\n"
         "  odradek bench produce load --rate 1000 --duration 30s      latency at a given load",
     )
     completes(produce.add_argument("topic", metavar="TOPIC"), "topic")
@@ -60,6 +62,9 @@ def fill(parser: CommandParser) -> None:
     )
     produce.add_argument(
         "--keys", type=int, default=0, metavar="N", help="use N different keys; default: no keys"
+    )
+    produce.add_argument(
+        "--list", type=int, metavar="N", help="send lists of N records; default: each record by itself"
     )
     produce.add_argument("-z", "--compression", choices=COMPRESSIONS, default="none")
     produce.add_argument("--acks", choices=("all", "leader"), default="all")
@@ -86,8 +91,8 @@ async def _produce(options: argparse.Namespace) -> int:
     servers, client_id, security = target_of(options)
     from odradek.client.producer import Producer
 
-    if options.num < 1 or options.size < 1 or (options.rate is not None and options.rate < 1):
-        raise exits.usage("-n, --size and --rate must be at least 1")
+    if any(one is not None and one < 1 for one in (options.num, options.size, options.rate, options.list)):
+        raise exits.usage("-n, --size, --rate and --list must be at least 1")
     load = _Load(options)
     async with Producer(
         servers,
@@ -113,6 +118,7 @@ class _Load:
     def __init__(self, options: argparse.Namespace) -> None:
         self._topic: str = options.topic
         self._rate: int | None = options.rate
+        self._list: int | None = options.list
         self._duration_s = None if options.duration is None else options.duration / 1000
         self._count: int | None = None if options.duration is not None else options.num
         self._keys: list[bytes | None] = [b"%d" % number for number in range(options.keys)] or [None]
@@ -127,6 +133,7 @@ class _Load:
         clock = loop.time
         begun = clock()
         total = self._count or round((self._duration_s or 0) * (self._rate or 0)) or None
+        values, keys = cycle(self._values), cycle(self._keys)
         with ProgressBar("writing", total) as progress:
             shown = begun
             sent = 0
@@ -139,25 +146,26 @@ class _Load:
                     now = clock()
                 # With --rate, latency counts from the time when the record was due, not when it was sent.
                 due = now if self._rate is None else begun + sent / self._rate
-                future = await producer.send(
-                    self._topic,
-                    self._values[sent % len(self._values)],
-                    key=self._keys[sent % len(self._keys)],
-                )
-                future.add_done_callback(partial(self._on_done, due))
-                sent += 1
+                future: asyncio.Future[Any]
+                if self._list is None:
+                    count, future = 1, await producer.send(self._topic, next(values), next(keys))
+                else:
+                    count = self._list if self._count is None else min(self._list, self._count - sent)
+                    future = await producer.send_many(self._topic, islice(values, count), islice(keys, count))
+                future.add_done_callback(partial(self._on_done, due, count))
+                sent += count
                 if now - shown >= _REPORT_S:
                     shown = now
                     progress.update(self.done, f"{self.done / (now - begun):,.0f} records/s")
             await producer.flush()
         self.elapsed_s = clock() - begun
 
-    def _on_done(self, due: float, future: Any) -> None:
+    def _on_done(self, due: float, count: int, future: Any) -> None:
         if future.cancelled() or future.exception() is not None:
             self.error = self.error or (None if future.cancelled() else future.exception())
             return
-        self.done += 1
-        self.latencies.add((future.get_loop().time() - due) * 1000)
+        self.done += count
+        self.latencies.add((future.get_loop().time() - due) * 1000, count)
 
 
 def _values(size: int) -> list[bytes]:

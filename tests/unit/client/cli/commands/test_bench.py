@@ -12,6 +12,12 @@ def test_numbers_of_both_directions(odradek):
     assert read["records"] == 501 and "latency_p50_ms" not in read
 
 
+def test_lists_end_at_the_given_number(odradek):
+    arguments = "b-lists", "-n", "250", "--list", "100", "--keys", "3", "-o", "json"
+    assert json.loads(odradek("bench", "produce", *arguments).out)["records"] == 250
+    assert json.loads(odradek("bench", "consume", "b-lists", "-o", "json").out)["records"] == 251
+
+
 def test_a_given_rate_for_a_given_time(odradek):
     arguments = (
         "b-rate",
@@ -32,5 +38,6 @@ def test_a_given_rate_for_a_given_time(odradek):
 
 def test_wrong_numbers(odradek):
     assert odradek("bench", "produce", "b", "-n", "0").code == exits.USAGE
+    assert odradek("bench", "produce", "b", "--list", "0").code == exits.USAGE
     assert odradek("bench", "produce", "b", "--size", "1X").code == exits.USAGE
     assert odradek("bench", "consume", "b-ghost").code == exits.NOT_FOUND
