@@ -641,15 +641,15 @@ class KafkaConnection(asyncio.BufferedProtocol):
             return
         self._active = True
         self._listener.bytes_out += size
-        if size and self._has_writelines:
+        if buffers and self._has_writelines:
             transport.writelines(buffers)
-        elif size:
+        elif buffers:
             transport.write(b"".join(buffers))
 
     def _open_outbox(self) -> Outbox:
         if self._outbox is None:
             assert self.transport is not None
-            self._outbox = Outbox(self.memory, self.transport.get_write_buffer_size())
+            self._outbox = Outbox(self.memory, self.transport)
             self._set_reading()
         return self._outbox
 
@@ -660,12 +660,13 @@ class KafkaConnection(asyncio.BufferedProtocol):
     def _send(self) -> slices.Steps[None]:
         while self._outbox is not None and self._outbox.parts and not self._choked:
             try:
-                piece, is_pending = self._outbox.next_piece(self._send_soon)
+                sent = self._outbox.send_file()
+                piece, is_pending = ([], False) if sent else self._outbox.next_piece(self._send_soon)
             except Exception as error:  # the size prefix is already sent, so only closing is left
                 self._drop_outbox()
                 self._reject(error)
                 return
-            self._transmit(piece, sum(map(len, piece)))
+            self._transmit(piece, sent or sum(map(len, piece)))
             del piece
             if is_pending:
                 return

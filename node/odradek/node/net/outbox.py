@@ -1,10 +1,16 @@
 """Buffers the responses of one connection that do not fit into its socket yet.
 
 They are written in pieces, as fast as the client reads. Records are read from their file only for the next piece. So a
-consumer that fetches 50 MB and does not read costs the memory of one piece."""
+consumer that fetches 50 MB and does not read costs the memory of one piece.
+
+On a plain socket, committed records leave by `sendfile`, which bypasses the transport and so must wait until its buffer
+is empty. Whenever `sendfile` cannot go on, a short piece is copied to the transport instead. That flushes the headers
+before it, pauses the connection if the socket is full, waits for the disk, and reports errors, as any piece does."""
 
 from __future__ import annotations
 
+import asyncio
+import sys
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -21,6 +27,8 @@ PIECE_BYTES: Final = 256 * 1024
 _LARGE_PIECE_BYTES: Final = 1024 * 1024 + 4096
 """A piece that fits a consumer's default 1 MiB for one partition, with headers. One write is cheaper than four."""
 _LARGE_PIECES_BELOW_USED_BYTES: Final = 8 * 1024 * 1024
+_SHORT_PIECE_BYTES: Final = SMALL_BYTES + 1
+"""Just above the transport's high-water mark, so that uvloop writes it at once, or else pauses the connection."""
 _PIECE_PARTS_MAX: Final = 64
 _PART_OBJECT_BYTES: Final = 100
 
@@ -28,7 +36,9 @@ _PART_OBJECT_BYTES: Final = 100
 class Outbox:
     """The queue of a connection's unsent response parts. It counts against the memory limit until `close`."""
 
-    def __init__(self, memory: MemoryLimit, buffered_bytes: int) -> None:
+    def __init__(self, memory: MemoryLimit, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        self._socket = _plain_socket(transport)
         self.parts: deque[Part] = deque()
         self._piece_bytes = PIECE_BYTES
         if memory.is_tight:
@@ -36,7 +46,7 @@ class Outbox:
         elif memory.used_bytes < _LARGE_PIECES_BELOW_USED_BYTES:
             self._piece_bytes = _LARGE_PIECE_BYTES
         self.claim = MemoryClaim(memory)
-        self.claim.hold(max(buffered_bytes, self._piece_bytes))
+        self.claim.hold(max(transport.get_write_buffer_size(), self._piece_bytes))
         self.reservations: list[MemoryClaim] = []
         """The memory reservations of the queued responses, which are released when all have been sent."""
 
@@ -49,6 +59,18 @@ class Outbox:
         copied = sum([len(part) for part in parts if type(part) is not Region])
         self.claim.hold(self.claim.size + copied + _PART_OBJECT_BYTES * len(parts))
 
+    def send_file(self) -> int:
+        """Send the next bytes with `sendfile` if possible, and return how many. Raises RegionGoneError."""
+        part, transport = self.parts[0], self._transport
+        if not (isinstance(part, Region) and self._socket >= 0 and part.is_committed):
+            return 0
+        if transport.is_closing() or transport.get_write_buffer_size():  # a closed socket's number is reused
+            return 0
+        sent = part.send(self._socket, _LARGE_PIECE_BYTES)
+        if not part:
+            self.parts.popleft()
+        return sent
+
     def next_piece(self, on_ready: Callable[[], None]) -> tuple[list[Buffer], bool]:
         """Dequeue the next buffers to write. Also return whether the rest must first be read from disk; `on_ready` is
         then called when it has been. Raises RegionGoneError if the records can no longer be read."""
@@ -60,6 +82,8 @@ class Outbox:
             part = parts.popleft()
             rest: Part = b""
             if isinstance(part, Region):
+                if self._socket >= 0 and part.is_committed and len(part) > 4 * _SHORT_PIECE_BYTES:
+                    room = min(room, _SHORT_PIECE_BYTES)
                 part, rest = part.take(room, on_ready), part
             elif len(part) > room:
                 part, rest = memoryview(part)[:room], memoryview(part)[room:]
@@ -70,3 +94,9 @@ class Outbox:
             piece.append(part)
             room -= len(part)
         return piece, False
+
+
+def _plain_socket(transport: asyncio.BaseTransport) -> int:
+    """Return the descriptor for `sendfile`. It is -1 with TLS, in the simulation, and on systems other than Linux."""
+    is_of_loop = type(transport).__name__ in ("TCPTransport", "_SelectorSocketTransport")
+    return transport.get_extra_info("socket").fileno() if is_of_loop and sys.platform == "linux" else -1

@@ -16,6 +16,7 @@ Faults, all of them set by plain attributes and methods:
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from random import Random
@@ -176,6 +177,15 @@ class MemoryFile:
         if not self._node.is_cached(offset, length):
             raise NotCachedError(self.path, offset, length)
         return self.pread(offset, length)
+
+    def is_cached(self, offset: int, length: int) -> bool:
+        return self._node.is_cached(offset, length)
+
+    def send(self, socket: int, offset: int, length: int) -> int:
+        try:
+            return os.write(socket, self.pread(offset, length))
+        except OSError:
+            return 0
 
     def pwrite(self, offset: int, data: Buffer) -> None:
         self._touch("pwrite")

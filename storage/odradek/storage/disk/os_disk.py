@@ -146,14 +146,25 @@ class OsFile:
         return data
 
     def pread_cached(self, offset: int, length: int) -> bytes:
-        fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
         length = max(0, min(length, self.size - offset))
+        if length and not self.is_cached(offset, length):
+            raise NotCachedError(self.path, offset, length)
+        return self.pread(offset, length)
+
+    def is_cached(self, offset: int, length: int) -> bool:
+        fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
         try:
-            if self._nowait and length and not page_cache.is_cached(fd, offset, length):
-                raise NotCachedError(self.path, offset, length)
+            return not self._nowait or page_cache.is_cached(fd, offset, length)
         except (OSError, NotImplementedError):
             self._nowait = False  # if the disk is at fault, the read reports it
-        return self.pread(offset, length)
+            return True
+
+    def send(self, socket: int, offset: int, length: int) -> int:
+        fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
+        try:
+            return os.sendfile(socket, fd, offset, length)
+        except OSError:
+            return 0
 
     def _read_rest(self, fd: int, offset: int, length: int) -> bytes:
         parts = []

@@ -18,6 +18,7 @@ from typing import Final
 
 _NOWAIT: Final[int] = getattr(os, "RWF_NOWAIT", 0)
 _PROBE_EVERY_BYTES: Final = 256 * 1024
+_PAGE_BYTES: Final = 4096
 
 
 def is_cached(fd: int, offset: int, length: int) -> bool:
@@ -26,9 +27,11 @@ def is_cached(fd: int, offset: int, length: int) -> bool:
         raise NotImplementedError("RWF_NOWAIT")
     byte, last = (bytearray(1),), offset + length - 1
     try:
-        return all(
-            os.preadv(fd, byte, at, _NOWAIT) for at in (*range(offset, last, _PROBE_EVERY_BYTES), last)
-        )
+        while offset // _PAGE_BYTES < last // _PAGE_BYTES:
+            if not os.preadv(fd, byte, offset, _NOWAIT):
+                return False
+            offset += _PROBE_EVERY_BYTES
+        return os.preadv(fd, byte, last, _NOWAIT) > 0
     except BlockingIOError:
         return False
 

@@ -91,6 +91,14 @@ class File(Protocol):
     def pread_cached(self, offset: int, length: int) -> bytes:
         """As `pread`, but raises NotCachedError where the system knows that it would wait for the disk."""
 
+    def is_cached(self, offset: int, length: int) -> bool:
+        """False where the system knows that a read of this non-empty range would wait for the disk."""
+
+    def send(self, socket: int, offset: int, length: int) -> int:
+        """Send bytes to a non-blocking socket, which may refer to the file's pages until its peer has read them.
+
+        Returns how many it took. That is 0 after any failure: an ordinary read and write then show whose it is."""
+
     def pwrite(self, offset: int, data: Buffer) -> None:
         """Overwrite inside the file. Raises DiskError."""
 

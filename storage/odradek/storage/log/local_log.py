@@ -339,7 +339,9 @@ class LocalLog:
                 return found
             assert copied_max is not None
             has_gaps = is_compacted or self.cleaned.first_dirty > 0
-            region = Region(self.log_dir, self.segments, offset, found, skips_empty)
+            region = Region(
+                self.log_dir, self.segments, offset, found, skips_empty, end, self.offsets.high_watermark
+            )
             if not region.shorten(may_block, has_gaps=has_gaps) or len(region) > max(copied_max, 0):
                 return region
             max_bytes = min(max_bytes, max(copied_max, _COPIED_BYTES_MIN))

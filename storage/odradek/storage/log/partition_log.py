@@ -580,6 +580,8 @@ class PartitionLog:
             self.producers.on_truncated(fully=fully)
             self.update_first_unstable()
             local.submit()
+            if end < self.high_watermark:  # a socket may refer to the file's last page: see `region`
+                self.roll(local, 0)
         except DiskError as error:
             # A crash can leave a half-done truncation too, so let the next use recover from the files, and sync them.
             self.unload()

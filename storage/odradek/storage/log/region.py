@@ -1,19 +1,25 @@
 """A range of batches for a Fetch response that stays in its segment file until the socket has room for it.
 
 A region holds no file descriptor, so the segment may be truncated or deleted meanwhile. The order of the batches is
-checked as they are sent, which needs no extra read. If the segment is gone or the check fails, the rest cannot be sent,
-and the client has to fetch again. In a segment where the check has failed before, and for consumers of a compacted log,
-a region reads its batch headers first, and ends before a batch that it could not serve.
+checked as they are sent. If the segment is gone or the check fails, the rest cannot be sent, and the client has to
+fetch again. In a segment where the check has failed before, and for consumers of a compacted log, a region reads its
+batch headers first, and ends before a batch that it could not serve.
+
+`take` copies bytes. `send` uses `sendfile`, after which the socket refers to the file's pages until the client has read
+them. Deletion and compaction leave these pages as they are. A truncation zeroes the rest of the last page, and the next
+append would fill it with other records. So only records below the high watermark are sent that way, and a log that is
+truncated below it, as after an unclean election, goes on in a new segment. The client then finds zeros where a batch
+should begin, and never a mix of two records.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import closing, nullcontext
-from typing import Final
+from contextlib import closing
+from typing import Final, TypeVar
 
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.disk.port import DiskError, MissingFileError, NotCachedError
+from odradek.storage.disk.port import DiskError, File, MissingFileError, NotCachedError
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
@@ -21,6 +27,11 @@ from odradek.storage.segment.segments import Segments
 
 _WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
 _LOOKED_AT_BATCHES_MAX: Final = 256
+_SKIPPED_BYTES_MIN: Final = 24 * 1024
+"""From this batch size on, a system call for each header is cheaper than reading the records between the headers."""
+_CHECKED_BYTES: Final = 256 * 1024
+
+T = TypeVar("T")
 
 
 class RegionGoneError(Exception):
@@ -44,10 +55,18 @@ class Region:
         "_segments",
         "_skips_empty",
         "_stop",
+        "is_committed",
     )
 
     def __init__(
-        self, log_dir: LogDirectory, segments: Segments, offset: int, positions: range, skips_empty: bool
+        self,
+        log_dir: LogDirectory,
+        segments: Segments,
+        offset: int,
+        positions: range,
+        skips_empty: bool,
+        end_offset: int,
+        high_watermark: int,
     ) -> None:
         self._log_dir = log_dir
         self._segments = segments
@@ -58,6 +77,8 @@ class Region:
         self._order = BatchOrder(len(positions), segment.next_offset)
         self._skips_empty = skips_empty
         self._has_waited = False
+        self.is_committed = min(end_offset, segment.next_offset) <= high_watermark
+        """Whether all records are known to be below the high watermark, which `send` requires."""
 
     def __len__(self) -> int:
         return self._stop - self._position
@@ -114,26 +135,58 @@ class Region:
             miss.length = min(len(self), _WARMED_BYTES_MAX) + PREFIX_SIZE
             self._log_dir.warm(miss, on_ready)
             return b""
-        if not self._order.take(data, size) or (self._order.empty and self._skips_empty):
-            self._segment.is_irregular = True
-            raise RegionGoneError(f"{self._segment.log_path} has batches that cannot be sent as they are")
+        checked = len(self) - self._order.left  # `send` checks ahead
+        if checked < size:
+            self._check(memoryview(data)[checked:], size - checked)
         self._has_waited = False
         self._position += size
         return memoryview(data)[:size]
 
+    def send(self, socket: int, bytes_max: int) -> int:
+        """Send the next bytes of the region to a non-blocking socket, and return how many. Raises RegionGoneError.
+
+        Returns 0 if they are not in the page cache, or if the socket is full or broken. The caller then uses `take`.
+        """
+        assert self.is_committed, f"{self._segment.log_path} may be truncated before byte {self._stop}"
+        sent = self._with_file(self._send, socket, min(bytes_max, len(self)))
+        self._position += sent
+        self._has_waited = self._has_waited and not sent
+        return sent
+
+    def _send(self, file: File, socket: int, size: int) -> int:
+        order, stop = self._order, self._stop
+        if not file.is_cached(self._position, size):
+            return 0
+        until = self._position + size
+        while stop - order.left < until:
+            is_large = order.skip() >= _SKIPPED_BYTES_MIN
+            at = stop - order.left
+            count = min(order.left, 1 if is_large or at >= until else min(_CHECKED_BYTES, until - at))
+            self._check(file.pread(at, min(count + PREFIX_SIZE, self._end - at)), count)
+        return file.send(socket, self._position, size)
+
+    def _check(self, data: Buffer, size: int) -> None:
+        if not self._order.take(data, size) or (self._order.empty and self._skips_empty):
+            self._segment.is_irregular = True
+            raise RegionGoneError(f"{self._segment.log_path} has batches that cannot be sent as they are")
+
     def _read(self, position: int, size: int, may_block: bool) -> bytes:
+        data = self._with_file(lambda file: (file.pread if may_block else file.pread_cached)(position, size))
+        if len(data) < size:
+            raise RegionGoneError(f"{self._segment.log_path} ends before byte {position + size}")
+        return data
+
+    def _with_file(self, use: Callable[..., T], *arguments: int) -> T:
         segments, segment = self._segments, self._segment
         if segments.generation != self._generation or segment.base_offset < segments[0].base_offset:
             raise RegionGoneError(f"{segment.log_path} was truncated, moved or deleted")
         try:
+            if segment.file is not None:
+                return use(segment.file, *arguments)
             # A segment that was unloaded stays so, or slow readers would displace the segments of others.
-            own = segment.file
-            with nullcontext(own) if own else closing(self._log_dir.disk.open(segment.log_path)) as file:
-                data = (file.pread if may_block else file.pread_cached)(position, size)
+            with closing(self._log_dir.disk.open(segment.log_path)) as file:
+                return use(file, *arguments)
         except DiskError as error:
             if not isinstance(error, MissingFileError):
                 self._log_dir.on_error(error)
             raise RegionGoneError(str(error)) from None
-        if len(data) < size:
-            raise RegionGoneError(f"{segment.log_path} ends before byte {position + size}")
-        return data

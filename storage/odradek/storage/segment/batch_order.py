@@ -58,10 +58,15 @@ class BatchOrder:
             return False
         return self._is_next(data, size)
 
+    def skip(self) -> int:
+        """Pass over the rest of the batch whose header was checked last, and return how many bytes that is."""
+        rest, self._at = self._at, 0
+        self.left -= rest
+        return rest
+
     def take_header(self, header: Buffer) -> bool:
         """Check the next batch by its header alone. The last call gets the bytes that follow the batches."""
-        self.left -= self._at
-        self._at = 0
+        self.skip()
         return self.take(header, 1) if self.left else self._is_next(header, 0)
 
     def _is_next(self, data: Buffer, at: int) -> bool:

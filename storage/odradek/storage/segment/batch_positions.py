@@ -39,7 +39,7 @@ def measure(data: Buffer, at: int = 0) -> tuple[int, int, int]:
 def follow(pread: Read, start: int, stop: int, offsets: range, end_offset: int) -> tuple[int, int]:
     """Walk the whole batches in the bytes [start, stop) below `end_offset`. Returns their end position and last offset.
 
-    The last offset is -1 if there is no batch. A header that is corrupt, or whose base offset is outside `offsets`,
+    The last offset is -1 if no header was read. A header that is corrupt, or whose base offset is outside `offsets`,
     ends the walk. At `start` itself it gives (-1, -1).
     """
     at, last = start, -1
@@ -54,7 +54,7 @@ def follow(pread: Read, start: int, stop: int, offsets: range, end_offset: int) 
         if magic != MAGIC or length < MIN_BATCH_LENGTH or not first <= base < beyond:
             return (-1, -1) if at == start else (at, last)
         if base + delta >= end_offset or at + length + LOG_OVERHEAD > stop:
-            break
+            return at, base - 1
         last = base + delta
         at += length + LOG_OVERHEAD
     return at, last

@@ -20,6 +20,7 @@ from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.fetch import FetchResponse
+from odradek.storage.log.region import Region
 
 SIZE = 4_000_000
 
@@ -68,6 +69,14 @@ async def test_it_costs_one_piece_and_gets_everything_even_if_pages_are_evicted(
         await until(lambda frame=frame: world.turn() or frame.done())
         partitions = decode(FetchResponse, 11, frame.result(), 4).responses[0].partitions
         assert len(partitions) == 200 and bytes(partitions[0].records) == bytes(records)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems copy all records")
+async def test_most_records_leave_without_a_copy(world, monkeypatch):
+    sent, send = [], Region.send
+    monkeypatch.setattr(Region, "send", lambda *arguments: sent.append(send(*arguments)) or sent[-1])
+    frame = await world.reader.readexactly(int.from_bytes(await world.reader.readexactly(4)))
+    assert world.partition().log.read(0, 2 * SIZE, 8) in frame and sum(sent) > SIZE / 2
 
 
 async def test_it_is_closed_if_the_rest_is_deleted(world, caplog):

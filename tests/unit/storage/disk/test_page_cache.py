@@ -61,12 +61,12 @@ def test_an_evicted_range_is_a_miss_until_it_is_warmed(kind, tmp_path):
 
 
 def test_a_short_read_is_a_miss_and_a_refusal_is_remembered(tmp_path, monkeypatch):
-    file = written(OsDisk(), tmp_path, b"data")
+    file = written(OsDisk(), tmp_path, bytes(4096) + b"data")
     answers = [0, 1, 0, BlockingIOError(), OSError(errno.EOPNOTSUPP, "not supported")]
     monkeypatch.setattr(page_cache, "_NOWAIT", 8)
     monkeypatch.setattr(os, "preadv", Mock(side_effect=answers))
     for _ in range(3):
         with pytest.raises(NotCachedError):
-            file.pread_cached(0, 4)
-    assert file.pread_cached(0, 4) == file.pread_cached(0, 4) == b"data"
+            file.pread_cached(4094, 4)
+    assert file.pread_cached(4096, 4) == file.pread_cached(4096, 4) == b"data"
     file.close()

@@ -1,9 +1,12 @@
+import socket
+import sys
 from unittest.mock import Mock
 
 import pytest
 from tests.support.in_process.data_path import NOW_MS, World, batch
 
 from odradek.proto.kafka.record_batch import iter_headers
+from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.region import RegionGoneError
 from odradek.storage.log_config import LogConfig
 
@@ -56,4 +59,45 @@ def test_a_region_never_gives_other_records_than_it_found(world, event):
         log.release()
     with pytest.raises(RegionGoneError):
         region.take(SIZE)
+    with pytest.raises(RegionGoneError):
+        region.send(-1, SIZE)
     assert not log.log_dir.error
+
+
+def test_only_what_is_below_the_high_watermark_may_be_sent_without_a_copy(world):
+    world.log.offsets.high_watermark = 402
+    reads = [(0, 800), (400, 402), (400, 404)]
+    regions = [world.log.read(offset, 1 << 20, end, copied_max=0) for offset, end in reads]
+    assert [region.is_committed for region in regions] == [True, True, False]
+
+
+def test_cold_pages_are_not_sent(world):
+    region = world.log.read(0, SIZE, 800, copied_max=0)
+    world.disk.evict()
+    sender, receiver = socket.socketpair()
+    with sender, receiver:
+        assert region.send(sender.fileno(), SIZE) == 0 and len(region) == SIZE
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems copy all records")
+@pytest.mark.parametrize("event", ["deletion", "truncation above", "truncation below"])
+def test_records_in_a_socket_never_turn_into_others(tmp_path, event):
+    world = World(OsDisk(), [str(tmp_path)])
+    for number in range(4):
+        world.produce(("t", 0, batch(2, b"o" * 300)))
+        if number == 2:
+            world.flush()
+    log = world.partition().log
+    old = bytes(log.read(0, 1 << 20, 6))
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        receiver, sender = socket.create_connection(server.getsockname()), server.accept()[0]
+    with sender, receiver:
+        assert log.read(0, 1 << 20, 6, copied_max=0).send(sender.fileno(), 1 << 20) == 3 * SIZE
+        if event == "deletion":
+            assert not log.truncate_fully_to(0)
+        else:
+            assert not log.truncate_to(6 if event == "truncation above" else 2)
+        assert not log.append_as_leader(batch(1, b"n" * 900), 1, NOW_MS).error
+        received = receiver.recv(3 * SIZE, socket.MSG_WAITALL)
+    assert received == old or (event == "truncation below" and received == old[:SIZE] + bytes(2 * SIZE))
+    world.dirs.close()

@@ -1,5 +1,7 @@
 """One field of a batch has changed on disk: a reader gets the right batches or an error, and the log notes it."""
 
+import os
+
 import pytest
 from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
 
@@ -53,7 +55,17 @@ def _damaged(number, change, how):
     return log, whole
 
 
-def _consume(log, offset, max_bytes, copied_max):
+def _send(region):
+    """Alternates between `send` and `take`, as an outbox does whose socket is full."""
+    reader, writer = os.pipe()
+    with open(reader, "rb") as received:
+        with open(writer, "wb", buffering=0) as pipe:
+            while region and region.send(writer, SIZE + 7) and region:
+                pipe.write(region.take(20))
+        return received.read()
+
+
+def _consume(log, offset, max_bytes, copied_max, take=lambda region: region.take(50)):
     """The bytes up to the first error."""
     found, failures = b"", 0
     while offset < END:
@@ -62,7 +74,7 @@ def _consume(log, offset, max_bytes, copied_max):
             break
         if isinstance(region := data, Region):
             try:
-                data = b"".join(iter(lambda: bytes(region.take(50)) if region else b"", b""))
+                data = b"".join(iter(lambda: bytes(take(region)) if region else b"", b""))
             except RegionGoneError:
                 failures += 1
                 assert failures == 1
@@ -84,6 +96,17 @@ def test_a_reader_gets_the_batches_before_the_damage_and_then_an_error(change, h
         for at in range(log.log_end_offset // 3, BATCHES):
             assert not log.append_as_follower(whole[at * SIZE : (at + 1) * SIZE], NOW_MS).error
         assert _consume(log, 0, 1 << 20, None) == whole
+
+
+@pytest.mark.parametrize("skipped_bytes_min", [1, 1 << 20])
+@pytest.mark.parametrize("change", CHANGES)
+def test_batches_that_are_sent_without_a_copy_are_checked_too(change, skipped_bytes_min, monkeypatch):
+    monkeypatch.setattr("odradek.storage.log.region._SKIPPED_BYTES_MIN", skipped_bytes_min)
+    for number in (0, 3, 7, 14):
+        for max_bytes in (1 << 20, 3 * SIZE):
+            log, whole = _damaged(number, CHANGES[change], "run")
+            log.offsets.high_watermark = END
+            assert _consume(log, 0, max_bytes, 0, _send) == whole[: number * SIZE], (number, max_bytes)
 
 
 @pytest.mark.parametrize("change", CHANGES)

@@ -4,15 +4,19 @@ import asyncio
 import random
 import socket
 import ssl
+import sys
 from contextlib import suppress
 from dataclasses import replace
 
 import pytest
 import uvloop
+from tests.support.in_process.data_path import World, batch
 from tests.support.security.pki import Authority
 from tests.support.waiting import until
 
 from odradek.node.config import NodeConfig
+from odradek.node.net.outbox import Outbox
+from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.security.tls import transport as tls
 from odradek.node.security.tls.certificates import Certificates
 
@@ -285,5 +289,27 @@ def test_beside_a_login_no_rule_needs_to_match_the_certificate(run):
         client = await node.client(node.ca.client_context(node.ca.issue("CN=laptop")))
         client.sendall(b"login")
         await until(lambda: node.receiver.data == b"login")
+
+    run(scenario)
+
+
+def test_records_never_bypass_the_encryption(run):
+    world = World()
+    world.produce(("t", 0, batch()))
+    world.flush()
+
+    def sent_past(transport):
+        outbox = Outbox(MemoryLimit(1 << 30), transport)
+        outbox.add([world.partition().log.read(0, 1000, 1, copied_max=0)])
+        return outbox.send_file()
+
+    async def scenario(node):
+        await node.listen()
+        await node.client()
+        await until(
+            lambda: "made" in node.receiver.events and not node.receiver.transport.get_write_buffer_size()
+        )
+        assert not sent_past(node.receiver.transport)
+        assert bool(sent_past(node.receiver.transport._socket)) == (sys.platform == "linux")
 
     run(scenario)

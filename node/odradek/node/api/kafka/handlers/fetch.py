@@ -1,4 +1,4 @@
-"""Handles Fetch requests. A fast path packs small responses without message objects. `dataplane/fetch` has the rules.
+"""Handles Fetch requests. A fast path packs usual responses without message objects. `dataplane/fetch` has the rules.
 
 Supported: incremental sessions (KIP-227), waiting for min_bytes, at least one whole batch (KIP-74); not tiered offsets.
 Version 7 adds sessions, 9 the leader epoch, 11 racks (KIP-392), 12 is flexible, 13 names topics by id, 15 moves the
@@ -30,6 +30,8 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.region import Region, RegionGoneError
 
 _PARTITIONS_PER_STEP = 64
+_FIRST_WITH_LOG_START = 5
+_FIRST_WITH_SESSIONS = 7
 _FIRST_FLEXIBLE = 12
 _FIRST_WITH_LEADER_HINTS = 16
 _LED_ELSEWHERE = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH))
@@ -126,11 +128,13 @@ def _fill(
 
 _DECODED_AT_ONCE_BYTES_MAX = 4096
 _COPIED_BYTES_MAX = 16 * 1024
-"""The most record bytes of a partition that the fast path copies. The general encoder needs no copy."""
-# Size, correlation id, session id, count of topics. The zeros between are throttle time and error.
-_HEAD, _FLEXIBLE_HEAD = Struct(">ii6xii"), Struct(">ii7xiB")
-# Index, three offsets, count of aborted transactions, preferred replica, and size of the records.
-_PARTITION, _FLEXIBLE_PARTITION = Struct(">i2xqqqiii"), Struct(">i2xqqqBi")
+"""The most record bytes of a partition that are copied next to its header. More become a buffer of their own."""
+# Size, correlation id, session id (from version 7 on), count of topics. Throttle time and error are zeros.
+_OLD_HEAD, _HEAD, _FLEXIBLE_HEAD = Struct(">ii8x"), Struct(">ii6xi4x"), Struct(">ii7xiB")
+# Index, offsets, count of aborted transactions, preferred replica (from version 11 on), and size of the records.
+_PARTITION_4, _PARTITION_5, _PARTITION_11 = Struct(">i2xqqii"), Struct(">i2xqqqii"), Struct(">i2xqqqiii")
+_FLEXIBLE_PARTITION = Struct(">i2xqqqBi")
+_SIZE = Struct(">i")
 
 
 def fast_path(node: Node, route: SessionRoute) -> FastPath:
@@ -175,10 +179,8 @@ class _FetchReply(FetchOperation, Reply):
         self.route.complete(self)
 
     def encode(self) -> Sequence[Buffer] | None:
-        is_short = 0 < len(self.reads) <= _PARTITIONS_PER_STEP and self.copy_room >= 0
-        packed = self._pack() if is_short and self.version >= FIRST_WITH_RACK else None
-        if packed is not None:
-            return (packed,)
+        if len(self.reads) <= _PARTITIONS_PER_STEP and not self.plan.error and (packed := self._pack()):
+            return packed
         self.outcome = FetchResponse()
         return super().encode()
 
@@ -190,40 +192,61 @@ class _FetchReply(FetchOperation, Reply):
                 yield from slices.release(topic.partitions)
         return buffers
 
-    def _pack(self) -> bytearray | None:
-        """Pack a response that has only offsets and a few records of one topic. Returns None for any other."""
-        reads, first = self.reads, self.reads[0].asked
-        is_flexible = self.version >= _FIRST_FLEXIBLE
+    def _pack(self) -> list[Buffer] | None:
+        """Pack a response that has only offsets and records. Returns None for any other.
+
+        No array has more than 126 elements, so each element increments the last byte of its array's count."""
+        version = self.version
+        is_flexible = version >= _FIRST_FLEXIBLE
         aborted = 0 if self.request.isolation_level == READ_COMMITTED else -1
-        head = _FLEXIBLE_HEAD if is_flexible else _HEAD
-        out = bytearray(head.size)
-        if self.version >= FIRST_WITH_TOPIC_IDS:
-            out += first.topic_id
+        if is_flexible:
+            head = bytearray(_FLEXIBLE_HEAD.pack(0, self.correlation_id, self.plan.session_id, 1))
+        elif version >= _FIRST_WITH_SESSIONS:
+            head = bytearray(_HEAD.pack(0, self.correlation_id, self.plan.session_id))
         else:
-            name = first.topic.encode()
-            out += uvarint(len(name) + 1) if is_flexible else len(name).to_bytes(2)
-            out += name
-        out += uvarint(len(reads) + 1) if is_flexible else len(reads).to_bytes(4)
-        for read in reads:
-            records: Any = read.records  # no Region, because `copy_room` is left
-            asked, size = read.asked, len(records)
-            is_same_topic = asked.topic_id == first.topic_id and asked.topic == first.topic
-            if read.end_offset < 0 or size > _COPIED_BYTES_MAX or not is_same_topic:
+            head = bytearray(_OLD_HEAD.pack(0, self.correlation_id))
+        out, topics_at, topic, closed_bytes = head, len(head) - 1, None, 0
+        buffers: list[Buffer] = []
+        for read in self.reads:
+            if read.end_offset < 0 or read.aborted or read.purge_point:
                 return None
-            if read.aborted or read.purge_point:
-                return None
+            asked = read.asked
+            records: Any = read.records  # the connection takes a Region among the buffers
+            if topic != (key := asked.topic_id if version >= FIRST_WITH_TOPIC_IDS else asked.topic):
+                if is_flexible and topic is not None:
+                    out += b"\0"  # no tagged fields
+                out += key if isinstance(key, bytes) else _name(key, is_flexible)
+                out += b"\1" if is_flexible else b"\0\0\0\0"
+                head[topics_at] += 1
+                topic, partitions, partitions_at = key, out, len(out) - 1
+            partitions[partitions_at] += 1
             high, stable, start = read.high_watermark, read.last_stable_offset, read.log_start_offset
+            size = len(records)
             if is_flexible:
                 out += _FLEXIBLE_PARTITION.pack(asked.index, high, stable, start, aborted + 1, -1)
                 out += uvarint(size + 1)
-                out += records
-                out += b"\0"  # no tagged fields
+            elif version >= FIRST_WITH_RACK:
+                out += _PARTITION_11.pack(asked.index, high, stable, start, aborted, -1, size)
+            elif version >= _FIRST_WITH_LOG_START:
+                out += _PARTITION_5.pack(asked.index, high, stable, start, aborted, size)
             else:
-                out += _PARTITION.pack(asked.index, high, stable, start, aborted, -1, size)
+                out += _PARTITION_4.pack(asked.index, high, stable, aborted, size)
+            if size > _COPIED_BYTES_MAX or type(records) is Region:
+                buffers += out, records
+                closed_bytes += len(out) + size
+                out = bytearray()
+            else:
                 out += records
+            if is_flexible:
+                out += b"\0"
         if is_flexible:
-            out += b"\0\0"  # no tagged fields for the topic and the response
-        head.pack_into(
-            out, 0, len(out) - 4, self.correlation_id, self.plan.session_id, 2 if is_flexible else 1
-        )
-        return out
+            out += b"\0" if topic is None else b"\0\0"
+        _SIZE.pack_into(head, 0, closed_bytes + len(out) - 4)
+        if out:
+            buffers.append(out)
+        return buffers
+
+
+def _name(topic: str, is_flexible: bool) -> bytes:
+    name = topic.encode()
+    return (uvarint(len(name) + 1) if is_flexible else len(name).to_bytes(2)) + name
