@@ -20,6 +20,7 @@ from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.cluster.directory_reports import DirectoryReports
 from odradek.node.cluster.lease import Lease
 from odradek.node.cluster.lifecycle import BrokerHealth, BrokerLifecycle
+from odradek.node.cluster.lost_brokers import LostBrokers
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
@@ -126,6 +127,12 @@ class Node:
             ports.wall_ms,
             self.access.audit,
         )
+        self.lost_brokers = LostBrokers(
+            lambda: self.image,
+            lambda: (self.remote_quorum or self.quorum).voters,
+            self.coordinators.leaders,
+            self._peers,
+        )
         self._make_data_path(config, log_dirs, ports, new_timer)
         self.cluster = BrokerAddresses(config.node_id, config.advertised_listeners, lambda: self.image)
         self.publish = PublishService(
@@ -212,7 +219,7 @@ class Node:
                 peers=self._peers,
                 memory=self.memory,
                 alter_partition=self.alter_partition,
-                on_leader_unreachable=self.controller.on_broker_lost,
+                on_leader_unreachable=self.on_broker_lost,
                 directory_ids=lambda: self.directory_ids,
                 report_directory=self._directory_reports.report,
             ),
@@ -301,6 +308,11 @@ class Node:
     def heartbeat_now(self) -> None:
         if self.lifecycle is not None:
             self.lifecycle.heartbeat_now()
+
+    def on_broker_lost(self, broker_id: int) -> None:
+        """Act on a broken connection to another node, which may have been killed."""
+        self.controller.on_broker_lost(broker_id)
+        self.lost_brokers.on_lost(broker_id)
 
     async def alter_partition(self, request: AlterPartitionRequest) -> Any:
         """Send AlterPartition once, so that the leader notices an unknown outcome. Raises ConnectionError."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -13,6 +14,8 @@ from tests.support.clients.audit import assert_exactly_once_in_order, end_offset
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.processes.clusters import Cluster, until
 from tests.support.processes.presets import on_kafka, replicated_topic
+
+from odradek.node.cluster.lost_brokers import HOLD_S
 
 pytestmark = pytest.mark.timeout(240)
 NOT_LEADER, TIMED_OUT, FENCED = 6, 7, 74
@@ -45,7 +48,11 @@ def test_an_idempotent_producer_and_a_reader_over_killed_leaders(cluster: Cluste
         for partition in range(kills):
             load.reach(len(load.acknowledged) + 1500)
             victim = cluster.leader_of(topic, partition)
+            killed = time.monotonic()
             cluster.kill(victim)
+            first = cluster.view([topic])
+            if not on_kafka() and time.monotonic() < killed + HOLD_S:
+                assert victim not in {part.leader for part in first.topics[topic]}
             load.reach(len(load.acknowledged) + 1500)
             go_on_reading(1000)
             cluster.start([victim])

@@ -37,9 +37,7 @@ class ClientLiveness:
         self._is_over = True
 
     def is_connected(self) -> bool:
-        if self._transport is not None and self._transport.is_closing():
-            self._is_over = True
-        if not self._is_over and (info := self._info()) is not None and info[0] != _ESTABLISHED:
+        if not self._is_over and self._transport is not None and not is_established(self._transport):
             self._is_over = True
         return not self._is_over
 
@@ -63,6 +61,14 @@ class ClientLiveness:
 
 def loop_us() -> int:
     return int(asyncio.get_running_loop().time() * 1_000_000)
+
+
+def is_established(transport: asyncio.BaseTransport) -> bool:
+    """Whether neither side has closed a connection, even if the event loop has not noticed that yet."""
+    if transport.is_closing():
+        return False
+    info = tcp_info(transport.get_extra_info("socket"), _RECEIVED)
+    return info is None or info[0] == _ESTABLISHED
 
 
 def is_sending(sock: socket.socket | None, within_s: float) -> bool:

@@ -10,10 +10,12 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import cast
 
 from odradek.common import slices
 from odradek.common.slices import Steps
+from odradek.node.net.liveness import is_established
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.api import ApiKey, response_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
@@ -33,6 +35,9 @@ _FRAME_BYTES_MAX = 1024 * 1024 * 1024
 _TURN_BYTES_MAX = 1024 * 1024
 """The most bytes read per event-loop iteration. libuv would read 32 buffers, and new memory can cost 3 ms per MB."""
 _IDLE_PER_PEER_MAX = 32
+_PROBES_MAX = 3
+_IN_USE_S = 1.0
+"""A follower sends a Fetch more often than this. A connection that was silent longer may be closed for being idle."""
 
 
 class PeerUnavailableError(ConnectionError):
@@ -72,6 +77,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._answer: asyncio.Future[memoryview] | None = None
         self._claim: MemoryClaim | None = None
+        self._is_closed_here = False
         self._turn_bytes = 0
         self._next_correlation_id = 0
         self.address: Address | None = None
@@ -81,6 +87,11 @@ class PeerConnection(asyncio.BufferedProtocol):
     @property
     def is_open(self) -> bool:
         return self._transport is not None and not self._transport.is_closing()
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether the other node has closed the connection."""
+        return not self._is_closed_here and (self._transport is None or not is_established(self._transport))
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -156,6 +167,7 @@ class PeerConnection(asyncio.BufferedProtocol):
 
     def close(self) -> None:
         if self._transport is not None:
+            self._is_closed_here = True
             self._transport.abort()
 
     def _resume(self) -> None:
@@ -194,6 +206,8 @@ class Peers:
         self._buffer = memoryview(bytearray(_RECEIVE_BUFFER_BYTES))
         self._idle: dict[int, list[PeerConnection]] = {}
         self._busy: set[PeerConnection] = set()
+        self._latest: dict[int, tuple[PeerConnection, float]] = {}
+        """For each node, the connection of the latest request, and when that was sent."""
         self._is_closed = False
 
     async def request(
@@ -216,6 +230,7 @@ class Peers:
             connection.close()
             raise PeerUnavailableError("this node is shutting down")
         self._busy.add(connection)
+        self._latest[node_id] = connection, asyncio.get_running_loop().time()
         try:
             return await connection.request(message, version, timeout_ms, client_id, claim)
         finally:
@@ -226,19 +241,33 @@ class Peers:
             else:
                 connection.close()
 
+    def has_just_broken(self, node_id: int) -> bool:
+        """Whether the other node has closed a connection that is in use, even if no request has failed yet."""
+        connection, sent_s = self._latest.get(node_id, (None, 0.0))
+        is_in_use = asyncio.get_running_loop().time() < sent_s + _IN_USE_S
+        return connection is not None and is_in_use and connection.is_broken
+
     async def is_listening(self, node_id: int, timeout_ms: int = 250) -> bool:
-        """Probe a node with a TCP connection. False only if that is refused, which shows that its process is gone."""
+        """Probe a node with a TCP connection. False only if that is refused, which shows that its process is gone.
+
+        The kernel closes the sockets of a killed process one by one, so its listener may still accept. The probe
+        therefore keeps its connection until the timeout, and connects again if it breaks."""
         address = self._resolve(node_id)
         if address is None:
             return True
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, *address)
+                for _ in range(_PROBES_MAX):
+                    with suppress(ConnectionResetError):
+                        reader, writer = await asyncio.open_connection(*address)
+                        try:
+                            await reader.read(1)
+                        finally:
+                            writer.transport.abort()
         except ConnectionRefusedError:
             return False
         except OSError:
             return True  # a timeout, or a local failure (no descriptor, no route), proves nothing
-        transport.abort()
         return True
 
     def close(self) -> None:

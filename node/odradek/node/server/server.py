@@ -389,7 +389,7 @@ class Server:
         return known or self._node.controller.image.cluster_id
 
     def _on_peer_lost(self, node_id: int) -> None:
-        self._node.controller.on_broker_lost(node_id)
+        self._node.on_broker_lost(node_id)
         self._node.heartbeat_now()
 
     def _new_timer(self, on_due: Callable[[int], int | None]) -> DeadlineTimer:

@@ -1,6 +1,7 @@
 """Requests to other nodes over real sockets: order, reuse, broken connections, and a node that says nothing."""
 
 import asyncio
+import socket
 from contextlib import asynccontextmanager
 from unittest.mock import Mock
 
@@ -149,3 +150,33 @@ async def test_a_large_response_is_read_over_several_turns():
     assert transport.pause_reading.called and not transport.resume_reading.called
     await asyncio.sleep(0)
     assert transport.resume_reading.called
+
+
+async def test_a_break_shows_before_the_event_loop_has_read_it(monkeypatch):
+    async with running() as (node, peers):
+        node.silent = True
+        with pytest.raises(TimeoutError):
+            await ask(peers, 1)
+        assert not peers.has_just_broken(7), "this node closed it"
+        node.silent = False
+        await ask(peers)
+        assert not peers.has_just_broken(7) and not peers.has_just_broken(8)
+        node._writers[-1].get_extra_info("socket").shutdown(socket.SHUT_RDWR)
+        assert peers.has_just_broken(7)
+        monkeypatch.setattr("odradek.node.net.peer._IN_USE_S", 0)
+        assert not peers.has_just_broken(7), "a healthy node closes idle connections"
+
+
+@pytest.mark.parametrize("is_dying", [False, True])
+async def test_a_probe_is_not_misled_by_the_listener_of_a_dying_process(is_dying):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = listener.getsockname()
+        if is_dying:
+            asyncio.get_running_loop().add_reader(listener, stop_listening, listener)
+        assert await Peers(lambda _: address).is_listening(7, 5_000 if is_dying else 20) is not is_dying
+
+
+def stop_listening(listener):
+    """Close a listener on which a connection waits to be accepted."""
+    asyncio.get_running_loop().remove_reader(listener)
+    listener.close()

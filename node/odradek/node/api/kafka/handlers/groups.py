@@ -5,12 +5,13 @@ Source: Kafka's `GroupCoordinatorService` for the checks before the shard is ask
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from functools import partial
 from struct import Struct
 from typing import Any, Final
 
-from odradek.common.slices import Steps, collect, release
+from odradek.common.slices import Steps, collect, release, run
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.groups import commands
 from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
@@ -54,6 +55,24 @@ _UNSUPPORTED: Final = {
 
 
 def find_coordinator(
+    node: Node, context: RequestContext, request: FindCoordinatorRequest, version: int
+) -> Steps[Any]:
+    """Answer at once, unless a client's coordinator was just lost and is being replaced (`cluster/lost_brokers`)."""
+    elections = node.lost_brokers.elections(context)
+    response = yield from _find_all(node, context, request, version)
+
+    async def later() -> FindCoordinatorResponse:
+        await asyncio.wait(elections.values())
+        return await run(_find_all(node, context, request, version))
+
+    is_held = elections and any(
+        one.node_id in elections or one.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
+        for one in (response.coordinators if version >= 4 else [response])
+    )
+    return later() if is_held else response
+
+
+def _find_all(
     node: Node, context: RequestContext, request: FindCoordinatorRequest, version: int
 ) -> Steps[FindCoordinatorResponse]:
     if request.key_type in _INTERNAL_TOPICS:

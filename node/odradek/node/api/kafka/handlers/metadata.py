@@ -6,11 +6,12 @@ be used. Version 0 has no offline replicas: it leaves them out, with REPLICA_NOT
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import Any
 
-from odradek.common.slices import Steps, collect, in_order
+from odradek.common.slices import Steps, collect, in_order, run
 from odradek.node.cluster.auto_topics import INTERNAL_TOPICS
 from odradek.node.metadata.image import BrokerImage, PartitionImage, TopicImage
 from odradek.node.metadata.topic_names import name_error
@@ -31,13 +32,36 @@ _Topic = MetadataResponse.MetadataResponseTopic
 _Partition = MetadataResponse.MetadataResponsePartition
 
 
-def metadata(
+def metadata(node: Node, context: RequestContext, request: MetadataRequest, version: int) -> Steps[Any]:
+    """Answer at once, unless a client would be told a leader that this node has just lost (`cluster/lost_brokers`)."""
+    fences = node.lost_brokers.fences(context)
+    response = yield from _describe(node, context, request, version)
+    awaited: set[asyncio.Future[None]] = set()
+    for topic in response.topics if fences else ():
+        awaited.update(fences[one.leader_id] for one in topic.partitions if one.leader_id in fences)
+        yield
+
+    async def later() -> MetadataResponse:
+        await asyncio.wait(awaited)
+        return await run(_describe(node, context, request, version))
+
+    return later() if awaited else response
+
+
+def _describe(
     node: Node, context: RequestContext, request: MetadataRequest, version: int
 ) -> Steps[MetadataResponse]:
-    """Build the whole response from the metadata image at the request's arrival."""
+    """Build the whole response from the present metadata image."""
     image, view = node.image, _ListenerView(node.image.brokers, context.listener)
     internal = node.internal_topics
-    brokers, controller_id = node.cluster.brokers(context), node.cluster.controller_id
+    # Admin clients ask for no topics or for all, and then send requests to every broker in the list.
+    lost = node.lost_brokers.still_listed(context) if request.topics else ()
+    brokers = [
+        one
+        for one in node.cluster.brokers(context, include_fenced=True)
+        if not one.fenced or one.broker_id in lost
+    ]
+    controller_id = node.cluster.controller_id
     operations = Resource.TOPIC.authorized_operations(request.include_topic_authorized_operations)
 
     def described(name: str | None, topic_id: bytes) -> Steps[_Topic]:
