@@ -14,9 +14,11 @@ WORST = "_worst"
 
 METRICS: dict[str, Metric] = {
     "leader_kill": Metric(
-        "SIGKILL of a partition leader, gap in acknowledged writes, median", "s", aim="< 1"
+        "SIGKILL of a partition leader, gap in acknowledged writes, librdkafka, median", "s", aim="< 0.4"
     ),
     "leader_kill_worst": Metric("The same, worst", "s", aim="< 2"),
+    "leader_kill_java": Metric("The same, Java, median", "s"),
+    "leader_kill_franz": Metric("The same, franz-go, median", "s"),
     "leader_pause": Metric("Partition leader frozen by SIGSTOP, gap", "s", aim="< 4"),
     "controller_kill": Metric("SIGKILL of the active controller, until the next one works", "s", aim="< 1.5"),
     "produce_100": Metric("Produce 100 B", "records/s", True, "1.5 x Kafka"),

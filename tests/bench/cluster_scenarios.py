@@ -12,9 +12,10 @@ import statistics
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import dataclass
 
-from tests.bench.cluster_writer import SteadyWriter
+from tests.bench.cluster_writer import ProgramWriter, SteadyWriter, Writer, programs
 from tests.bench.scenarios import PARTITIONS, PRODUCER, TOPIC
 from tests.bench.tools import ToolFailed, Tools
 from tests.support.clients import wire
@@ -25,6 +26,8 @@ SETTLE_S = 5.0
 FAULT_TIMEOUT_S = 240.0
 _ASK_S = 0.05
 """How often a large topic's leaders are asked for: seldom enough not to be a load of its own."""
+_BETWEEN_KILLS_S = 10.5
+"""franz-go asks for metadata at most every 5 s, twice after a change. An earlier kill would measure that pause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,19 +76,27 @@ def start(cluster: Cluster, tools: Tools, plan: Plan) -> Values:
 
 
 def leader_kill(cluster: Cluster, tools: Tools, plan: Plan) -> Values:
-    """The leader of a partition that is written to is killed, again and again."""
+    """The leader of a partition is killed, again and again, while clients with their default settings write to it."""
+    commands = programs()
     cluster.start()
     _topic(cluster, 1)
-    gaps = []
-    with SteadyWriter(cluster.bootstrap, TOPIC) as writer:
+    gaps: Values = {}
+    with ExitStack() as stack:
+        writers: dict[str, Writer] = {
+            "leader_kill": stack.enter_context(SteadyWriter(cluster.bootstrap, TOPIC, settings={}))
+        }
+        for name, command in commands.items():
+            writer = ProgramWriter(command, cluster.bootstrap, TOPIC)
+            writers[f"leader_kill_{name}"] = stack.enter_context(writer)
         for _ in range(plan.kills):
-            time.sleep(1)
+            time.sleep(_BETWEEN_KILLS_S)
             leader = cluster.leader_of(TOPIC)
-            killed = time.monotonic()
             cluster.kill(leader)
-            gaps.append(writer.gap_since(killed, FAULT_TIMEOUT_S))
+            dead = time.monotonic()
+            for name, one in writers.items():
+                gaps.setdefault(name, []).append(one.gap_since(dead, FAULT_TIMEOUT_S))
             _again(cluster, leader, 1)
-    return {"leader_kill": gaps}
+    return gaps
 
 
 def leader_pause(cluster: Cluster, tools: Tools, plan: Plan) -> Values:
