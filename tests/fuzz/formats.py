@@ -20,7 +20,7 @@ from odradek.storage.validation.batch_validator import (
     validate,
     validate_follower,
 )
-from odradek.storage.validation.single_record import accept_single_record
+from odradek.storage.validation.plain_batches import join_plain, plain_limits
 
 
 class Target:
@@ -98,7 +98,8 @@ class Records(Target):
         self.frames += 1
         for config in self.CONFIGS:
             result = validate(bytearray(data), config, 2**40, 5, EPOCH_MS)
-            assert accept_single_record(bytearray(data), config, 2**40, 5, EPOCH_MS) in (None, result)
+            if plain := join_plain([data], plain_limits(config), 2**40, 5, EPOCH_MS):
+                assert plain[0] == result.records
             if isinstance(result, Validated):
                 assert isinstance(validate_follower(result.records), ValidatedReplica)
                 assert len(rb.iter_records(result.records)) == result.header.record_count

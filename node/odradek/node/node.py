@@ -30,6 +30,7 @@ from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.dataplane.produce import ProduceService
+from odradek.node.dataplane.produce_runs import ProduceRuns
 from odradek.node.gateway.consume.service import ConsumeService
 from odradek.node.gateway.publish import PublishService
 from odradek.node.groups.shard import GroupShard, member_ids
@@ -229,6 +230,7 @@ class Node:
         self.replicas = self.replication.replicas
         self.lease.on_renewed = self.replicas.acknowledgements.on_lease_renewed
         self.produce = ProduceService(self.replicas, ports.wall_ms, new_timer)
+        self.produce_runs = ProduceRuns(self.produce, self.replicas, self.topic_name, self._loop.call_soon)
         self.fetch = FetchService(
             self.replication,
             self.topic_name,

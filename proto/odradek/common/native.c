@@ -11,6 +11,22 @@ PyObject *imported(PyObject **cache, const char *module, const char *name) {
     return *cache;
 }
 
+PyObject *named_tuple(PyObject *type, PyObject *fields) {
+    /* tuple.__new__(type, fields), which skips the constructor in Python */
+    newfunc new_tuple = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
+    PyObject *args = fields ? PyTuple_Pack(1, fields) : NULL;
+    PyObject *object = args ? new_tuple((PyTypeObject *)type, args, NULL) : NULL;
+    Py_XDECREF(args);
+    Py_XDECREF(fields);
+    return object;
+}
+
+bool append_new(PyObject *list, PyObject *item) {
+    bool ok = item && PyList_Append(list, item) == 0;
+    Py_XDECREF(item);
+    return ok;
+}
+
 bool open_cursor(Cursor *in, const Py_buffer *buffer, Py_ssize_t pos) {
     if (pos < 0 || pos > buffer->len) {
         PyErr_Format(PyExc_ValueError, "position %zd is outside of %zd bytes", pos, buffer->len);
@@ -33,6 +49,12 @@ void put(Output *out, const void *data, Py_ssize_t size) {
     }
     memcpy(out->data + out->size, data, size);
     out->size += size;
+}
+
+void put_fixed(Output *out, int size, int64_t value) {
+    uint8_t encoded[8];
+    for (int i = 0; i < 8; i++) encoded[i] = (uint8_t)((uint64_t)value >> (56 - 8 * i));
+    put(out, encoded + 8 - size, size);
 }
 
 static int encode_unsigned(uint8_t encoded[10], uint64_t value) {
@@ -75,6 +97,7 @@ PyMODINIT_FUNC PyInit__native(void) {
     PyObject *module = PyModule_Create(&definition);
     bool failed = !module || PyModule_AddStringConstant(module, "SOURCES", SOURCES) < 0;
     failed = failed || add_records(module) < 0;
+    failed = failed || add_plain_batches(module) < 0 || add_produce_frames(module) < 0;
     if (failed) Py_CLEAR(module);
     return module;
 }

@@ -14,9 +14,15 @@
 
 /* Each file adds its functions and classes to the module. Returns -1 with an exception. */
 int add_records(PyObject *module);
+int add_plain_batches(PyObject *module);
+int add_produce_frames(PyObject *module);
 
 /* Returns an attribute of a Python module, which `*cache` keeps for good. NULL with an exception. */
 PyObject *imported(PyObject **cache, const char *module, const char *name);
+
+/* These two take over the reference to their last argument, which may be NULL with an exception. */
+PyObject *named_tuple(PyObject *type, PyObject *fields);
+bool append_new(PyObject *list, PyObject *item);
 
 /* ---- Reading: false means that the bytes are malformed, and sets no exception. */
 
@@ -39,7 +45,17 @@ static inline bool take(Cursor *in, int64_t size, Bytes *taken) {
     return true;
 }
 
-/* Reads an unsigned varint that must fit 32 or 64 bits. */
+/* Reads a signed big-endian number of 1 to 8 bytes. */
+static inline bool read_fixed(Cursor *in, int size, int64_t *value) {
+    Bytes bytes;
+    if (!take(in, size, &bytes)) return false;
+    uint64_t raw = bytes.data[0] & 0x80 ? UINT64_MAX : 0;
+    for (int i = 0; i < size; i++) raw = raw << 8 | bytes.data[i];
+    *value = (int64_t)raw;
+    return true;
+}
+
+/* Reads an unsigned varint that must fit into `bits`, at most 64. */
 static inline bool read_unsigned(Cursor *in, int bits, uint64_t *value) {
     *value = 0;
     for (int shift = 0; shift < bits && in->at < in->end; shift += 7) {
@@ -70,6 +86,7 @@ typedef struct {
 } Output;
 
 void put(Output *out, const void *data, Py_ssize_t size);
+void put_fixed(Output *out, int size, int64_t value);
 void put_unsigned(Output *out, uint64_t value);
 void put_zigzag(Output *out, int64_t value);
 /* Inserts `value` as an unsigned varint before the bytes written since `start`: a length, once it is known. */

@@ -13,6 +13,7 @@ from odradek.node.api.kafka.handlers.produce import produce
 from odradek.node.config import NodeConfig
 from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.produce import ProduceService
+from odradek.node.dataplane.produce_runs import ProduceRuns
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.replication.replication import Replication
@@ -96,13 +97,15 @@ class Held:
         return self.held
 
 
-def parts(replication, topic_name, new_timer, partition_image=lambda topic, index: None):
+def parts(replication, topic_name, new_timer, call_soon, partition_image=lambda topic, index: None):
     """What the handlers of records use of a node."""
     no_internal = SimpleNamespace(has=lambda *partition_image: False, topic=lambda *names: None)
+    service = ProduceService(replication.replicas, lambda: NOW_MS, new_timer)
     return SimpleNamespace(
         replicas=replication.replicas,
         access=Access(NodeConfig(), lambda: None, int),
-        produce=ProduceService(replication.replicas, lambda: NOW_MS, new_timer),
+        produce=service,
+        produce_runs=ProduceRuns(service, replication.replicas, topic_name, call_soon),
         internal_topics=no_internal,
         fetch=FetchService(
             replication, topic_name, no_internal, 1 << 24, 100, 1 << 30, count(1).__next__, new_timer
@@ -165,7 +168,9 @@ class World:
         )
         self.replication = Replication(1, self.dirs, replication_config(**config), ports)
         self.replicas = self.replication.replicas
-        self.node = parts(self.replication, self.topics.name_of, self._bell, self.topics.partition)
+        self.node = parts(
+            self.replication, self.topics.name_of, self._bell, self._soon.append, self.topics.partition
+        )
 
     def _flusher(self, name, post, on_failure):
         self.flusher = SteppedFlusher(name, None, on_failure)
@@ -180,6 +185,7 @@ class World:
 
     def flush(self):
         """One round of the group commit, and what the loop does next."""
+        self.turn()
         self.flusher.step()
         self.turn()
 
@@ -242,10 +248,12 @@ class Outcome:
         }
 
 
-def batch(count=1, value=b"v", producer_id=-1, sequence=-1, timestamp=NOW_MS):
+def batch(count=1, value=b"v", producer_id=-1, sequence=-1, timestamp=NOW_MS, codec=0):
     records = [Record(index, timestamp, b"k", value, ()) for index in range(count)]
     epoch = 0 if producer_id >= 0 else -1
-    return build_batch(records, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
+    return build_batch(
+        records, codec=codec, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence
+    )
 
 
 def at(offset, index=0, topic="t", max_bytes=1 << 20, epoch=-1, last_epoch=-1):

@@ -136,7 +136,7 @@ class Node:
         for log_dir in self.dirs.dirs:
             log_dir.on_damage = self.replication.on_damage
         self.replicas = self.replication.replicas
-        self.node = parts(self.replication, self.topic_name, self._bell)
+        self.node = parts(self.replication, self.topic_name, self._bell, None)
         self.fetches = self.node.fetch
 
     def _bell(self, on_due):

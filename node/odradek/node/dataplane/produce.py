@@ -70,7 +70,7 @@ class ProduceService:
         new_timer: NewTimer,
     ) -> None:
         self._replicas = replicas
-        self._clock = clock
+        self.clock = clock
         self._timer = new_timer(self._sweep)
         self._deadlines_ms: dict[WaitingProduce, int] = {}
         self._drained: asyncio.Event | None = None
@@ -111,10 +111,6 @@ class ProduceService:
             return AppendResult(ErrorCode.UNKNOWN_TOPIC_ID)
         return found
 
-    def has_earlier_appends(self, connection_id: str, partition: LocalPartition) -> bool:
-        """Whether a new batch must wait for an unfinished append of the same connection or to the same partition."""
-        return connection_id in self.appending or partition.long_append is not None
-
     def takes_long(self, partition: LocalPartition, records: Records) -> bool:
         """Whether appending this batch at once would block the event loop too long, so that it needs `append_long`."""
         if _ATTRIBUTES_AT < len(records) <= SMALL_BYTES and not records[_ATTRIBUTES_AT] & CODEC_MASK:
@@ -139,7 +135,7 @@ class ProduceService:
             append(checked)
 
         def steps() -> Steps[None]:
-            now_ms = self._clock()
+            now_ms = self.clock()
             checked = yield from validate_steps(records, partition.log.config, 0, 0, now_ms, version)
             if isinstance(checked, Validated) and partition.replica.is_leader:
                 yield from write_then(partition.log, checked.records, now_ms, partial(end, checked))
@@ -157,7 +153,7 @@ class ProduceService:
         self,
         waiter: WaitingProduce,
         partition: LocalPartition,
-        records: Records | None,
+        records: Records | list[Records] | None,
         acks: int,
         timeout_ms: int,
         version: int,
@@ -165,18 +161,19 @@ class ProduceService:
         checked: Validated | Rejected | None = None,
         verified: Verified | None = None,
     ) -> tuple[AppendResult, bool]:
-        """Append a batch. Return the result, and whether its acknowledgement must wait.
+        """Append a batch, or all or none of a list of them. Return the result, and whether its acknowledgement waits.
 
         If so, `waiter` is called back later, and must call `finish`. `verified` is the transaction coordinator's
         verdict on the partition, None for a request without a transactional id."""
         if (
             records is not None
+            and not isinstance(records, list)
             and len(records) >= HEADER_SIZE
             and records[_ATTRIBUTES_AT] & TRANSACTIONAL
             and (refusal := _transaction_refusal(partition, records, verified)) is not None
         ):
             return refusal, False
-        result = self._replicas.append(partition, records, self._clock(), version, acks, bulk, checked)
+        result = self._replicas.append(partition, records, self.clock(), version, acks, bulk, checked)
         if acks == ACKS_ALL:
             safe_end, waiters = partition.replica.offsets.high_watermark, partition.produce_waiters
         else:

@@ -24,7 +24,7 @@ from odradek.node.runtime.metrics import Traffic
 from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker
-from odradek.storage.log.partition_log import AppendResult, PartitionLog
+from odradek.storage.log.partition_log import AppendResult, PartitionLog, Produced
 from odradek.storage.manager.log_dirs import LogDirs
 from odradek.storage.validation.batch_validator import Rejected, Validated
 
@@ -248,7 +248,7 @@ class Replicas:
     def append(
         self,
         partition: LocalPartition,
-        records: bytearray | memoryview | None,
+        records: Produced,
         now_ms: int,
         version: int,
         acks: int = ACKS_ALL,
@@ -267,7 +267,7 @@ class Replicas:
             return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS, log_start_offset=log.log_start_offset)
         result = log.append_as_leader(records, replica.leader_epoch, now_ms, version, gaps, bulk, checked)
         if result.error is _NONE and not result.duplicate:
-            size = len(records or ())
+            size = sum(map(len, records)) if isinstance(records, list) else len(records or ())
             partition.appended_bytes += size
             partition.traffic.bytes_in += size
             partition.traffic.messages_in += result.last_offset - result.base_offset + 1

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, parse_header
+from odradek.storage.log.partition_log import Produced
 from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 REPEATED_WITHIN_MS: Final = 2_000
@@ -66,8 +67,10 @@ class SequenceGaps:
             self._asked.clear()
         self._new_below = epoch_start_offset if is_followed or self._was_led_elsewhere else _NOBODY
 
-    def on_refused(self, records: bytearray | memoryview | None) -> None:
+    def on_refused(self, records: Produced) -> None:
         """Record that a producer's batch got a retriable error, so that its next batches will have a sequence gap."""
+        if isinstance(records, list):
+            return  # each of its batches is tried alone next
         try:
             producer_id = parse_header(records or b"").producer_id
         except InvalidBatchError:

@@ -284,6 +284,7 @@ class Server:
         await self._close_grpc_listener()
         self._maintenance.stop()
         self._cleaner.stop()
+        self._node.produce_runs.append_all()
         try:
             async with asyncio.timeout(DRAIN_TIMEOUT_S):
                 await self._node.produce.drain()

@@ -87,14 +87,10 @@ static PyObject *headers_object(Record *record) {
 static PyObject *record_object(Record *record, long long base_offset, long long base_timestamp) {
     static PyObject *type;
     if (!imported(&type, TWINS, "Record")) return NULL;
-    PyObject *args = Py_BuildValue("((LLNNN))", (long long)wrapping_add(base_offset, record->offset_delta),
-                                   (long long)wrapping_add(base_timestamp, record->timestamp_delta),
-                                   field_object(record->key), field_object(record->value), headers_object(record));
-    /* tuple.__new__(Record, fields), which skips the named tuple's constructor in Python */
-    newfunc new_tuple = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
-    PyObject *object = args ? new_tuple((PyTypeObject *)type, args, NULL) : NULL;
-    Py_XDECREF(args);
-    return object;
+    long long offset = wrapping_add(base_offset, record->offset_delta);
+    long long timestamp = wrapping_add(base_timestamp, record->timestamp_delta);
+    return named_tuple(type, Py_BuildValue("LLNNN", offset, timestamp, field_object(record->key),
+                                           field_object(record->value), headers_object(record)));
 }
 
 static PyObject *read_run(PyObject *module, PyObject *args) {
@@ -109,8 +105,7 @@ static PyObject *read_run(PyObject *module, PyObject *args) {
         Record record;
         PyObject *object = read_record(&in, &record) ? record_object(&record, base_offset, base_timestamp)
                                                      : raise_malformed(&data, start);
-        if (!object || PyList_Append(records, object) < 0) Py_CLEAR(records);
-        Py_XDECREF(object);
+        if (!append_new(records, object)) Py_CLEAR(records);
     }
     PyObject *result = records ? Py_BuildValue("Nn", records, in.at - (uint8_t *)data.buf) : NULL;
     PyBuffer_Release(&data);

@@ -118,17 +118,8 @@ class LocalLog:
 
     # writing
 
-    def append(
-        self, records: Buffer, base_offset: int, last_offset: int, max_timestamp: int, interval: int
-    ) -> None:
-        """Write one batch into the active segment. The caller has made sure that its file exists."""
-        if self.ahead is not None:
-            records = self._rest_of(records)
-        self.active.append(records, base_offset, last_offset, max_timestamp, interval)
-        self.offsets.log_end, self.ahead = last_offset + 1, None
-
     def append_all(self, records: Buffer, headers: list[BatchHeader], interval: int) -> None:
-        """Write several batches into the active segment, which has a file."""
+        """Write batches into the active segment, which has a file."""
         if self.ahead is not None:
             records = self._rest_of(records)
         self.active.append_all(records, headers, interval)

@@ -13,13 +13,20 @@ Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
 from odradek.common.slices import Steps, collect, finish
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import TRANSACTIONAL, EndTxnMarker, build_end_txn_marker, parse_header
+from odradek.proto.kafka.record_batch import (
+    NO_TIMESTAMP,
+    TRANSACTIONAL,
+    BatchHeader,
+    EndTxnMarker,
+    build_end_txn_marker,
+    parse_header,
+)
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError
@@ -45,7 +52,7 @@ from odradek.storage.validation.batch_validator import (
     validate,
     validate_follower,
 )
-from odradek.storage.validation.single_record import accept_single_record
+from odradek.storage.validation.plain_batches import join_plain, plain_limits
 
 logger = logging.getLogger(__name__)
 
@@ -72,8 +79,14 @@ class AppendResult:
     duplicate: bool = False
     record_errors: tuple[RecordFault, ...] = ()
     error_message: str | None = None
+    headers: Sequence[BatchHeader] = ()
+    """Those of the batches that a leader has appended."""
 
 
+Produced = bytearray | memoryview | list[bytearray | memoryview] | None
+"""What a leader appends: one batch in a writable buffer, or a list of batches, of which it appends all or none."""
+_NOT_PLAIN: Final = AppendResult(ErrorCode.INVALID_RECORD)
+"""The result for a list in which a batch needs more than `plain_batches` does. The caller appends each alone."""
 _UNAVAILABLE: Final = AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
 """The result of an append to a log that is offline."""
 
@@ -89,6 +102,7 @@ class PartitionLog:
         "_jitter_ms",
         "_loading",
         "_local",
+        "_plain_limits",
         "_scheduler",
         "_stored_high_watermark",
         "config",
@@ -135,6 +149,7 @@ class PartitionLog:
 
     def _configure(self, config: LogConfig) -> None:
         self.config = config
+        self._plain_limits = plain_limits(config)
         self.offsets.waits_for_sync = config.flush_messages == 1
         self._jitter_ms = _roll_jitter_ms(self.topic, self.partition, config)
 
@@ -365,7 +380,7 @@ class PartitionLog:
 
     def append_as_leader(
         self,
-        records: bytearray | memoryview | None,
+        records: Produced,
         leader_epoch: int,
         now_ms: int,
         produce_version: int = 13,
@@ -373,7 +388,7 @@ class PartitionLog:
         bulk: Hashable = None,
         checked: Validated | Rejected | None = None,
     ) -> AppendResult:
-        """Validate a produced batch, assign its offsets in place (so `records` must be writable), and append it.
+        """Validate a produced batch, assign its offsets, and append it. A list of batches takes one write.
 
         `gaps` decides whether skipped sequence numbers get a retriable error. `bulk` identifies a write to many
         partitions, whose syncs are queued (`backlog`). `checked` is the result of a validation done in advance.
@@ -381,34 +396,53 @@ class PartitionLog:
         local = self._local if self._local and self.log_dir.error is None else self.load(now_ms)
         if local is None:
             return _UNAVAILABLE
-        config, base_offset, data = self.config, self.offsets.log_end, records or bytearray()
-        if checked is None:
-            single = accept_single_record(data, config, base_offset, leader_epoch, now_ms)
-            found = single or validate(data, config, base_offset, leader_epoch, now_ms, produce_version)
+        config, base_offset, producers = self.config, self.offsets.log_end, self.producers.state
+        batches = records if isinstance(records, list) else [records or bytearray()]
+        plain = (
+            None if checked else join_plain(batches, self._plain_limits, base_offset, leader_epoch, now_ms)
+        )
+        data: Buffer
+        if plain and producers.are_next(plain[1]) and len(plain[0]) <= config.segment_bytes:
+            (data, headers, newest), append_ms = plain, NO_TIMESTAMP
+        elif batches is records:
+            return _NOT_PLAIN
         else:
-            found = checked.at(base_offset, leader_epoch) if isinstance(checked, Validated) else checked
-        if not isinstance(found, Validated):
-            return AppendResult(found.error, record_errors=found.record_errors, error_message=found.message)
-        header = found.producer_header
-        if header:
-            is_v2 = header.attributes & TRANSACTIONAL and produce_version >= _FIRST_PRODUCE_OF_TRANSACTIONS_V2
-            verdict = self.producers.state.check(header, first_sequence_is_zero=is_v2 != 0, gaps=gaps)
-            if verdict is not None:
-                return _not_appended(verdict, config, self.offsets.log_start)
-        size, last_offset, newest = len(found.records), found.last_offset, found.max_timestamp
+            if checked is None:
+                found = validate(batches[0], config, base_offset, leader_epoch, now_ms, produce_version)
+            else:
+                found = checked.at(base_offset, leader_epoch) if isinstance(checked, Validated) else checked
+            if not isinstance(found, Validated):
+                return AppendResult(
+                    found.error, record_errors=found.record_errors, error_message=found.message
+                )
+            header = found.header
+            if not header.is_control:
+                is_v2 = header.is_transactional and produce_version >= _FIRST_PRODUCE_OF_TRANSACTIONS_V2
+                if (verdict := producers.check(header, first_sequence_is_zero=is_v2, gaps=gaps)) is not None:
+                    return _not_appended(verdict, config, self.offsets.log_start)
+            data, headers, newest, append_ms = (
+                found.records,
+                [header],
+                header.max_timestamp,
+                found.log_append_time_ms,
+            )
+        last_offset = headers[-1].last_offset
         try:
-            self.make_room(local, size, last_offset, newest, now_ms)
+            self.make_room(local, len(data), last_offset, newest, now_ms)
             if leader_epoch != self.epochs.cache.latest_epoch:
                 self.epochs.assign(local, leader_epoch, base_offset)
-            local.append(found.records, base_offset, last_offset, newest, config.index_interval_bytes)
+            local.append_all(data, headers, config.index_interval_bytes)
         except DiskError as error:
             return AppendResult(self.log_dir.on_write_error(error), error_message=error.reason)
-        if header:
-            self.producers.state.update(header, None, now_ms)
-            if header.attributes & TRANSACTIONAL:
-                self.update_first_unstable()
-        self._after_append(local, size, now_ms, bulk)
-        return AppendResult(_NONE, base_offset, last_offset, found.log_append_time_ms, self.offsets.log_start)
+        for header in headers:
+            if header.producer_id >= 0:
+                producers.update(header, None, now_ms)
+        if headers[0].attributes & TRANSACTIONAL:
+            self.update_first_unstable()
+        self._after_append(local, len(data), now_ms, bulk)
+        return AppendResult(
+            _NONE, base_offset, last_offset, append_ms, self.offsets.log_start, False, (), None, headers
+        )
 
     def append_marker(
         self,
@@ -429,7 +463,7 @@ class PartitionLog:
         state = self.producers.state
         if error := state.check_marker(parse_header(batch), marker, transaction_version=transaction_version):
             return AppendResult(error)
-        checked = Validated(batch, None, 0, 0, now_ms, -1)
+        checked = Validated(batch, NO_TIMESTAMP)
         result = self.append_as_leader(batch, leader_epoch, now_ms, bulk=bulk, checked=checked)
         if result.error is _NONE:
             self.producers.take_in(batch, ((0, parse_header(batch)),), now_ms)

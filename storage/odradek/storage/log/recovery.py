@@ -404,7 +404,7 @@ class _Loader:
                 break  # each batch begins where the one before ends, also in a compacted log (`gaps`)
             if at == start and start and not segment.offsets.has_entry(header.last_offset, at):
                 break
-            segment.index_batch(at, header, self._interval)
+            segment.index_batches(at, (header,), self._interval)
             if is_first and self._epochs.epoch_for(header.base_offset) != header.partition_leader_epoch:
                 # The file is replaced without a sync; a power cut may have brought back an older one, which
                 # knows nothing of batches that are not looked at here.

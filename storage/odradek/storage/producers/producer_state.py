@@ -162,6 +162,23 @@ class ProducerState:
             return ErrorCode.INVALID_TXN_STATE
         return None
 
+    def are_next(self, headers: Sequence[BatchHeader]) -> bool:
+        """Whether each batch has no producer id, or continues its producer's sequence outside a transaction.
+
+        That is nearly every batch, and `check` accepts them one after the other. It decides on all others.
+        """
+        expected: dict[int, int] = {}
+        for header in headers:
+            if (producer_id := header.producer_id) >= 0:
+                entry = self._entries.get(producer_id)
+                if entry is None or entry.epoch != header.producer_epoch or not entry.batches:
+                    return False
+                first = expected.get(producer_id) or entry.batches[-1].last_sequence + 1
+                if header.base_sequence != first or entry.txn_first_offset != NO_OFFSET:
+                    return False
+                expected[producer_id] = first + header.record_count
+        return True
+
     def check_marker(
         self, header: BatchHeader, marker: EndTxnMarker, *, transaction_version: int = 1
     ) -> ErrorCode | None:

@@ -12,10 +12,16 @@ Source: Kafka's LogSegment.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
-from odradek.proto.kafka.record_batch import HEADER_SIZE, MIN_BATCH_LENGTH, BatchHeader, parse_header
+from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    MIN_BATCH_LENGTH,
+    BatchHeader,
+    parse_header,
+)
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import Disk, DiskError, File, MissingFileError, NotCachedError, write_from
 from odradek.storage.segment import batch_positions
@@ -207,7 +213,7 @@ class Segment:
         self._max_timestamp = -1
         end = self.next_offset
         for position, header in self.scan(0):
-            self.index_batch(position, header, index_interval_bytes)
+            self.index_batches(position, (header,), index_interval_bytes)
         self.next_offset = end  # kept even if the last batches are damaged
         self.finish_indexes()
         self._tail.clear()
@@ -219,7 +225,7 @@ class Segment:
         return -1 if self.first_timestamp is None else self.first_timestamp
 
     def reset_indexes(self) -> None:
-        """Begin empty indexes, to be filled by `index_batch`."""
+        """Begin empty indexes, to be filled by `index_batches`."""
         self._offsets = OffsetIndex(self.base_offset)
         self._times = TimeIndex(self.base_offset)
         self._since_entry = 0
@@ -227,7 +233,7 @@ class Segment:
     def start_recovery(self, recovery_point: int) -> int:
         """Drop the index entries past the recovery point, and return the position where recovery begins to check.
 
-        That is the batch of the last entry that is kept. `index_batch` adds all later ones. Raises DiskError.
+        That is the batch of the last entry that is kept. `index_batches` adds all later ones. Raises DiskError.
         """
         size = self.open().size
         offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), size)
@@ -273,47 +279,32 @@ class Segment:
 
     # writing
 
-    def append(
-        self,
-        records: Buffer,
-        base_offset: int,
-        last_offset: int,
-        max_timestamp: int,
-        index_interval_bytes: int,
-    ) -> None:
-        """Append one batch. A DiskFullError changes nothing; after another DiskError the file's state is unknown."""
+    def append_all(self, records: Buffer, headers: Sequence[BatchHeader], index_interval_bytes: int) -> None:
+        """Append batches with one write. A DiskFullError changes nothing; after another the file's state is unknown."""
         position = self._size
-        size = self._size = (self.file or self.open()).append((records,))
+        self._size = (self.file or self.open()).append((records,))
         self.is_just_indexed = False
-        self._index(position, size - position, base_offset, last_offset, max_timestamp, index_interval_bytes)
+        self.index_batches(position, headers, index_interval_bytes)
 
-    def append_all(self, records: Buffer, headers: list[BatchHeader], index_interval_bytes: int) -> None:
-        """Append several batches with one write. Raises as `append`."""
-        position = self.size
-        self._size = self.open().append((records,))
+    def index_batches(self, position: int, headers: Sequence[BatchHeader], interval: int) -> None:
+        """Add the batches that are in the file from `position` on to the indexes, and advance the end offset."""
+        since_entry, add_to_tail = self._since_entry, self._tail.add
         for header in headers:
-            self.index_batch(position, header, index_interval_bytes)
-            position += header.size
-
-    def index_batch(self, position: int, header: BatchHeader, index_interval_bytes: int) -> None:
-        """Add the batch that is in the file at `position` to the indexes, and advance the segment's end offset."""
-        first, last = header.base_offset, header.last_offset
-        self._index(position, header.size, first, last, header.max_timestamp, index_interval_bytes)
-
-    def _index(self, position: int, size: int, first: int, last: int, newest_ms: int, interval: int) -> None:
-        if newest_ms > self._max_timestamp and size > HEADER_SIZE:  # an empty batch has no record to find
-            self._max_timestamp = newest_ms
-            self.max_timestamp_offset = last
-        if not position and size > HEADER_SIZE:
-            self.first_timestamp = newest_ms
-        if self._since_entry > interval:
-            self.offsets.append(last, position)
-            self.times.maybe_append(self.max_timestamp, self.max_timestamp_offset)
-            self._since_entry = 0
-            self.is_just_indexed = True
-        self._since_entry += size
-        self._tail.add(first, position)
-        self.next_offset = last + 1
+            size, newest_ms = header.batch_length + LOG_OVERHEAD, header.max_timestamp
+            if newest_ms > self._max_timestamp and size > HEADER_SIZE:  # an empty batch has no record to find
+                self._max_timestamp = newest_ms
+                self.max_timestamp_offset = header.last_offset
+            if not position and size > HEADER_SIZE:
+                self.first_timestamp = newest_ms
+            if since_entry > interval:
+                self.offsets.append(header.last_offset, position)
+                self.times.maybe_append(self.max_timestamp, self.max_timestamp_offset)
+                since_entry = 0
+                self.is_just_indexed = True
+            since_entry += size
+            add_to_tail(header.base_offset, position)
+            position += size
+        self._since_entry, self.next_offset = since_entry, header.base_offset + header.last_offset_delta + 1
 
     def finish_indexes(self) -> None:
         """Add a last entry to the time index, with the largest timestamp of the whole segment."""

@@ -1,7 +1,7 @@
 """Validates produced and replicated record batches of magic 2, like Kafka's LogValidator.
 
 A produced batch gets its offsets, leader epoch, timestamps and codec here. `producer_state` checks its sequence. There
-is no I/O, and no input raises: the result is `Validated` or `Rejected`. The fast path `single_record` must agree with
+is no I/O, and no input raises: the result is `Validated` or `Rejected`. The fast path `plain_batches` must agree with
 it.
 
 Every field of every record is checked, so a compressed batch is decompressed whole. A wrong greatest timestamp in the
@@ -18,7 +18,7 @@ UnifiedLog.analyzeAndValidateRecords, ProduceRequest.validateRecords of Kafka 4.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, finish
@@ -96,11 +96,6 @@ class Validated:
     """A produced batch that passed validation. `records` is the producer's buffer unless it had to be rebuilt."""
 
     records: bytearray | memoryview
-    producer_header: BatchHeader | None
-    """The batch's header if it has a producer id, else None."""
-    base_offset: int
-    last_offset: int
-    max_timestamp: int
     log_append_time_ms: int
     """The timestamp that the broker assigned, or -1 if the topic keeps the producers' timestamps."""
 
@@ -112,11 +107,7 @@ class Validated:
     def at(self, base_offset: int, leader_epoch: int) -> Validated:
         """Assign offset and leader epoch again, because the log may have changed while the batch was validated."""
         stamp(self.records, 0, base_offset, leader_epoch)
-        header = self.header
-        producer_header = self.producer_header and header
-        return replace(
-            self, producer_header=producer_header, base_offset=base_offset, last_offset=header.last_offset
-        )
+        return self
 
 
 class ValidatedReplica(NamedTuple):
@@ -357,14 +348,7 @@ def _append(
                 base_timestamp=header.base_timestamp,
                 max_timestamp=max_timestamp,
             )
-    return Validated(
-        records,
-        parse_header(records) if header.producer_id >= 0 else None,
-        next_offset,
-        next_offset + header.last_offset_delta,
-        max_timestamp,
-        now_ms if append_time else NO_TIMESTAMP,
-    )
+    return Validated(records, now_ms if append_time else NO_TIMESTAMP)
 
 
 def _decompress(records: Buffer, header: BatchHeader, record_bytes_max: int) -> Steps[bytes | None]:

@@ -167,7 +167,7 @@ def test_records_of_the_time_before_the_policy_go_without_a_key_and_stay_if_malf
     log = storage.open(SMALL)
     append(log, 2)
     malformed = assemble(parse_header(keyed([(b"a", b"1")])), b"\x7e" * 9)
-    log.append_as_leader(malformed, 0, NOW_MS, checked=Validated(malformed, None, 0, 0, NOW_MS, -1))
+    log.append_as_leader(malformed, 0, NOW_MS, checked=Validated(malformed, -1))
     produce(log, [(b"a", b"2"), (b"a", b"3")])
     log.update_config(COMPACT)
     seal(storage, log)

@@ -3,7 +3,7 @@
 import pytest
 from tests.support.in_process.storage_kit import NOW_MS, batch
 
-from odradek.proto.kafka.record_batch import iter_headers
+from odradek.proto.kafka.record_batch import iter_headers, parse_header
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.segment.segment import CorruptSegmentError, Segment
 
@@ -28,7 +28,7 @@ def _segment(disk, base=100, count=COUNT, records=3):
 
 def _append(segment, base, records, timestamp, value=b"v"):
     data = batch(records, base_offset=base, timestamp=timestamp, value=value)
-    segment.append(data, base, base + records - 1, timestamp + records - 1, INTERVAL)
+    segment.append_all(data, [parse_header(data)], INTERVAL)
 
 
 def _offsets(data):
@@ -183,7 +183,7 @@ def test_recovery_keeps_the_index_before_the_recovery_point():
     entry = segment.offsets.last_entry
     assert entry is not None and entry[0] < 200 and entry[1] == position > 0
     for at, header in segment.scan(position):
-        segment.index_batch(at, header, INTERVAL)
+        segment.index_batches(at, (header,), INTERVAL)
     again = Segment(disk, "t-0", 100, 280)
     again.rebuild(INTERVAL)
     assert segment.offsets.encode() == again.offsets.encode()

@@ -2,6 +2,7 @@
 
 from tests.support.in_process.storage_kit import NOW_MS, batch
 
+from odradek.proto.kafka.record_batch import parse_header
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.log_config import LogConfig
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, Segment
@@ -20,7 +21,8 @@ def _segments(count):
             segments.roll(number * 10, NOW_MS)
         segments.active.create_files()
         for base in (number * 10, number * 10 + 5):
-            segments.active.append(batch(5, base_offset=base), base, base + 4, NOW_MS, 100)
+            data = batch(5, base_offset=base, timestamp=NOW_MS - 4)
+            segments.active.append_all(data, [parse_header(data)], 100)
     return segments
 
 

@@ -75,8 +75,8 @@ def test_an_ordinary_batch_is_stamped_in_place(codec, count):
     result = accept(batch)
     assert result.records is batch
     assert result.header == before._replace(base_offset=77, partition_leader_epoch=5)
-    assert (result.base_offset, result.last_offset) == (77, 76 + count)
-    assert (result.max_timestamp, result.log_append_time_ms) == (TIME + count - 1, -1)
+    assert (result.header.base_offset, result.header.last_offset) == (77, 76 + count)
+    assert (result.header.max_timestamp, result.log_append_time_ms) == (TIME + count - 1, -1)
 
 
 def test_a_memoryview_into_a_request_is_stamped_in_place():
@@ -93,7 +93,7 @@ def test_a_memoryview_into_a_request_is_stamped_in_place():
 def test_log_append_time(codec, count):
     result = accept(build_batch(records(count, time=TIME + 10 * HOUR), codec=codec), APPEND_TIME)
     assert result.header.is_log_append_time
-    assert (result.header.max_timestamp, result.max_timestamp, result.log_append_time_ms) == (NOW, NOW, NOW)
+    assert (result.header.max_timestamp, result.log_append_time_ms) == (NOW, NOW)
     assert {record.timestamp for record in iter_records(result.records)} == {NOW}
 
 
@@ -292,7 +292,7 @@ def test_record_errors_are_limited():
 )
 def test_a_wrong_maximum_is_put_right(claimed):
     result = accept(edited(build_batch(records(3)), 35, ">q", claimed))
-    assert (result.max_timestamp, result.header.max_timestamp) == (TIME + 2, TIME + 2)
+    assert result.header.max_timestamp == TIME + 2
 
 
 def test_a_maximum_that_cannot_be_true_is_put_right_in_a_large_batch():
@@ -302,7 +302,7 @@ def test_a_maximum_that_cannot_be_true_is_put_right_in_a_large_batch():
 
 def test_the_maximum_of_one_large_record_is_put_right():
     batch = build_batch([Record(0, TIME, None, bytes(32_000))])
-    assert accept(edited(batch, 35, ">q", TIME + 7)).max_timestamp == TIME
+    assert accept(edited(batch, 35, ">q", TIME + 7)).header.max_timestamp == TIME
 
 
 def test_a_large_batch_loses_the_log_append_time_bit_and_gets_its_true_maximum():

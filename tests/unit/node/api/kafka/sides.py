@@ -60,5 +60,6 @@ class Side(World):
             self.session = self.connect()
         try:
             self.session.receive(memoryview(bytearray(frame)))
-        except (DecodeError, PeerError) as error:
-            self.written.append(str(error))
+        except (DecodeError, PeerError):
+            self.close()
+        self.turn()

@@ -1,6 +1,8 @@
-"""Handles Produce requests. One for a single partition takes a fast path, which builds no message objects.
+"""Handles Produce requests. The usual ones take a fast path, which builds no message objects.
 
-`dataplane/produce` has the rules of both paths. The fast path leaves all that it cannot append at once to the handler.
+`dataplane/produce` has the rules of both paths. The fast path appends in runs (`dataplane/produce_runs`), and leaves
+transactions and long work to the handler.
+
 A request has one batch per partition. With acks=0 it gets no response, and a failure closes the connection.
 Version 5 adds the log start offset, 8 record errors, 9 is flexible, 10 names the current leader (KIP-951), 12 adds the
 partition of a transactional batch to its transaction (`transactions/verification`), and 13 names topics by id.
@@ -10,15 +12,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import struct
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from typing import cast
 
+from odradek.common.native import COMPILED
 from odradek.common.slices import Steps, begin, finish, release, run
+from odradek.common.work_time import running
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.dataplane.produce import SMALL_BYTES, Records
+from odradek.node.dataplane.produce_runs import BATCHES_MAX
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.partition import LocalPartition
@@ -27,16 +31,16 @@ from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.transactions.states import NO_PARTITIONS, NO_PRODUCER, Partitions, ProducerIdAndEpoch
 from odradek.node.transactions.verification import Verified, is_open, verify
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.headers import decode_response_header
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
-from odradek.proto.kafka.primitives import long_uvarint
+from odradek.proto.kafka.produce_frames import FIRST_VERSION, OFFSETS, Batch, split_produce
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.storage.log.partition_log import AppendResult
-from odradek.storage.validation.batch_validator import Rejected, Validated
+from odradek.storage.validation.batch_validator import LARGE_BYTES, Rejected, Validated
 
-_FIRST_WITH_LOG_START = 5
-_FIRST_WITH_RECORD_ERRORS = 8
-_FIRST_FLEXIBLE = 9
 _FIRST_WITH_LEADER_HINTS = 10
 _FIRST_OF_V2 = 12
 _FIRST_WITH_TOPIC_IDS = 13
@@ -47,6 +51,9 @@ _NAMED_TWICE = AppendResult(ErrorCode.INVALID_REQUEST, error_message="the reques
 _BULK_FROM = 33
 """From this many partitions on, a request's logs are fsynced after those of small requests (`storage/log/backlog`)."""
 _UNPAUSED_PARTITIONS = 8
+_COPIED_BYTES_MAX = 32 * 1024 if COMPILED else 2 * 1024
+"""The batches of a request up to this size wait for the end of the turn. A larger request is appended at once."""
+_FAST_BYTES_MAX = LARGE_BYTES if COMPILED else SMALL_BYTES
 
 log = logging.getLogger(__name__)
 
@@ -56,6 +63,7 @@ _Topic = tuple[str, bytes, list[int]]
 
 def produce(node: Node, context: RequestContext, request: ProduceRequest, version: int) -> Deferred[Outcome]:
     """Append the request's batches. Their buffers must stay valid until the response."""
+    node.produce_runs.append_all()
     pending = _PendingProduce(node, context, request, version)
     gate = None if request.transactional_id is None else pending.begin_verification(request)
     node.produce.in_order(context.connection_id, pending.guarded(pending.append_all(request)), gate)
@@ -266,116 +274,68 @@ def _answer(index: int, result: AppendResult) -> ProduceResponse.PartitionProduc
 # -- the fast path
 
 
-@cache
-def _layouts(version: int, length: int) -> tuple[struct.Struct, struct.Struct, bytes]:
-    """Return the fast path's structs for a request up to its batch and for the response, and the response's fixed end.
-
-    `length` is the last byte of the length prefix of the topic name.
-    """
-    if version < _FIRST_FLEXIBLE:
-        # No record errors, a null error message, no throttle time.
-        end = bytes(4) + b"\xff\xff" + bytes(4) if version >= _FIRST_WITH_RECORD_ERRORS else bytes(4)
-        request, answer = f">hhiih{length}siii", f">iiih{length}sii2xqqq{len(end)}s"
-    else:
-        end = b"\x01" + bytes(8)  # no record errors, message or throttle time, and no tagged fields
-        topic = "0s16s" if version >= _FIRST_WITH_TOPIC_IDS else f"b{length - 1}s"
-        request, answer = f">BhiB{topic}BiB", f">iixB{topic}Bi2xqqq{len(end)}s"
-    return struct.Struct(request), struct.Struct(answer), end
-
-
 def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
-    version, body_at = route.version, route.body_at
-    if version < _FIRST_WITH_LOG_START:
+    version, body_at, runs = route.version, route.body_at, node.produce_runs
+    if version < FIRST_VERSION:
         return None
-    is_flexible, by_id = version >= _FIRST_FLEXIBLE, version >= _FIRST_WITH_TOPIC_IDS
-    # How this version writes a null string and a count of one, and how many tagged-field counts end a request.
-    null, one, tags = (0, 2, 3) if is_flexible else (-1, 1, 0)
-    length_at = body_at + (8 if is_flexible else 13)
-    produces, get_leader, topic_name = node.produce, node.replicas.get_leader, node.topic_name
-    appending, connection_id = produces.appending, route.context.connection_id
+    appending, connection_id = node.produce.appending, route.context.connection_id
     may_write = None
     if node.access.is_enabled:
         may_write = partial(node.access.fast_path_allows, route.api, route.context)
-    last_topic: bytes | None = None
-    name: str | None = None
 
     def take(frame: memoryview, correlation_id: int) -> Reply | None:
-        nonlocal last_topic, name
-        try:
-            request, answer, ending = _layouts(version, 0 if by_id else frame[length_at])
-            fields = request.unpack_from(frame, body_at)
-            transactional_id, acks, timeout_ms, topics, length, topic, partitions, index, size = fields
-            at = body_at + request.size
-            if is_flexible:
-                if size > 127 and (high := frame[at]) < 128:
-                    size, at = size - 128 + high * 128, at + 1
-                elif size > 127:
-                    size, at = long_uvarint(frame, at, size)
-                size -= 1
-            if topic != last_topic:
-                name, last_topic = topic_name(topic) if by_id else topic.decode(), topic
-        except (struct.error, IndexError, ValueError):
+        if connection_id in appending or len(frame) > _FAST_BYTES_MAX:
             return None
-        if transactional_id != null or topics != one or partitions != one:
-            return None
-        if not by_id and length != frame[length_at]:  # the name is longer than its last length byte says
-            return None
-        end = at + size
-        if size < 0 or end + tags != len(frame) or (tags and (frame[-3] or frame[-2] or frame[-1])):
-            return None
-        partition = get_leader(name or "", index)
-        if partition is None or produces.check(partition, topic if by_id else None, acks) is not partition:
-            last_topic = None  # the id may be of a deleted topic, or of one that is not known yet
-            return None
-        if may_write is not None and not may_write(partition.topic):
-            return None
-        if appending and produces.has_earlier_appends(connection_id, partition):
-            return None
-        records = frame[at:end]
-        if produces.takes_long(partition, records):
+        split = split_produce(frame, body_at, version, BATCHES_MAX, _COPIED_BYTES_MAX)
+        if split is None:
             return None
         reply = _ProduceReply(route, correlation_id)
-        result, waits = produces.append(reply, partition, records, acks, timeout_ms, version)
-        reply.node, reply.partition, reply.acks, reply.result = node, partition, acks, result
-        if result.error:
-            reply.outcome = reply.failure(result.error)
-            reply.buffers = reply.encode()
-            return reply
-        size, base = answer.size - 4, result.base_offset
-        ms, start = result.log_append_time_ms, result.log_start_offset
-        packed = answer.pack(size, correlation_id, one, length, topic, one, index, base, ms, start, ending)
-        reply.success = (packed,) if acks else ()
-        if not waits:
-            reply.buffers = reply.success
-        return reply
+        reply.acks, timeout_ms, batches, reply.response, is_light = split
+        reply.node, reply.batches, reply.missing, reply.errors = node, batches, len(batches), None
+        # A request quota is charged only with work that is done now.
+        is_light = is_light and running.account is None
+        return (
+            reply
+            if runs.add(reply, batches, (reply.acks, timeout_ms, version), is_light, may_write)
+            else None
+        )
 
     return take
 
 
 class _ProduceReply(Reply):
-    """A Produce request of the fast path that waits for its acknowledgement. Its response is packed in advance."""
+    """A Produce request of the fast path. Its response is prepared for success, and built anew after an error."""
 
-    __slots__ = ("acks", "node", "partition", "result", "success")
+    __slots__ = ("acks", "batches", "errors", "missing", "node", "response")
 
     node: Node
-    partition: LocalPartition
     acks: int
-    result: AppendResult
-    success: tuple[bytes, ...]
+    batches: list[Batch]
+    response: bytearray
+    missing: int
+    errors: dict[int, AppendResult] | None
 
-    def on_passed(self, partition: LocalPartition) -> None:
-        if self.node.produce.finish(self):
-            self.buffers = self.success
+    def on_done(self) -> None:
+        if self.errors is None:
+            self.buffers = (self.response,) if self.acks else ()
             self.route.complete(self)
+        else:
+            self.resolve(self._failure())
 
-    def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
-        if self.node.produce.finish(self):
-            self.resolve(self.failure(error))
-
-    def expire(self) -> None:
-        self.on_failed(self.partition, ErrorCode.REQUEST_TIMED_OUT)
-
-    def failure(self, error: ErrorCode) -> Outcome:
-        topics = [(self.partition.topic, self.partition.topic_id, [self.partition.index])]
-        results = [replace(self.result, error=error)]
-        return finish(_outcome(self.node, self.route.context, self.route.version, self.acks, topics, results))
+    def _failure(self) -> Outcome:
+        node, route, errors = self.node, self.route, self.errors or {}
+        frame = bytes(self.response[4:])
+        body_at = decode_response_header(frame, ApiKey.PRODUCE, route.version)[1]
+        topics = [
+            (
+                one.name or node.topic_name(one.topic_id) or "",
+                one.topic_id,
+                [it.index for it in one.partition_responses],
+            )
+            for one in decode(ProduceResponse, route.version, frame, body_at).responses
+        ]
+        results = []
+        for _, _, at in self.batches:
+            offset, time_ms, start = OFFSETS.unpack_from(self.response, at)
+            results.append(errors.get(at) or AppendResult(ErrorCode.NONE, offset, -1, time_ms, start))
+        return finish(_outcome(node, route.context, route.version, self.acks, topics, results))

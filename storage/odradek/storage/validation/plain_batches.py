@@ -1,0 +1,81 @@
+"""The fast path of validation: checks several small batches of one partition at once, and joins them for one write.
+
+A *plain* batch is uncompressed, outside transactions, and needs no change but its offset and leader epoch. The fast
+path never rejects a batch: in any doubt `batch_validator` decides. Invariant: what it accepts, `validate` accepts with
+the same result. So a new rule there needs a condition here, and a test compares the two.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from odradek.common.native import twin
+from odradek.proto.kafka.record_batch import HEADER_SIZE, MAGIC, BatchHeader, compute_crc, parse_header, stamp
+from odradek.proto.kafka.records import RecordError, scan_run
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.log_config import LogConfig
+
+PLAIN_BYTES_MAX: Final = 64 * 1024
+"""The largest plain batch. For a larger one, the copy costs more than the fast path saves."""
+
+Joined = tuple[bytes, list[BatchHeader], int]
+"""Batches with their offsets and leader epoch assigned, their headers, and the greatest timestamp."""
+
+PlainLimits = tuple[int, int, int, bool]
+"""The most bytes of a batch, how many ms a timestamp may lie before and after now, and whether records need a key."""
+
+
+def plain_limits(config: LogConfig) -> PlainLimits:
+    """Return the limits for the plain batches of a topic. No batch fits those of a topic that rewrites batches."""
+    is_kept = config.compression_type in ("producer", "uncompressed")
+    is_kept &= config.message_timestamp_type == "CreateTime"
+    return (
+        min(PLAIN_BYTES_MAX, config.max_message_bytes, config.segment_bytes) if is_kept else 0,
+        config.message_timestamp_before_max_ms,
+        config.message_timestamp_after_max_ms,
+        config.is_compacted,
+    )
+
+
+@twin
+def join_plain(
+    batches: list[Any], limits: PlainLimits, offset: int, leader_epoch: int, now_ms: int, /
+) -> Joined | None:
+    """Check every field of the batches, and copy them with offsets from `offset` on. None unless all are plain."""
+    joined, headers, newest = bytearray(), [], 0
+    for batch in batches:
+        if not _is_plain(batch, limits, now_ms):
+            return None
+        position = len(joined)
+        joined += batch
+        stamp(joined, position, offset, leader_epoch)
+        headers.append(header := parse_header(joined, position))
+        offset += header.record_count
+        newest = max(newest, header.max_timestamp)
+    return bytes(joined), headers, newest
+
+
+def _is_plain(batch: Buffer, limits: PlainLimits, now_ms: int) -> bool:
+    bytes_max, before_ms, after_ms, needs_key = limits
+    if not HEADER_SIZE < len(batch) <= bytes_max:
+        return False
+    header = parse_header(batch)
+    if header.base_offset or header.size != len(batch) or header.magic != MAGIC or header.attributes:
+        return False
+    if not 0 < header.record_count == header.last_offset_delta + 1:
+        return False
+    if header.base_sequence < 0 <= header.producer_id or header.base_timestamp < 0:
+        return False
+    try:
+        low, high, is_sequential, has_null_key, _, end = scan_run(batch, HEADER_SIZE, 0, header.record_count)
+    except RecordError:
+        return False
+    oldest, newest = header.base_timestamp + low, header.base_timestamp + high
+    return (
+        end == len(batch)
+        and is_sequential
+        and not (needs_key and has_null_key)
+        and max(0, now_ms - before_ms) <= oldest
+        and header.max_timestamp == newest <= now_ms + after_ms
+        and header.crc == compute_crc(batch, 0, len(batch))
+    )
