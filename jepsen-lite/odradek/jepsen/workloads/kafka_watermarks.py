@@ -10,7 +10,7 @@ import threading
 from time import monotonic_ns
 from typing import Final
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
 from odradek.jepsen.history import Writer
 from odradek.jepsen.workloads import kafka_client
@@ -24,7 +24,8 @@ _ANSWER_S: Final = 2.0
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
     """One key after another, `rate` of them a second."""
     recorder = Recorder(writer, spec.name)
-    consumer = Consumer(kafka_client.consumer(spec, f"{spec.process}-alone"))
+    settings = kafka_client.consumer(spec, f"{spec.process}-alone")
+    consumer = Consumer(settings)
     pace = Pace(spec.rate, monotonic_ns())
     while not stopping.is_set():
         for key in spec.keys:
@@ -37,6 +38,10 @@ def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
                 )
             except KafkaException as error:
                 recorder.complete(op, "fail", "watermarks", [key], error.args[0].name())
+                if error.args[0].code() == KafkaError._UNKNOWN_PARTITION:
+                    # After faults librdkafka may keep this answer in its cache, and not ask the cluster again.
+                    consumer.close()
+                    consumer = Consumer(settings)
             else:
                 recorder.complete(op, "ok", "watermarks", {key: [low, high]})
             if stopping.wait(pace.wait_s()):
