@@ -312,7 +312,7 @@ class LocalQuorum:
             )
 
     def _what_is_missing(self) -> str:
-        """Explain to the operator why the metadata group has no leader."""
+        """Explain to the operator why this node cannot learn what the metadata group has committed."""
         voters = self.metadata.membership.voters
         away = voters - self.peers.reachable
         who = f"; no answer from node {listed(away)}" if away else ""
@@ -325,11 +325,16 @@ class LocalQuorum:
         if self.metadata.status().last_index == 0 and self.metadata.raft.config.may_found:
             setting = "bootstrap.servers" if self._known.is_dynamic else "voters"
             return f"a new cluster needs all voters of controller.quorum.{setting}{who}"
+        if self.hears_leader:
+            return (
+                f"node {self.metadata.leader_id} is the active controller, but a read of its metadata takes too long:"
+                f" the voters may be short of CPU time, or have slow disks{who}"
+            )
         own = self.address_of(self._config.node_id)
         if not away and own is not None:
             setting = "advertised.listeners" if self._known.is_dynamic else "controller.quorum.voters there"
             who = f"; all answer, and must reach this node at {format_address(*own)} ({setting})"
-        return f"the cluster has no leader, which needs a majority of the voters {listed(voters)}{who}"
+        return f"this node knows no leader of the cluster, which needs a majority of the voters {listed(voters)}{who}"
 
     async def hand_over(self) -> None:
         """Transfer the leadership of this node's Raft groups to other voters that are ready, before a shutdown."""

@@ -161,6 +161,23 @@ async def test_who_is_waited_for_is_told_at_once_and_again(caplog):
 
 
 @in_virtual_time
+async def test_a_slow_leader_is_not_reported_as_missing(caplog):
+    network, quorums = await three_voters(0)
+    await quorums[1].current()
+    receive = network.receivers[2]
+    network.receivers[2] = lambda batch: receive(
+        [one for one in batch if "Read" not in type(one[1]).__name__]
+    )
+    for other in (1, 3):
+        network.on_found[2](other)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(quorums[1].current(), 5)
+    assert "not ready after 2 s: node 1 is the active controller, but a read" in caplog.text
+    for quorum in quorums:
+        await quorum.stop()
+
+
+@in_virtual_time
 async def test_a_node_that_may_not_found_joins_a_cluster_that_exists():
     network = Network()
     quorums = [made(network, node_id, 3) for node_id in (1, 2, 3)]
