@@ -230,6 +230,8 @@ class StreamConsumer:
 
     def on_client_gone(self) -> None:
         self._commits.on_client_gone()
+        if self.membership is not None:
+            self.membership.liveness.end()
 
     async def close(self, reason: str, *, leaves: bool) -> bool:
         """Commit what is acknowledged, and leave the group if `leaves`. Returns whether the commit succeeded."""

@@ -141,7 +141,7 @@ class TransactionalCommitter(Committer):
         """Whether `error` means lost partitions. FENCED_INSTANCE_ID does if this member rejoined and fenced itself."""
         assert self._membership is not None
         if error is ErrorCode.FENCED_INSTANCE_ID:
-            return await self._membership.holds_instance_id()
+            return not await self._membership.is_replaced()
         return error is ErrorCode.ILLEGAL_GENERATION
 
     def _note_committed(self, offsets: list[tuple[str, int, int]], asked_at: int) -> Steps[None]:

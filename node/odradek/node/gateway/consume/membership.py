@@ -32,6 +32,7 @@ from odradek.node.groups.classic.consumer_protocol import (
     encode_subscription,
     subscribed_topics_steps,
 )
+from odradek.node.net.liveness import ClientLiveness
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -67,6 +68,8 @@ class GroupMembership:
         self._router = router
         self._controller = controller
         self._context = replace(context, client_id=context.client_id or "odradek-grpc")
+        self.liveness = ClientLiveness()
+        """Ends with the stream, so that its delayed JoinGroup cannot take the instance id from the next stream."""
         self._subscription = subscription
         self._wake = wake
         self.member_id = ""
@@ -85,8 +88,10 @@ class GroupMembership:
 
     async def _ask(self, request: Message, timeout_s: float = REQUEST_TIMEOUT_S) -> tuple[ErrorCode, Any]:
         """Send a request to the coordinator once. Returns the error code, and the response if there is one."""
+        is_join = isinstance(request, JoinGroupRequest)
+        context = replace(self._context, liveness=self.liveness) if is_join else self._context
         try:
-            response = await self._router.attempt(self._context, request, after(timeout_s))
+            response = await self._router.attempt(context, request, after(timeout_s))
         except NoAnswerError:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE, None
         return ErrorCode(response.error_code), response
@@ -219,12 +224,20 @@ class GroupMembership:
         """Whether the group has no other member, so that a rebalance cannot move a partition away."""
         return self._joined_alone and await self._heartbeat() is ErrorCode.NONE
 
-    async def holds_instance_id(self) -> bool:
-        """Whether the coordinator confirms that this member has its instance id. Waits for a join that is under way."""
-        if self._joining is not None:
-            await asyncio.wait([self._joining])
-        confirming = ErrorCode.NONE, ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.ILLEGAL_GENERATION
-        return bool(self.member_id) and await self._heartbeat() in confirming
+    async def is_replaced(self) -> bool:
+        """Whether another member has this one's instance id. Waits for a join that is under way, and for a coordinator.
+
+        True if none answers in time, because a consumer that goes on would fence its successor."""
+        give_up_s = after(COORDINATOR_WAIT_S)
+        while after(0) < give_up_s:
+            if self._joining and (await asyncio.shield(self._joining))[0] is ErrorCode.FENCED_INSTANCE_ID:
+                return True
+            if not self.member_id:
+                return False  # its next JoinGroup takes the instance id in any case
+            if not (answer := await self._heartbeat()).retriable:
+                return answer is ErrorCode.FENCED_INSTANCE_ID
+            await asyncio.sleep(RETRY_PAUSE_S)
+        return True
 
     def check_topics(self) -> Steps[None]:
         """Ask for a rebalance if subscribed topics were created, deleted or given more partitions."""

@@ -149,3 +149,35 @@ async def test_a_node_that_stops_ends_all_streams_at_once_and_their_members_stay
     late = await node.subscribe()
     assert await client.ending() == await late.ending() == "BROKER_NOT_AVAILABLE"
     assert not node.sent["LeaveGroup"]
+
+
+@on_node
+async def test_the_late_join_of_a_dropped_stream_does_not_fence_the_next_one(node):
+    router = node.services.router
+    attempt = router.attempt
+
+    async def delayed(*arguments):
+        router.attempt = attempt
+        await sleep(0.5)
+        return await attempt(*arguments)
+
+    router.attempt = delayed
+    dropped = await node.subscribe(group_id="g", instance_id="i")
+    dropped.task.cancel()
+    reopened = await node.subscribe(group_id="g", instance_id="i")
+    await sleep(RECONNECT_GRACE_S + HEARTBEAT_S)
+    assert not reopened.task.done() and len(reopened.events("assigned")) == 1
+
+
+@pytest.mark.parametrize("unanswered", ["Heartbeat", "JoinGroup"])
+@on_node
+async def test_a_member_that_has_replaced_itself_is_not_fenced_while_the_coordinator_moves(node, unanswered):
+    await node.write(0, b"a")
+    client = await node.subscribe(group_id="g", instance_id="i", exactly_once=True)
+    node.errors["Heartbeat"] = [E.UNKNOWN_MEMBER_ID]
+    node.errors[unanswered] += [("done", E.NOT_COORDINATOR)] * (3 if unanswered == "Heartbeat" else 100)
+    async with node.holding("SyncGroup"):
+        await sleep(HEARTBEAT_S)
+        await client.send(transact={"inputs": [{"topic": "t", "first_offset": 0, "last_offset": 0}]})
+        assert await client.ending() == "ILLEGAL_GENERATION"
+    assert len(node.sent["TxnOffsetCommit"]) == 1
