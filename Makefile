@@ -119,6 +119,7 @@ dist: $(VENV)/.installed-test ## build the wheel, the sdist and a CycloneDX SBOM
 	$(PY) -m build --quiet --outdir $(DIST)
 	$(PY) -m venv --clear --without-pip $(RUNTIME)
 	$(PY) -m pip --python $(RUNTIME)/bin/python install --quiet --no-compile $(DIST)/odradek-*.whl
+	$(RUNTIME)/bin/python -c 'from odradek.common import native; raise SystemExit(native.WHY_NOT_COMPILED or 0)'
 	$(PY) -m cyclonedx_py environment $(RUNTIME) --pyproject pyproject.toml --output-reproducible -o $(DIST)/odradek.cdx.json
 
 audit: dist ## fail if a run-time dependency has a known vulnerability; warn if there are no advisories in reach

@@ -2,16 +2,21 @@
 #
 #   docker build -f deploy/Dockerfile -t odradek .
 #
-# Without a package index in reach: `pip wheel -w deploy/wheels . hatchling` first, and --build-arg PIP_NO_INDEX=1.
+# Without a package index in reach: `pip wheel -w deploy/wheels .` first, and --build-arg PIP_NO_INDEX=1.
 ARG BASE=python:3.13-slim
 
 FROM ${BASE} AS build
 ARG PIP_NO_INDEX
 ARG PIP_INDEX_URL
+# Without an index, the wheel in deploy/wheels has the compiled core. Only Debian's own Python lacks its headers.
+RUN [ -n "$PIP_NO_INDEX" ] || { apt-get update \
+ && apt-get install -y --no-install-recommends gcc libc6-dev $([ -x /usr/bin/python3 ] && echo python3-dev); }
 WORKDIR /src
 COPY . .
 RUN python3 -m venv /opt/odradek \
- && PIP_FIND_LINKS=/src/deploy/wheels /opt/odradek/bin/pip install --no-cache-dir --no-compile . \
+ && PIP_FIND_LINKS=/src/deploy/wheels /opt/odradek/bin/pip install --no-cache-dir --no-compile \
+    $([ -n "$PIP_NO_INDEX" ] && echo deploy/wheels/odradek-*.whl || echo .) \
+ && /opt/odradek/bin/python -c 'from odradek.common import native; raise SystemExit(native.WHY_NOT_COMPILED or 0)' \
  && /opt/odradek/bin/pip uninstall -y pip \
  && python3 -m compileall -q /opt/odradek/lib
 

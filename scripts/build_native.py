@@ -43,7 +43,7 @@ def _fails(*command: str) -> bool:
 def build(
     library: Path = LIBRARY, flags: Sequence[str] = (), sources: Sequence[Path] = SOURCES
 ) -> str | None:
-    """Compile the library. If that fails, remove an older one and return the reason."""
+    """Compile the library. If that fails, return the reason."""
     names = " ".join(os.path.relpath(source, LIBRARY.parent) for source in SOURCES)
     written = library.with_suffix(f".{os.getpid()}.so")  # a running node has the old file mapped
     command = [
@@ -55,9 +55,7 @@ def build(
         *("-o", str(written)),
     ]
     failure = missing_tool() or (f"{command[0]} failed" if subprocess.call(command) else None)
-    if failure:
-        library.unlink(missing_ok=True)
-    else:
+    if not failure:
         written.replace(library)
     return failure
 

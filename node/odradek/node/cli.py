@@ -271,12 +271,15 @@ def _program() -> str:
 
 def announcement(config: NodeConfig, addresses: Sequence[str], grpc: str | None = None) -> str:
     """Build the text that is printed when clients can connect: the addresses, and commands to try."""
+    from odradek.common.native import WHY_NOT_COMPILED
+
+    core = f"pure Python, slower: {WHY_NOT_COMPILED}" if WHY_NOT_COMPILED else "compiled core"
     where = addresses[0] if addresses else "nowhere"
     host, _, port = where.rpartition(":")
     # A client cannot connect to a wildcard address.
     server = f"localhost:{port}" if host in _EVERYWHERE else where
     first = (
-        f"odradek {version()}: node {config.node_id} is listening on {', '.join(addresses)}"
+        f"odradek {version()} ({core}): node {config.node_id} is listening on {', '.join(addresses)}"
         f"{f', for gRPC on {grpc}' if grpc else ''},"
         f" data in {', '.join(os.path.abspath(directory) for directory in config.log_dirs)}\n"
     )

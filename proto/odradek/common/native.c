@@ -94,6 +94,9 @@ PyObject *finish_output(Output *out) {
 static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "_native", .m_size = -1};
 
 PyMODINIT_FUNC PyInit__native(void) {
+    /* The macros of newer headers rely on a newer interpreter, and two environments may share one checkout. */
+    if (Py_Version >> 16 < PY_VERSION_HEX >> 16)
+        return PyErr_Format(PyExc_ImportError, "it was compiled for Python " PY_VERSION);
     PyObject *module = PyModule_Create(&definition);
     bool failed = !module || PyModule_AddStringConstant(module, "SOURCES", SOURCES) < 0;
     failed = failed || add_records(module) < 0;

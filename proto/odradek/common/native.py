@@ -8,6 +8,7 @@ runs where there is no compiler. C holds no policy: it gets every limit as an ar
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable
 from importlib import import_module
 from types import ModuleType
@@ -17,20 +18,27 @@ _Twin = TypeVar("_Twin", bound=Callable[..., Any])
 
 
 def _load() -> tuple[ModuleType | None, str]:
+    """Return the library, or the reason why it is not used and what to do."""
     if os.environ.get("ODRADEK_PURE_PYTHON", "") not in ("", "0"):
-        return None, "ODRADEK_PURE_PYTHON is set"
+        return None, "ODRADEK_PURE_PYTHON is set; remove it from the environment"
+    # A free-threaded Python would crash in a library that another Python has left in the checkout.
+    if sys.implementation.name != "cpython" or "t" in getattr(sys, "abiflags", ""):
+        return None, "this Python cannot load the compiled core; use CPython with the GIL"
     try:
         module = import_module("odradek.common._native")
     except ModuleNotFoundError:
-        return None, "it was installed without a C compiler or Python's header files"
+        return (
+            None,
+            "the core was not compiled; install a C compiler and Python's headers, then Odradek again",
+        )
     except ImportError as error:
-        return None, f"the compiled core does not load: {error}"
+        return None, f"the compiled core does not load ({error}); install Odradek again"
     # Only a checkout has the sources. After a pull, its C may no longer do what its Python expects.
     built = os.path.getmtime(module.__file__ or "")
     for source in module.SOURCES.split():
         path = os.path.join(os.path.dirname(__file__), source)
         if os.path.exists(path) and os.path.getmtime(path) > built:
-            return None, f"{os.path.basename(path)} has changed since it was installed"
+            return None, f"{os.path.basename(path)} is newer than the compiled core; install Odradek again"
     return module, ""
 
 

@@ -28,7 +28,7 @@ PROGRAM = Path(sys.executable).parent / "odradek"
 
 
 class Diagnosis(NamedTuple):
-    """What the doctor says, without how full the disk of this machine is."""
+    """What the doctor says, without how full the disk of this machine is, and whether it has a compiler."""
 
     code: int
     """That of the program, which looks at the disk too."""
@@ -78,7 +78,7 @@ class CommandLine:
     def doctor(self, *arguments: str, watch: str = "0") -> Diagnosis:
         code, out, errors = self.ended("doctor", "--watch", watch, *arguments, "-o", "json")
         assert code in (exits.OK, exits.FAILED, exits.PARTLY), (code, out, errors)
-        told = json.loads(out)["findings"]
+        told = [one for one in json.loads(out)["findings"] if one["check"] != "core"]
         findings = [one for one in told if one["check"] != "disk" or " are left in " not in one["problem"]]
         problems: dict[str, list[str]] = {}
         for finding in findings:

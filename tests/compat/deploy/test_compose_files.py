@@ -55,7 +55,9 @@ def doctor(cluster: Compose, *options: str) -> list[tuple[str, str]]:
     assert done.stdout, done.stderr
     found = json.loads(done.stdout)["findings"]
     assert all(one["severity"] == "note" for one in found if one["check"] == "listener")
-    return [(one["check"], one["subject"]) for one in found if one["check"] not in ("disk", "listener")]
+    return [
+        (one["check"], one["subject"]) for one in found if one["check"] not in ("core", "disk", "listener")
+    ]
 
 
 def test_the_secured_cluster(tmp_path):

@@ -168,6 +168,7 @@ def test_one_node_serves_the_host_and_ends_cleanly(one: Callable[..., Container]
     send(node.bootstrap, "t", range(100))
     assert read(node.bootstrap, "t", 100) == list(range(100))
     assert docker.run("exec", node.name, "id", "-u").strip() == "1000"
+    assert "(compiled core)" in node.logs()
     until("healthy", lambda: node.state()["Health"]["Status"] == "healthy")
     found = series(get(node.http_port, "/metrics")[1])
     assert found['kafka_topic_partition_current_offset{partition="0",topic="t"}'] == "100"

@@ -3,6 +3,7 @@
 import json
 import subprocess
 from importlib.metadata import requires
+from zipfile import ZipFile
 
 import pytest
 from cyclonedx.schema import SchemaVersion
@@ -14,7 +15,7 @@ from tests.support.places import ROOT
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_the_sbom_is_valid_and_has_each_run_time_dependency_with_version_and_licence(tmp_path):
+def test_the_wheel_has_the_core_and_the_sbom_each_run_time_dependency_with_version_and_licence(tmp_path):
     command = [
         "make",
         "--old-file=.venv/.installed-test",
@@ -24,6 +25,10 @@ def test_the_sbom_is_valid_and_has_each_run_time_dependency_with_version_and_lic
     ]
     subprocess.run(command, cwd=ROOT, check=True)
     assert sorted(path.suffix for path in tmp_path.glob("odradek*")) == [".gz", ".json", ".whl"]
+    (wheel,) = tmp_path.glob("odradek-*-abi3-*.whl")
+    assert [name for name in ZipFile(wheel).namelist() if name.endswith((".c", ".h", ".so"))] == [
+        "odradek/common/_native.abi3.so"
+    ]
     text = (tmp_path / "odradek.cdx.json").read_text()
     sbom = json.loads(text)
     assert JsonStrictValidator(SchemaVersion.from_version(sbom["specVersion"])).validate_str(text) is None

@@ -200,6 +200,12 @@ def test_the_announcement_names_an_address_that_works_here():
     assert text.count("\n") == 5
 
 
+@pytest.mark.parametrize(("why", "core"), [("", "compiled core"), ("a; b", "pure Python, slower: a; b")])
+def test_the_announcement_says_which_core_runs(monkeypatch, why, core):
+    monkeypatch.setattr("odradek.common.native.WHY_NOT_COMPILED", why)
+    assert f" ({core}): node 1 is listening on " in announcement(NodeConfig({}), ["a:9092"])
+
+
 def test_the_announcement_says_where_grpc_is_spoken():
     config = NodeConfig({"log.dirs": "/x/data"})
     usual = announcement(config, ["127.0.0.1:9092"], "127.0.0.1:50051")

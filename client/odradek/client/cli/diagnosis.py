@@ -6,8 +6,8 @@ should only know. Each says what is wrong and what to do."""
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, Literal
 
@@ -136,6 +136,8 @@ class Facts:
     watched_ms: int = 0
     log_dirs: tuple[LogDirFact, ...] = ()
     clocks: tuple[ClockFact, ...] = ()
+    #: By node id, why the node runs in pure Python and what to do; empty if it has the compiled core.
+    why_not_compiled: Mapping[int, str] = field(default_factory=dict)
     #: The directory of the fsync probe, and the duration of each fsync; empty without --data.
     fsync_path: str = ""
     fsync_ms: tuple[float, ...] = ()
@@ -156,6 +158,7 @@ def diagnose(facts: Facts) -> list[DoctorFinding]:
         *_log_dirs(facts),
         *_fsync(facts),
         *_clocks(facts),
+        *_cores(facts),
         *facts.security,
         *(
             DoctorFinding(
@@ -465,6 +468,17 @@ def _fsync(facts: Facts) -> Iterator[DoctorFinding]:
             " record that is acknowledged waits for one.",
             "Use a local SSD or NVMe disk, not a network or overlay file system, and keep other writers off it.",
         )  # fmt: skip
+
+
+def _cores(facts: Facts) -> Iterator[DoctorFinding]:
+    for node_id, why in sorted(facts.why_not_compiled.items()):
+        if why:
+            reason, _, advice = why.rpartition("; ")
+            yield DoctorFinding(
+                "note", "core", f"node {node_id}",
+                f"Node {node_id} runs in pure Python, which is slower: {reason}.",
+                f"On its machine, {advice}. Then restart the node.",
+            )  # fmt: skip
 
 
 def _clocks(facts: Facts) -> Iterator[DoctorFinding]:

@@ -10,6 +10,7 @@ import json
 import os
 import time
 from collections.abc import Awaitable
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -48,6 +49,7 @@ T = TypeVar("T")
 DIAL_TIMEOUT_S: Final = 3.0
 SAMPLE_PERIOD_S: Final = 0.5
 _SECURITY_FINDINGS: Final = "odradek.security.findings"
+_WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 _MAX_GROUPS: Final = 200
 _FSYNCS: Final = 50
 _FSYNC_BYTES: Final = 4096
@@ -137,6 +139,7 @@ def _print(options: argparse.Namespace, facts: Facts, findings: list[DoctorFindi
 def _looked_at(facts: Facts) -> dict[str, int]:
     return {
         "nodes": len(facts.nodes),
+        "compiled_cores": list(facts.why_not_compiled.values()).count(""),
         "listeners": len(facts.listeners),
         "partitions": len(facts.partitions),
         "voters": len(facts.voters or ()),
@@ -175,6 +178,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
     security = await asyncio.gather(
         *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
     )
+    cores = await asyncio.gather(*(_why_not_compiled(admin, one) for one in running))
     return Facts(
         server=servers.partition(",")[0],
         controller_id=cluster.controller_id,
@@ -186,6 +190,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
         watched_ms=watch_ms,
         log_dirs=log_dirs,
         clocks=clocks,
+        why_not_compiled={node_id: why for node_id, why in zip(running, cores) if why is not None},
         security=tuple(chain(refusals, *security)),
         unknown=tuple(unknown),
     )
@@ -257,6 +262,17 @@ async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
         async for config in admin.list_configs(ConfigResource.node(node_id), [_SECURITY_FINDINGS])
         for one in json.loads(config.value or "[]")
     ]
+
+
+async def _why_not_compiled(admin: Admin, node_id: int) -> str | None:
+    """Ask a node why it runs in pure Python. None if its release has no compiled core, or it does not answer."""
+    from odradek.client.descriptions import ConfigResource
+    from odradek.client.errors import OdradekError
+
+    with suppress(OdradekError):  # `_security` has met the same error, and the user is told of it
+        async for config in admin.list_configs(ConfigResource.node(node_id), [_WHY_NOT_COMPILED]):
+            return config.value or ""
+    return None
 
 
 async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:

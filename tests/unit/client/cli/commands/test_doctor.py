@@ -9,6 +9,7 @@ from tests.unit.client.cli.node_thread import running_node
 from odradek.client.cli import exits
 from odradek.client.cli.commands.doctor import dial, exit_code
 from odradek.client.cli.diagnosis import DoctorFinding
+from odradek.common import native
 
 
 @pytest.mark.parametrize(
@@ -29,7 +30,7 @@ def test_a_cluster_of_one_is_well(odradek, tmp_path):
     odradek("group", "seek", "d-group", "--to", "start", "-t", "d-topic")
     outcome = odradek("doctor", "--watch", "0", "-o", "json", "--data", str(tmp_path))
     found = json.loads(outcome.out)
-    assert all(one["check"] in ("quorum", "fsync", "disk") for one in found["findings"]), found
+    assert all(one["check"] in ("quorum", "fsync", "disk", "core") for one in found["findings"]), found
     looked_at = found["looked_at"]
     assert (looked_at["nodes"], looked_at["listeners"], looked_at["clocks"], looked_at["voters"]) == (
         1,
@@ -42,6 +43,16 @@ def test_a_cluster_of_one_is_well(odradek, tmp_path):
     text = odradek("doctor", "--watch", "0", "--data", str(tmp_path)).out
     assert text.startswith("NOTE  metadata quorum\n  There is one voter") and "Looked at: nodes 1, " in text
     assert re.search(r", fsyncs \d+ \(median [\d.]+ ms\)\.$", text.strip())
+
+
+def test_it_says_whether_the_node_has_the_compiled_core(odradek, monkeypatch):
+    monkeypatch.setattr(native, "WHY_NOT_COMPILED", "")
+    text = odradek("doctor", "--watch", "0").out
+    assert "nodes 1, compiled cores 1, " in text and "pure Python" not in text
+    monkeypatch.setattr(native, "WHY_NOT_COMPILED", "it is (a; b); do that")
+    text = odradek("doctor", "--watch", "0").out
+    assert "Node 1 runs in pure Python, which is slower: it is (a; b).\n  -> On its machine, do that." in text
+    assert "compiled cores" not in text
 
 
 def test_what_it_is_told_to_look_at_is_not_there(odradek, tmp_path):

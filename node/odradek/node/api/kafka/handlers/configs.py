@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from functools import lru_cache, partial
 from typing import Any, Final
 
-from odradek.common import slices
+from odradek.common import native, slices
 from odradek.common.slices import Steps, collect, in_order, release
 from odradek.node.config.describe import ConfigEntry, broker_entries, cluster_entries, topic_entries
 from odradek.node.config.node_config import ConfigSource, NodeConfig
@@ -37,6 +37,8 @@ from odradek.proto.kafka.messages.configs import (
 from odradek.proto.kafka.schema import Message
 
 SHARED_ENTRIES_MAX: Final = 256
+_WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
+"""Like `findings.SETTING`, no setting but a report for `odradek doctor`. It is described only if asked for alone."""
 
 Refusal = tuple[ErrorCode, str]
 _ROOT_LOGGER: Final = ConfigEntry(
@@ -104,6 +106,8 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
         return described_topic(own, config)
     if kind == ResourceType.BROKER and name and wanted == {findings.SETTING}:
         return _other_broker(node.node_id, name) or [_security_findings(node)]
+    if kind == ResourceType.BROKER and name and wanted == {_WHY_NOT_COMPILED}:
+        return _other_broker(node.node_id, name) or [_report(_WHY_NOT_COMPILED, native.WHY_NOT_COMPILED)]
     if kind == ResourceType.BROKER:
         return (
             (_other_broker(node.node_id, name) or broker_entries(config)) if name else cluster_entries(config)
@@ -126,10 +130,11 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
 
 def _security_findings(node: Node) -> ConfigEntry:
     found = findings.findings(node.node_config, node.certificates.loaded, node.wall_ms())
-    text = json.dumps([one._asdict() for one in found])
-    return ConfigEntry(
-        findings.SETTING, text, ConfigSource.DEFAULT_CONFIG, True, False, (), ConfigType.STRING, ""
-    )
+    return _report(findings.SETTING, json.dumps([one._asdict() for one in found]))
+
+
+def _report(name: str, text: str) -> ConfigEntry:
+    return ConfigEntry(name, text, ConfigSource.DEFAULT_CONFIG, True, False, (), ConfigType.STRING, "")
 
 
 def _entry(
