@@ -19,10 +19,10 @@ from tests.sim.clocks import WallClock
 from tests.sim.disk import SimDisk
 from tests.sim.loop import HostLoop, Scheduler
 from tests.sim.network import Machine, Network
-from tests.sim.raft_link import RaftDirectory, RaftLink
+from tests.sim.raft_link import OnSend, RoughTransport
 
 from odradek.node.config import NodeConfig
-from odradek.node.ports import NodePorts, OnAsk
+from odradek.node.ports import NodePorts
 from odradek.node.quorum import quorum as quorum_module
 from odradek.node.server.server import Server
 from odradek.raft.host import HostSettings
@@ -231,7 +231,6 @@ class Node:
         self.last_end = how
         self._cluster.on_process_end(self)
         self.machine.end_process(power_cut=power_cut)
-        self._cluster.raft.on_process_end(self.machine)
         self.disk.release_locks()
         self.broker = None
         self.is_started = self.is_stopping = False
@@ -240,25 +239,15 @@ class Node:
         cluster = self._cluster
         loop = asyncio.get_running_loop()
 
-        def transport(
-            node_id: int,
-            cluster_id: Callable[[], str],
-            peers: Mapping[int, Address],
-            on_batch: Callable[[Batch], None],
-            on_peer_lost: Callable[[int], None],
-            on_peer_found: Callable[[int], None],
-            on_ask: OnAsk,
-        ) -> RaftLink:
-            return RaftLink(
-                cluster.raft, self.machine, node_id, peers, on_batch, on_peer_lost, on_peer_found, on_ask
-            )
+        def on_send(sender: int, to: int, batch: Batch) -> None:
+            cluster.on_raft_send(sender, to, batch)
 
         return NodePorts(
             open_disk=lambda _: self.disk,
             flusher=self.disk.flusher,
             wall_ms=self.clock.now_ms,
             random=cluster.new_random(f"process {self.node_id}.{self.incarnation}"),
-            raft_transport=transport,
+            raft_transport=partial(RoughTransport, self.machine, self.incarnation, on_send),
             raft_limits=HostSettings(**RAFT_LIMITS | self.raft_limits),
             storage_limits=STORAGE_LIMITS,
             elapsed_ms=lambda: int(loop.time() * 1000),
@@ -281,7 +270,7 @@ class Cluster:
         self.network = network
         self.new_random = new_random
         self.lateness_us = lateness_us
-        self.raft = RaftDirectory(network)
+        self.on_raft_send: OnSend = lambda sender, to, batch: None
         self.on_node_failure: Callable[[Node, BaseException], None] = lambda node, reason: None
         self.on_process_end: Callable[[Node], None] = lambda node: None
         self._settings = dict(settings)

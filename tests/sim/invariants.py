@@ -70,7 +70,7 @@ class Invariants:
         self._seen: dict[int, dict[int, _Seen]] = {}  # node -> group -> of this process
         self.replicas = ReplicaChecks(cluster, verdict, partitions)
         cluster.scheduler.on_turn = self.on_turn
-        cluster.raft.on_send = self.on_raft_send
+        cluster.on_raft_send = self.on_raft_send
         cluster.on_process_end = self.on_process_end
         history.on_not_leader = self.replicas.on_not_leader
         history.on_acked = self.replicas.on_acked

@@ -13,7 +13,8 @@ from typing import Protocol
 
 from odradek.node.runtime.clock import elapsed_ms, wall_ms
 from odradek.raft.host import HostSettings
-from odradek.raft.ports import Address, Batch, Relay
+from odradek.raft.ports import Address, Batch
+from odradek.raft.transport.connection import Connection
 from odradek.raft.transport.handshake import History
 from odradek.storage.disk.flusher import FlusherFactory
 from odradek.storage.disk.os_disk import OsDisk
@@ -33,15 +34,11 @@ class RaftTransport(Protocol):
     former_peers: Mapping[int, Address]
     """Set before `start`: where peers listened before `controller.quorum.voters` changed."""
 
-    relay: Relay | None
-    """Set before `start`: passes Raft's connections through a controller listener with TLS or SASL."""
+    def start(self, dial: Callable[[Address], Awaitable[Connection]]) -> None:
+        """Begin to connect to the peers with `dial`, and to accept their handshakes."""
 
-    @property
-    def port(self) -> int:
-        """The TCP port on which the transport listens, once it has started."""
-
-    async def start(self, host: str, port: int) -> None:
-        """Listen, and begin to connect to the peers. Raises OSError where it cannot listen."""
+    def accept(self, connection: Connection, source: str) -> None:
+        """Serve a connection that a node at the address `source` has opened to a controller listener."""
 
     def set_peers(self, peers: Mapping[int, Address]) -> None:
         """Replace the set of nodes that the transport connects to, and their addresses."""
@@ -53,7 +50,7 @@ class RaftTransport(Protocol):
         """Sends Raft messages to a peer, with the guarantees of `odradek.raft.ports.Transport.send`."""
 
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
-        """Sends an encoded Kafka request to a peer and returns the encoded response. Errors: `GrpcTransport.ask`."""
+        """Sends an encoded Kafka request to a peer and returns the encoded response. Errors: `TcpTransport.ask`."""
 
     async def stop(self) -> None: ...
 
@@ -94,11 +91,11 @@ class NodePorts:
 
 
 def system_ports(loop: asyncio.AbstractEventLoop) -> NodePorts:
-    """Returns the dependencies of a production node: the real disk and clock, and Raft over gRPC."""
-    return NodePorts(OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _grpc_transport)
+    """Returns the dependencies of a production node: the real disk and clock, and Raft over TCP."""
+    return NodePorts(OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _tcp_transport)
 
 
-def _grpc_transport(
+def _tcp_transport(
     node_id: int,
     cluster_id: Callable[[], str],
     peers: Mapping[int, Address],
@@ -107,7 +104,7 @@ def _grpc_transport(
     on_peer_found: Callable[[int], None],
     on_ask: OnAsk,
 ) -> RaftTransport:
-    # Imported here, so that a standalone node never loads gRPC.
-    from odradek.raft.transport.grpc_transport import GrpcTransport
+    # Imported here, so that a standalone node never loads protobuf for Raft.
+    from odradek.raft.transport.tcp_transport import TcpTransport
 
-    return GrpcTransport(node_id, cluster_id, peers, on_batch, on_peer_lost, on_peer_found, on_ask=on_ask)
+    return TcpTransport(node_id, cluster_id, peers, on_batch, on_peer_lost, on_peer_found, on_ask=on_ask)

@@ -1,7 +1,6 @@
 """The interfaces that a user of Raft implements, and Raft's errors. All calls are on the event loop's thread."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
 from odradek.raft.core.messages import Message
@@ -10,19 +9,6 @@ Address = tuple[str, int]
 """A host (a name, or an IPv4 or IPv6 address without brackets) and a port."""
 Batch = Sequence[tuple[int, Message]]
 """The messages that one node sends another in one turn of the event loop, each with the id of its Raft group."""
-
-
-class Relay(Protocol):
-    """Tunnels Raft's gRPC connections through a port that also serves another protocol, such as Kafka's."""
-
-    def caller(self, peer: str) -> tuple[str, str]:
-        """Return the address of the node behind a relayed gRPC connection, and why to refuse it (or "")."""
-
-    def proxy_to(self, address: Address) -> AbstractAsyncContextManager[tuple[str, str] | None]:
-        """Provide an HTTP proxy and its CONNECT target for one connection to `address`, or None to connect directly.
-
-        Raises OSError, and PermissionError if the peer refuses this node.
-        """
 
 
 class StateMachine(Protocol):

@@ -1,4 +1,4 @@
-"""Controllers in the test's process, with Raft's real gRPC behind their listeners."""
+"""Controllers in the test's process, with Raft's real transport behind their listeners."""
 
 import asyncio
 

@@ -17,7 +17,7 @@ from odradek.jepsen.nemesis.targets import Target
 from odradek.jepsen.proxy.behaviour import Behaviour, Hold, Pace, Replay, same
 from odradek.proto.kafka.api import ApiKey
 
-#: Where frames are Kafka's; the other listeners speak gRPC (Apache Kafka has none, and its CONTROLLER passes as bytes).
+#: Where frames are Kafka's; gRPC and the CONTROLLER listener, which carries Raft, pass as bytes.
 KAFKA_LISTENERS: Final = ("CLIENT", "INTERNAL")
 
 

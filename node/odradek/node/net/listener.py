@@ -513,17 +513,17 @@ class KafkaConnection(asyncio.BufferedProtocol):
             if self._outbox is None:
                 transport.close()
 
-    def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
-        """Detach the socket from the listener and give it to another protocol. The peer must be awaiting a response."""
+    def detach(self) -> asyncio.Transport | None:
+        """Give up the socket, for another protocol; None if it is closed. The peer must be awaiting a response."""
         self._uncork()
         transport = self.transport
         if transport is None or transport.is_closing():
-            return
+            return None
         self.connection_lost(None)
-        transport.set_protocol(protocol)
+        transport.set_protocol(asyncio.BufferedProtocol())
         transport.set_write_buffer_limits()
         transport.resume_reading()
-        protocol.connection_made(transport)
+        return transport
 
     def limit_frames(self, bytes_max: int | None) -> None:
         """Lower `socket.request.max.bytes` for this connection's next requests, as during SASL. None restores it."""

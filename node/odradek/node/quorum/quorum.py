@@ -86,7 +86,7 @@ class LocalQuorum:
             connect = partial(connect, on_ask=on_ask)
         known = known or read_known_voters(disk, config)
         self.peers = RaftPeers(config, known, connect, self._receive, self._lost, self._found)
-        self.relay = self.peers.relay
+        self.connections = self.peers.connections
         self._loop = asyncio.get_running_loop()
         self._on_peer_lost = on_peer_lost
         self._on_failure = on_failure

@@ -13,10 +13,11 @@ from odradek.node.config.listeners import Voter
 from odradek.node.metadata.tables import ControllerRecord
 from odradek.node.net.own_host import controller_addresses
 from odradek.node.ports import RaftTransport
+from odradek.node.quorum.controller_connections import ControllerConnections
 from odradek.node.quorum.known_voters import KnownVoters
 from odradek.node.quorum.leader_watch import LeaderWatch
-from odradek.node.quorum.raft_relay import LOOPBACK, RaftRelay
 from odradek.raft.ports import Address, Batch
+from odradek.raft.transport.connection import Connection
 from odradek.raft.transport.handshake import History
 
 _WATCH_S: Final = 3.0
@@ -24,8 +25,7 @@ _WATCH_S: Final = 3.0
 
 
 class RaftPeers:
-    """A controller's Raft connections to the other controllers. The transport starts only once another controller is
-    known, so that a single node never imports gRPC for Raft."""
+    """A controller's Raft connections to the other controllers. The transport starts once another one is known."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class RaftPeers:
         self._listener = next(iter(config.controller_listener_names), "")
         """The name of the controller listener that Raft connects to."""
         self.own_addresses = controller_addresses(config)
-        self.relay = RaftRelay()
+        self.connections = ControllerConnections(self._accept)
         self.reachable = {config.node_id}
         self._returned_s: dict[int, float] = {}
         """When each lost node became reachable again; infinity while it is lost."""
@@ -98,9 +98,9 @@ class RaftPeers:
     async def stop(self) -> None:
         if self.listening is not None:
             await asyncio.wait([self.listening])
-        self.relay.port = 0
         if self.transport is not None:
             await self.transport.stop()
+        await self.connections.stop()
 
     async def _listen(self, history: History) -> None:
         transport, known = self.transport, self.known
@@ -108,12 +108,7 @@ class RaftPeers:
         # With `--force-voters` the node starts even if the others dropped it, and keeps the lineage of its log.
         transport.history = History(history.ids, history.is_blank) if known.given_up else history
         transport.former_peers = _by_id(known.moved_from)
-        transport.relay = self.relay
-        try:
-            await transport.start(LOOPBACK, 0)
-        except OSError as error:
-            raise ConfigError(f"Raft needs a port on {LOOPBACK}: {error}") from None
-        self.relay.port = transport.port
+        transport.start(self.connections.open)
         if known.given_up:
             await self._refuse_to_give_up_a_quorum()
             transport.set_peers(self.addresses)
@@ -129,6 +124,10 @@ class RaftPeers:
                 f"--force-voters is only for lost voters, but node {leader_id} runs and leads the others: start without"
                 " this option"
             )
+
+    def _accept(self, connection: Connection, source: str) -> None:
+        assert self.transport is not None, "a node with a controller listener has one"
+        self.transport.accept(connection, source)
 
     def _receive(self, batch: Batch) -> None:
         if self._watch is not None:

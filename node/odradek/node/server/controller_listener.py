@@ -1,7 +1,7 @@
-"""The controller listeners of a node: Kafka listeners that also carry Raft's gRPC traffic (`quorum/raft_relay`).
+"""The controller listeners of a node: Kafka listeners that also carry Raft (`quorum/controller_connections`).
 
-A peer switches its connection to gRPC with the request OpenRaftStream, after TLS and SASL. On a PLAINTEXT listener it
-may also begin with HTTP/2 at once. Limits on the number of connections are for clients, and do not apply here.
+A peer switches its connection to Raft with the request OpenRaftStream, after TLS and SASL. On a PLAINTEXT listener, one
+of an earlier release begins with gRPC at once. Limits on the number of connections are for clients, and do not apply.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, cast
 
+from odradek.common import slices
 from odradek.common.durations import new_durations
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.api.kafka.handlers.cluster import is_served_by_controllers
@@ -21,14 +22,15 @@ from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.config.listeners import cannot_listen, format_address
 from odradek.node.net.listener import KafkaConnection, SocketListener
 from odradek.node.node import Node
-from odradek.node.quorum.raft_relay import RaftRelay
+from odradek.node.quorum.controller_connections import ControllerConnections
 from odradek.node.requests.api import Api, Owner, Route
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.dialer import Dialer
 from odradek.node.server.kafka_listener import context_of, kafka_listener
 from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.codec import decode_steps
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamResponse
+from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest, OpenRaftStreamResponse
 
 _HTTP2_FIRST_BYTE: Final = b"P"
 """The first byte of HTTP/2's preface. A Kafka frame that begins with it would exceed a gigabyte."""
@@ -40,9 +42,9 @@ log = logging.getLogger(__name__)
 class ControllerListeners:
     """Serves a node's controller listeners. They open before the quorum starts, and close after it has stopped."""
 
-    def __init__(self, node: Node, relay: RaftRelay) -> None:
+    def __init__(self, node: Node, connections: ControllerConnections) -> None:
         self._node = node
-        self._relay = relay
+        self._connections = connections
         self._refusals = RateLimitedLog(log)
         self.listeners: list[SocketListener] = []
 
@@ -70,19 +72,20 @@ class ControllerListeners:
                 raise cannot_listen(configured.address, "listeners", error) from None
         if self.listeners:
             dialled = config.controller_listener_names[0]
-            self._relay.dialer = Dialer(config, dialled, node.certificates)
-            self._relay.is_secured = config.security_of(dialled).protocol != "PLAINTEXT"
+            self._connections.dialer = Dialer(config, dialled, node.certificates)
             if not config.is_alone:
-                self._relay.dialer.prepare()
+                self._connections.dialer.prepare()
 
     def close(self) -> None:
         for listener in self.listeners:
             listener.stop_accepting()
             listener.abort_connections()
 
-    def _accept_http2(self, listener: str, connection: KafkaConnection) -> asyncio.BaseProtocol:
-        refusal = self._refusal(context_of(listener, connection, None))
-        return self._relay.accept(_source(connection), refusal, _HTTP2_FIRST_BYTE)
+    def _accept_http2(self, listener: str, connection: KafkaConnection, transport: asyncio.Transport) -> None:
+        if self._refusal(context_of(listener, connection, None), connection):
+            transport.abort()
+        else:
+            self._connections.accept_grpc(transport, _source(connection), _HTTP2_FIRST_BYTE)
 
     def _fast_path(self, node: Node, route: SessionRoute) -> FastPath:
         """Return the handler of OpenRaftStream, which bypasses the router because it takes over the connection."""
@@ -90,19 +93,23 @@ class ControllerListeners:
 
     def _open_stream(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
         connection, reply = route.connection, Reply(route, correlation_id)
-        refusal = self._refusal(route.context)
-        error = ErrorCode.CLUSTER_AUTHORIZATION_FAILED if refusal else ErrorCode.NONE
-        reply.outcome = OpenRaftStreamResponse(error_code=error, error_message=refusal or None)
+        request = slices.finish(decode_steps(OpenRaftStreamRequest, 0, frame, route.body_at))
+        refusal = self._refusal(route.context, connection)
+        reply.outcome = OpenRaftStreamResponse(
+            error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED if refusal else ErrorCode.NONE,
+            error_message=refusal or None,
+            uses_frames=request.uses_frames,
+        )
         reply.buffers = reply.encode() or ()
-        if refusal:
-            text = "a Raft connection from %s is rejected: %s"
-            self._refusals.warn(refusal, text, _source(connection), refusal)
-        else:
+        if not refusal:
             connection.write(reply.buffers)
-            connection.hand_over(self._relay.accept(_source(connection)))
+            if (transport := connection.detach()) is not None:
+                accept = self._connections.accept if request.uses_frames else self._connections.accept_grpc
+                accept(transport, _source(connection))
         return reply
 
-    def _refusal(self, context: RequestContext) -> str:
+    def _refusal(self, context: RequestContext, connection: KafkaConnection) -> str:
+        """Return and log why the caller may not be a Raft peer. Empty if it may."""
         access = self._node.access
         if access.is_node(context):
             if access.is_enabled and context.principal not in access.authorizer.super_users:
@@ -112,10 +119,14 @@ class ControllerListeners:
                 )
                 self._refusals.warn(context.principal, text, context.principal)
             return ""
-        return (
+        refusal = (
             f"node {self._node.node_id} does not take {context.principal!r} for a node of the cluster:"
             " name the principals of all nodes in super.users"
         )
+        self._refusals.warn(
+            refusal, "a Raft connection from %s is rejected: %s", _source(connection), refusal
+        )
+        return refusal
 
 
 class _FirstByte(asyncio.BufferedProtocol):
@@ -123,7 +134,7 @@ class _FirstByte(asyncio.BufferedProtocol):
     one that stays silent, is served as a Kafka connection."""
 
     def __init__(
-        self, for_raft: Callable[[KafkaConnection], asyncio.BaseProtocol], kafka: KafkaConnection
+        self, for_raft: Callable[[KafkaConnection, asyncio.Transport], None], kafka: KafkaConnection
     ) -> None:
         self._for_raft = for_raft
         self._kafka = kafka
@@ -131,7 +142,7 @@ class _FirstByte(asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTE_S, self._hand_over, self._kafka)
+        self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTE_S, self._hand_over)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
@@ -144,16 +155,16 @@ class _FirstByte(asyncio.BufferedProtocol):
         kafka = self._kafka
         if self._byte == _HTTP2_FIRST_BYTE:
             kafka.peer_host, kafka.peer_port = (self._transport.get_extra_info("peername") or ("", 0))[:2]
-            self._hand_over(self._for_raft(kafka))
+            self._for_raft(kafka, self._transport)
         else:
-            self._hand_over(kafka)
+            self._hand_over()
             kafka.get_buffer(1)[:1] = self._byte
             kafka.buffer_updated(1)
 
-    def _hand_over(self, protocol: asyncio.BaseProtocol) -> None:
+    def _hand_over(self) -> None:
         if not self._transport.is_closing():
-            self._transport.set_protocol(protocol)
-            protocol.connection_made(self._transport)
+            self._transport.set_protocol(self._kafka)
+            self._kafka.connection_made(self._transport)
 
 
 def _source(connection: KafkaConnection) -> str:

@@ -157,7 +157,7 @@ class DynamicQuorum:
 
         async def ask(address: Address) -> None:
             with suppress(OSError, DecodeError):
-                self._users.on_peer_user((await self._quorum.relay.find_quorum(address)).own_user)
+                self._users.on_peer_user((await self._quorum.connections.find_quorum(address)).own_user)
 
         while await self._users.needs_peer_users.wait():
             self._users.needs_peer_users.clear()
@@ -255,7 +255,7 @@ class DynamicQuorum:
 
         async def ask(address: Address) -> None:
             try:
-                answers[address] = await self._quorum.relay.find_quorum(address)
+                answers[address] = await self._quorum.connections.find_quorum(address)
             except OSError as error:
                 self._silent[address] = str(error) or "no answer"
 
@@ -290,7 +290,7 @@ class DynamicQuorum:
             response = await self._router.send(self._router.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
         else:
             try:
-                response = await self._quorum.relay.request(leader, request, 0, _REQUEST_TIMEOUT_MS)
+                response = await self._quorum.connections.request(leader, request, 0, _REQUEST_TIMEOUT_MS)
             except OSError as error:
                 return f"the active controller at {format_address(*leader)} does not answer: {error}"
         code = ErrorCode(response.error_code)

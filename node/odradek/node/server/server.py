@@ -231,7 +231,7 @@ class Server:
                 " for another voter that has it",
                 identity.lost_metadata,
             )
-        self._controller_listeners = ControllerListeners(node, self._quorum.relay)
+        self._controller_listeners = ControllerListeners(node, self._quorum.connections)
         await self._controller_listeners.open(self._routes)
         await self._quorum.start(identity.metadata_dir)
         node.authenticator.users.has_read_log = self._quorum.has_applied_log

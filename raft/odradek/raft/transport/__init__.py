@@ -1,4 +1,4 @@
-"""Carries Raft's messages between nodes, over gRPC streams.
+"""Carries Raft's messages between nodes, as frames on TCP connections.
 
-Start with `grpc_transport`; `handshake` decides who may connect.
+Start with `tcp_transport`; `handshake` decides who may connect, and `connection` has the format of the frames.
 """

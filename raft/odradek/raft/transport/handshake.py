@@ -138,13 +138,13 @@ class Handshake:
         peer.suspects.clear()
 
     def on_link_down(self, node_id: int) -> None:
-        """Forget which process answers at a peer's address, because the stream to it broke."""
+        """Forget which process answers at a peer's address, because the connection to it broke."""
         if node_id in self._peers:
             self._peers[node_id].linked = None
 
     def is_heard(self, node_id: int, incarnation: int) -> bool:
-        """Whether the incoming stream of the process with this random id (`incarnation`) may stay open. If a different
-        process answers at the node's address, the stream's process is refused permanently."""
+        """Whether the connection of the process with this random id (`incarnation`) may stay open. If a different
+        process answers at the node's address, this one is refused permanently."""
         peer = self._peers.get(node_id)
         if peer is None:
             return False

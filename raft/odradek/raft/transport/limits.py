@@ -1,14 +1,8 @@
-"""The limits and timeouts of Raft's gRPC transport."""
+"""The limits and timeouts of Raft's transport."""
 
 from dataclasses import dataclass
-from typing import Final
 
 from odradek.raft.core.config import MIB
-
-WANTS_RECEIPTS: Final = ("odradek-receipts", "1")
-"""The gRPC metadata with which a sender asks for acknowledgements, for flow control. The server then sends an empty one
-after the handshake and after every BATCHES_PER_RECEIPT batches. An earlier release sends none."""
-BATCHES_PER_RECEIPT: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,8 +26,8 @@ class TransportLimits:
     retry_max_ms: int = 1000
     keepalive_ms: int = 2000
     keepalive_timeout_ms: int = 2000
-    calls_max: int = 4096
-    """The limit for concurrent incoming streams and requests, of peers and of unknown callers."""
+    requests_max: int = 4096
+    """The most Kafka requests of other nodes that are served at one time."""
 
     def __post_init__(self) -> None:
         for name in self.__slots__:

@@ -90,35 +90,8 @@ def decode_handshake(data: bytes) -> HandshakeRequest:
     except DecodeError as error:
         raise MalformedBatchError(str(error)) from error
     if not request.HasField("handshake"):
-        raise MalformedBatchError("a hello was expected")
+        raise MalformedBatchError("a handshake was expected")
     return _from_proto(HandshakeRequest, request.handshake)
-
-
-def encode_ask(handshake: HandshakeRequest, frame: bytes) -> bytes:
-    """Encode the gRPC message that forwards a Kafka request to a peer, with this node's handshake."""
-    return raft_pb2.AskRequest(handshake=_to_proto(handshake), frame=frame).SerializeToString()
-
-
-def decode_ask(data: bytes) -> tuple[HandshakeRequest, bytes]:
-    """Return the caller's handshake and the Kafka request frame of an AskRequest. Raises MalformedBatchError."""
-    try:
-        request = raft_pb2.AskRequest.FromString(data)
-    except DecodeError as error:
-        raise MalformedBatchError(str(error)) from error
-    return _from_proto(HandshakeRequest, request.handshake), request.frame
-
-
-def encode_answer(frame: bytes) -> bytes:
-    """Encode the gRPC message that returns a Kafka response to a peer."""
-    return raft_pb2.AskResponse(frame=frame).SerializeToString()
-
-
-def decode_answer(data: bytes) -> bytes:
-    """Return the Kafka response frame of an AskResponse. Raises MalformedBatchError."""
-    try:
-        return raft_pb2.AskResponse.FromString(data).frame
-    except DecodeError as error:
-        raise MalformedBatchError(str(error)) from error
 
 
 def _to_proto(value: HandshakeRequest) -> raft_pb2.HandshakeRequest:
@@ -142,7 +115,7 @@ def decode_handshake_response(data: bytes) -> HandshakeResponse:
     except DecodeError as error:
         raise MalformedBatchError(str(error)) from error
     if not response.HasField("handshake"):
-        raise MalformedBatchError("a welcome was expected")
+        raise MalformedBatchError("a handshake was expected")
     return _from_proto(HandshakeResponse, response.handshake)
 
 

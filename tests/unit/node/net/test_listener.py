@@ -365,7 +365,9 @@ def test_a_socket_that_is_handed_over_leaves_the_listener_after_its_responses(ne
         def receive(self, frame):
             super().receive(frame)
             if frame == b"switch":
-                self.connection.hand_over(Shouting())
+                transport, protocol = self.connection.detach(), Shouting()
+                transport.set_protocol(protocol)
+                protocol.connection_made(transport)
             return True
 
     async def switch():

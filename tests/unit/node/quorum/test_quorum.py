@@ -30,7 +30,6 @@ class Network:
         self.on_lost = {}
         self.on_found = {}
         self.on_ask = {}
-        self.port = 0
         self.history = History()
         self.former_peers = {}
 
@@ -41,7 +40,7 @@ class Network:
         self.on_ask[node_id] = on_ask
         return self
 
-    async def start(self, host, port):
+    def start(self, dial):
         """Nothing to open."""
 
     def send(self, to, batch):

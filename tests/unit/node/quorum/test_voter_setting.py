@@ -39,8 +39,7 @@ class Link:
         links = [self.cluster.links.get(peer) for peer in self.peers - {self.node_id}]
         return [link for link in links if link is not None and self.node_id in link.peers]
 
-    async def start(self, host, port):
-        self.port = port
+    def start(self, dial):
         self.cluster.links[self.node_id] = self
         for other in self.others():
             other.on_found(self.node_id)

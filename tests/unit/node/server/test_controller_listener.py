@@ -1,4 +1,4 @@
-"""Controllers in the test's process, with Raft's real gRPC behind their listeners."""
+"""Controllers in the test's process, with Raft's real transport behind their listeners."""
 
 import asyncio
 import socket
@@ -25,7 +25,6 @@ from odradek.proto.kafka.messages.cluster import (
 )
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.proto.kafka.messages.raft import UpdateRaftVoterRequest
-from odradek.raft.transport.grpc_transport import GrpcTransport
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
@@ -120,20 +119,6 @@ async def test_a_controller_that_only_the_acls_let_in_is_named(controllers, capl
     await controllers.launch(1, settings | controllers.voters(1))
     assert not (await controllers.ask(1, OpenRaftStreamRequest(), 0)).error_code
     assert "connects as 'User:ANONYMOUS', which is not in super.users" in caplog.text
-
-
-async def test_the_port_behind_the_listener_takes_no_node(controllers, caplog):
-    controllers.launch(1, controllers.voters(1, 2))
-    relay = controllers.nodes[1]._quorum.relay
-    await until(lambda: relay.port)
-    found = []
-    direct = GrpcTransport(2, str, {1: (HOST, relay.port)}, print, print, found.append)
-    await direct.start(HOST, 0)
-    try:
-        await until(lambda: "this node: Raft's connections must come through" in caplog.text)
-    finally:
-        await direct.stop()
-    assert not found
 
 
 async def test_an_observer_registers_keeps_its_id_and_is_unregistered(controllers, caplog):

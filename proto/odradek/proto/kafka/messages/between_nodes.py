@@ -17,12 +17,16 @@ from odradek.proto.kafka.schema import (
 
 
 class OpenRaftStreamRequest(Message, key=10000, versions="0", flexible="0+"):
-    """After a response without an error, the connection carries Raft's gRPC."""
+    """After a response without an error, the connection carries Raft: as frames (`raft/transport/connection`) if both
+    nodes have set `uses_frames`, and else as gRPC, which is all that an earlier release knows."""
+
+    uses_frames: bool = boolean("0+", tag=0)
 
 
 class OpenRaftStreamResponse(Message, key=10000, versions="0", flexible="0+"):
     error_code: int = int16("0+")
     error_message: str | None = string("0+", nullable="0+", default=None)
+    uses_frames: bool = boolean("0+", tag=0)
 
 
 class PollControllerRequest(Message, key=10001, versions="0", flexible="0+"):

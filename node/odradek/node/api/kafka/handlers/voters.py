@@ -235,7 +235,7 @@ async def _is_taken(node: Node, row: ControllerRecord) -> bool:
     if address in row.addresses.values():
         return False
     try:
-        answer = await node.quorum.relay.find_quorum(address)
+        answer = await node.quorum.connections.find_quorum(address)
     except OSError:
         return False
     return answer.node_id == row.node_id and answer.directory_id != row.directory_id

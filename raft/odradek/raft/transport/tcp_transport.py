@@ -1,18 +1,18 @@
-"""Raft's transport between processes: a gRPC stream to each peer, and a server for the peers' streams and requests.
+"""Raft's transport between processes: one connection to each peer, and one from each.
 
-Sending neither blocks nor raises. A broken connection is reported once, in the turn of the event loop that notices it.
-A refused handshake is logged once per reason on each side and retried, because settings are corrected while nodes run.
-gRPC is imported only at the start (0.1 s and 13 MB). It has a thread of its own, so the transport works on uvloop and
-asyncio's loops, but not with the simulation's virtual clock.
+The transport's owner listens and dials, so that Raft can share a port and its TLS and logins with another protocol.
+Sending neither blocks nor raises. A broken connection is reported once, as soon as the event loop notices it. A refused
+handshake is logged once per reason on each side and retried, because settings are corrected while nodes run.
 """
 
 import asyncio
 import logging
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from odradek.raft.ports import Address, Batch, NotAskedError, Relay
+from odradek.raft.ports import Address, Batch, NotAskedError
+from odradek.raft.transport.connection import Connection
 from odradek.raft.transport.handshake import (
     PROTOCOL_VERSION,
     Handshake,
@@ -21,12 +21,10 @@ from odradek.raft.transport.handshake import (
     HandshakeResponse,
     History,
 )
+from odradek.raft.transport.incoming import IncomingConnections
 from odradek.raft.transport.limits import TransportLimits
+from odradek.raft.transport.link import Dial, PeerLink
 from odradek.raft.transport.peer_addresses import PeerAddresses
-
-if TYPE_CHECKING:
-    from odradek.raft.transport.grpc_link import PeerLink
-    from odradek.raft.transport.grpc_server import RaftServer
 
 logger = logging.getLogger(__name__)
 
@@ -37,8 +35,8 @@ async def _serve_nothing(_: bytes) -> bytes:
     raise ValueError("this node accepts no requests on its controller listener")
 
 
-class GrpcTransport:
-    """Sends Raft messages and forwarded Kafka requests to the other controllers over gRPC, and receives theirs.
+class TcpTransport:
+    """Sends Raft messages and forwarded Kafka requests to the other controllers, and receives theirs.
 
     `cluster_id` returns "" while the cluster has no id yet. This node's own entry in `peers`, if any, is the address
     that it announces. The callback `on_batch` gets a peer's Raft messages in order, and `on_ask` answers a Kafka
@@ -62,34 +60,25 @@ class GrpcTransport:
         self._cluster_id = cluster_id
         self._own = peers.get(node_id, ("", 0))
         self._peers = _others(node_id, peers)
-        self._on_batch = on_batch
         self._on_peer_lost = on_peer_lost
         self._on_peer_found = on_peer_found
-        self._on_ask = on_ask
         self.history = History()
         """The lineage of this node's Raft log, which handshakes compare. It may be set until `start`."""
         self.former_peers: Mapping[int, Address] = {}
         """The peers' addresses in the previous `controller.quorum.voters`, tried as a fallback. Set before `start`."""
-        self.relay: Relay | None = None
-        """Tunnels the connections if Raft shares its port with a Kafka listener. It may be set until `start`."""
         self._handshake = Handshake(node_id, self._peers)
         self._links: dict[int, PeerLink] = {}
-        self._server: RaftServer | None = None
-        self._port: int | None = None
+        self._incoming = IncomingConnections(node_id, self.limits, self.on_handshake, on_batch, on_ask)
+        self._dial: Dial | None = None
+        """None before `start` and after `stop`."""
         self._refused: dict[int, str] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     # -- for the node
 
     @property
-    def port(self) -> int:
-        """The port of the gRPC server, once started."""
-        assert self._port is not None, "the transport is not started"
-        return self._port
-
-    @property
     def connected(self) -> tuple[int, ...]:
-        """The peers to which this node has an open stream."""
+        """The peers to which this node has an open connection."""
         return tuple(peer for peer, link in self._links.items() if link.is_up)
 
     @property
@@ -97,15 +86,15 @@ class GrpcTransport:
         """The number of dropped messages for each peer, because it was unreachable or too slow."""
         return {peer: link.lost_messages for peer, link in self._links.items()}
 
-    async def start(self, host: str, port: int) -> None:
-        """Listen, and begin to dial. Raises OSError where it cannot listen."""
-        assert self._port is None, "the transport is started already"
-        from odradek.raft.transport.grpc_server import RaftServer
-
-        server = RaftServer(self.node_id, self.limits, self.on_handshake, self._on_batch, self._on_ask)
-        self._port = await server.start(host, port)
-        self._server = server
+    def start(self, dial: Dial) -> None:
+        """Begin to connect to the peers with `dial`, and to accept their handshakes."""
+        assert self._dial is None, "the transport is started already"
+        self._dial = dial
         self._adjust()
+
+    def accept(self, connection: Connection, source: str) -> None:
+        """Serve a connection that a node at the address `source` has opened. The caller has authenticated it."""
+        self._incoming.add(connection, source)
 
     def address_of(self, peer: int) -> Address | None:
         """Return the address at which a peer last answered, or else its configured one. None for an unknown node."""
@@ -129,26 +118,24 @@ class GrpcTransport:
         return await link.ask(frame, timeout_ms)
 
     def set_peers(self, peers: Mapping[int, Address]) -> None:
-        """Replace the peers: streams of those that are gone or have moved end soon, new ones are dialled."""
+        """Replace the peers: connections of those that are gone or have moved end soon, new ones are dialled."""
         self._own = peers.get(self.node_id, ("", 0))
         self._peers = _others(self.node_id, peers)
         self._handshake.set_peers(self._peers)
-        if self._server is not None:
-            self._adjust()
+        self._adjust()
 
     async def stop(self) -> None:
-        """Close all streams and the server. No callback is called afterwards."""
+        """Close all connections. No callback is called afterwards."""
+        self._dial = None
+        self._incoming.close_all("it is shutting down")
         for task in self._tasks:
             task.cancel()
         if self._tasks:
             await asyncio.wait(self._tasks)
         links, self._links = list(self._links.values()), {}
-        server, self._server = self._server, None
         await asyncio.gather(*(link.stop() for link in links))
-        if server is not None:
-            await server.stop()
 
-    # -- for the links and the server
+    # -- for the links and the incoming connections
 
     def handshake_for(self, peer: int) -> HandshakeRequest:
         history = self.history
@@ -164,13 +151,12 @@ class GrpcTransport:
         )
 
     def on_link_up(self, response: HandshakeResponse) -> None:
-        """Report a peer as reachable, and end an incoming stream of another process that claims its node id."""
+        """Report a peer as reachable, and close the connection of another process that claims its node id."""
         peer = response.node_id
         self._handshake.on_link_up(peer, response.incarnation)
-        if self._server is not None:
-            source = self._server.incarnation_of(peer)
-            if source is not None and not self._handshake.is_heard(peer, source):
-                self._server.end_stream(peer, f"another process answers at the address of node {peer}")
+        source = self._incoming.incarnation_of(peer)
+        if source is not None and not self._handshake.is_heard(peer, source):
+            self._incoming.close(peer, f"another process answers at the address of node {peer}")
         if peer in self._links:
             self._on_peer_found(peer)
 
@@ -183,15 +169,12 @@ class GrpcTransport:
         """Stop Raft on this node, because a peer says that the cluster continued without its log."""
         self.history.give_up(reason)
 
-    def on_handshake(self, handshake: HandshakeRequest, caller: str) -> HandshakeResponse | HandshakeRefusal:
-        """Accept or refuse the handshake of another node. `caller` is that node's address as gRPC reports it."""
-        source, objection = self.relay.caller(caller) if self.relay else (caller, "")
+    def on_handshake(self, handshake: HandshakeRequest, source: str) -> HandshakeResponse | HandshakeRefusal:
+        """Accept or refuse the handshake of the node at the address `source`."""
+        if self._dial is None:
+            return HandshakeRefusal(f"node {self.node_id} accepts no Raft connections now", is_passing=True)
         cluster_id, history = self._cluster_id(), self.history
-        refusal = (
-            HandshakeRefusal(objection)
-            if objection
-            else self._handshake.check(handshake, cluster_id, history)
-        )
+        refusal = self._handshake.check(handshake, cluster_id, history)
         link = self._links.get(handshake.node_id)
         if refusal is not None:
             if refusal.redial and link is not None:
@@ -210,37 +193,35 @@ class GrpcTransport:
                 link.dial_now()
         return HandshakeResponse(PROTOCOL_VERSION, cluster_id, self.node_id, self.incarnation, history.ids)
 
-    # -- streams
+    # -- connections
 
     def _adjust(self) -> None:
-        """Start and stop links, and end incoming streams, to match the current peers."""
-        from odradek.raft.transport.grpc_link import PeerLink
-
+        """Start and stop links, and close incoming connections, to match the current peers."""
+        if self._dial is None:
+            return
         for peer, link in list(self._links.items()):
             if self._peers.get(peer) != link.addresses.configured:
                 link.take_down()  # at once, so that the loss is told before a new link comes up
                 self._spawn(link.stop())
                 del self._links[peer]
-        assert self._server is not None
-        for peer in self._server.sources:
+        for peer in self._incoming.sources:
             if peer not in self._links:
-                self._server.end_stream(
+                self._incoming.close(
                     peer, f"controller.quorum.voters of node {self.node_id} does not name node {peer}"
                 )
         for peer, address in self._peers.items():
             if peer not in self._links:
                 known = PeerAddresses(address, self.former_peers.get(peer))
                 callbacks = self.handshake_for, self.on_link_up, self.on_link_down, self.on_given_up
-                link = self._links[peer] = PeerLink(peer, known, self.limits, self.relay, *callbacks)
+                link = self._links[peer] = PeerLink(peer, known, self.limits, self._dial, *callbacks)
                 link.start()
 
     def _repeat_handshakes(self) -> None:
         """Reconnect to all peers, because this node's empty log has adopted a peer's lineage, which others may lack."""
-        if self._server is not None:
-            for peer in self._server.sources:
-                self._server.end_stream(
-                    peer, f"node {self.node_id} has changed its cluster history, and connects again"
-                )
+        for peer in self._incoming.sources:
+            self._incoming.close(
+                peer, f"node {self.node_id} has changed its cluster history, and connects again"
+            )
         for link in self._links.values():
             link.redial()
 

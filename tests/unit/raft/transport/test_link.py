@@ -1,22 +1,29 @@
 """The way to one peer, against a peer that behaves as the test says."""
 
 import asyncio
-import logging
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
-import grpc
-import grpc.aio
 import pytest
-from tests.unit.raft.grpc_kit import LIMITS, LOOPBACK, Node, Record, addresses, free_ports
+from tests.support.in_process.raft_transports import (
+    LIMITS,
+    LOOPBACK,
+    Node,
+    Record,
+    addresses,
+    dial,
+    frame,
+    free_ports,
+    read_frame,
+)
 
 from odradek.raft.core.messages import SnapshotChunk
 from odradek.raft.core.quorum import Configuration
-from odradek.raft.ports import CannotBeAskedError, NotAskedError
-from odradek.raft.transport import grpc_link
-from odradek.raft.transport.grpc_link import PeerLink, _target
-from odradek.raft.transport.grpc_server import SERVICE
+from odradek.raft.ports import NotAskedError
+from odradek.raft.transport.connection import _END, HANDSHAKE
 from odradek.raft.transport.handshake import PROTOCOL_VERSION, HandshakeRequest, HandshakeResponse
+from odradek.raft.transport.link import PeerLink
 from odradek.raft.transport.message_codec import decode_batch, decode_handshake, encode_handshake_response
 from odradek.raft.transport.peer_addresses import PeerAddresses
 
@@ -24,18 +31,18 @@ RESPONSE = HandshakeResponse(PROTOCOL_VERSION, "abc", 2, 200)
 HOUR_MS = 3_600_000
 
 
-@pytest.fixture(autouse=True)
-def without_late_completions(monkeypatch):
-    """grpcio logs an error when a call of an earlier test ends after the event loop of that test."""
-    monkeypatch.setattr(
-        logging.getLogger("asyncio"), "filters", [lambda line: "PollerCompletionQueue" not in line.msg]
-    )
-
-
 class Owner(Record):
+    dials = 0
+
     def link(self, port, limits=LIMITS):
         callbacks = self.handshake_for, self.on_link_up, self.on_link_down, self.on_given_up
-        return PeerLink(2, PeerAddresses((LOOPBACK, port)), limits, None, *callbacks)
+
+        def counted(address):
+            self.dials += 1
+            self.ring()
+            return dial(address, limits)
+
+        return PeerLink(2, PeerAddresses((LOOPBACK, port)), limits, counted, *callbacks)
 
     def handshake_for(self, peer):
         self.note("handshake")
@@ -53,21 +60,39 @@ class Owner(Record):
 
 
 @asynccontextmanager
-async def peer(behaviour, port=0):
+async def peer(behaviour):
     """Gives its port."""
+    tasks = []
 
-    async def exchange(_, context):
-        await behaviour(context)
+    async def serve(reader, writer):
+        try:
+            with suppress(asyncio.IncompleteReadError, ConnectionError):
+                await behaviour(Caller(reader, writer))
+        finally:
+            writer.close()
 
-    server = grpc.aio.server(options=[("grpc.so_reuseport", 0)])
-    handler = grpc.stream_stream_rpc_method_handler(exchange)
-    server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(SERVICE, {"Exchange": handler}),))
-    bound = server.add_insecure_port(f"{LOOPBACK}:{port}")
-    await server.start()
+    server = await asyncio.start_server(
+        lambda *both: tasks.append(asyncio.create_task(serve(*both))), LOOPBACK, 0
+    )
     try:
-        yield bound
+        yield server.sockets[0].getsockname()[1]
     finally:
-        await server.stop(None)
+        server.close()
+        for task in tasks:
+            task.cancel()
+
+
+class Caller:
+    """The link as its peer sees it."""
+
+    def __init__(self, reader, writer):
+        self.reader, self.writer = reader, writer
+
+    async def read(self):
+        return (await read_frame(self.reader))[2]
+
+    async def write(self, payload, kind=HANDSHAKE, number=0):
+        self.writer.write(frame(kind, payload, number))
 
 
 @asynccontextmanager
@@ -154,7 +179,7 @@ async def test_what_waited_when_a_stream_broke_is_not_for_the_next_process():
         lives.append(1)
         if len(lives) == 1:
             await reached.wait()
-            await context.abort(grpc.StatusCode.INTERNAL, "enough")
+            return
         await read_numbers(context, numbers, last=77)
         reached.set()
         await context.read()
@@ -180,20 +205,25 @@ async def test_what_waited_when_a_stream_broke_is_not_for_the_next_process():
             "rejects the connection of this node: node 3 answers there",
         ),
         (
-            lambda context: context.abort(grpc.StatusCode.FAILED_PRECONDITION, "you are strange"),
+            lambda context: context.write(b"you are strange", _END, 1),
             "rejects the connection of this node: you are strange",
         ),
-        (lambda context: asyncio.sleep(0), "is not reachable"),
-        (lambda context: context.write(b"\xff\xff"), "is not reachable"),
-        (lambda context: context.abort(grpc.StatusCode.UNAVAILABLE, "not now"), "not now"),
-        (lambda context: context.abort(grpc.StatusCode.CANCELLED, "stopped"), "stopped"),
+        (lambda context: context.write(b"", _END), "is not reachable"),
+        (lambda context: context.write(b"\xff\xff"), "invalid handshake"),
+        (lambda context: context.write(b"not now", _END), "not now"),
         (lambda context: asyncio.Event().wait(), "no answer in 20 ms"),
     ],
-    ids=["other node", "refused", "mute", "noise", "not now", "cancelled", "silent"],
+    ids=["other node", "refused", "mute", "noise", "not now", "silent"],
 )
 async def test_a_peer_that_does_not_accept_is_never_up_and_dialled_again(behaviour, line, caplog):
     limits = replace(LIMITS, handshake_timeout_ms=20 if "20 ms" in line else 10_000)
-    async with peer(behaviour) as port, link_to(port, limits) as (link, owner):
+
+    async def behave(context):
+        await context.read()
+        await behaviour(context)
+        await context.read()
+
+    async with peer(behave) as port, link_to(port, limits) as (link, owner):
         await owner.heard("handshake", 10)
         assert set(owner.events) == {"handshake"} and not link.is_up
         assert len([found for found in caplog.messages if line in found]) == 1
@@ -202,7 +232,7 @@ async def test_a_peer_that_does_not_accept_is_never_up_and_dialled_again(behavio
 async def test_a_node_that_does_not_run_is_logged_in_plain_words(caplog):
     (port,) = free_ports(1)
     async with link_to(port) as (_, owner):
-        await owner.heard("handshake", 10)
+        await owner.until(lambda: owner.dials == 10)
     assert caplog.messages[0].endswith("in controller.quorum.voters: connection refused")
 
 
@@ -220,10 +250,20 @@ async def _accept_and_stay(context):
     await context.read()
 
 
-def test_addresses():
-    assert _target(("node-1.example", 9093)) == "dns:///node-1.example:9093"
-    assert _target(("10.0.0.1", 9093)) == "dns:///10.0.0.1:9093"
-    assert _target(("::1", 9093)) == "dns:///[::1]:9093"
+async def test_requests_do_not_pile_up_for_a_peer_that_does_not_read():
+    async def deaf(context):
+        await accept(context)
+        await asyncio.Event().wait()
+
+    limits = replace(LIMITS, queue_bytes_max=1 << 20, message_bytes_max=1 << 20)
+    async with peer(deaf) as port, link_to(port, limits) as (link, owner):
+        await owner.heard("up")
+        with pytest.raises(NotAskedError, match="too large"):
+            await link.ask(bytes(limits.message_bytes_max + 1), 1)
+        with pytest.raises(NotAskedError, match="has not read the earlier requests"):
+            for _ in range(50):
+                with suppress(TimeoutError):
+                    await link.ask(bytes(limits.message_bytes_max), 1)
 
 
 # -- requests, between two whole transports
@@ -248,7 +288,6 @@ async def test_a_request_is_answered_by_the_node_that_was_asked(pair):
 async def test_a_request_to_a_node_that_is_away_is_not_sent():
     peers = addresses(1, 2)
     async with Node(1, peers) as one:
-        await one.shakes_hands(2)
         with pytest.raises(NotAskedError, match=f"node 2 is not reachable at {LOOPBACK}:{peers[2][1]}"):
             await one.transport.ask(2, b"", 10_000)
         with pytest.raises(NotAskedError, match="address of node 3"):
@@ -304,56 +343,19 @@ async def test_a_node_that_does_not_answer_in_time(pair):
         await one.transport.ask(2, b"", 50)
 
 
-async def test_what_the_other_node_does_not_serve_was_not_done(pair):
+@pytest.mark.parametrize(
+    ("outcome", "error", "words"),
+    [
+        (ValueError("no such API"), NotAskedError, "no such API"),
+        (ZeroDivisionError(), ConnectionResetError, "internal error"),
+        (lambda _: bytes(LIMITS.message_bytes_max + 1), ConnectionResetError, "too large"),
+    ],
+)
+async def test_a_request_that_fails_says_whether_it_may_be_done_and_costs_no_connection(
+    pair, outcome, error, words
+):
     one, two = pair
-
-    async def refuse(frame):
-        raise ValueError("no such API")
-
-    two.answer = refuse
-    with pytest.raises(NotAskedError, match="no such API"):
+    two.answer = AsyncMock(side_effect=outcome)
+    with pytest.raises(error, match=words):
         await one.transport.ask(2, b"", 10_000)
-
-
-async def test_a_request_of_another_cluster_is_refused_unread(pair):
-    one, _ = pair
-    one.cluster_id = "xyz"
-    with pytest.raises(NotAskedError, match="node 1 belongs to cluster xyz, node 2 to cluster abc"):
-        await one.transport.ask(2, b"", 10_000)
-
-
-async def test_a_node_of_a_release_that_takes_no_requests(pair, monkeypatch):
-    monkeypatch.setattr(grpc_link, "ASK_METHOD", "/odradek.proto.v1.RaftTransportService/Unknown")
-    with pytest.raises(CannotBeAskedError):
-        await pair[0].transport.ask(2, b"", 10_000)
-
-
-async def test_a_peer_that_owes_two_receipts_gets_the_rest_in_one_batch():
-    resume, sizes = asyncio.Event(), asyncio.Queue()
-
-    async def busy(context):
-        await accept(context)
-        await context.write(b"")
-        for number in range(9):
-            if number == 8:
-                await resume.wait()
-                await context.write(b"")
-            sizes.put_nowait(len(decode_batch(await context.read(), 1, 2)))
-        await context.read()
-
-    async with peer(busy) as port, link_to(port) as (link, owner):
-        await owner.heard("up")
-        for number in range(20):
-            link.send([chunk(number)])
-            await (sizes.get() if number < 8 else asyncio.sleep(0.001))
-        resume.set()
-        assert await sizes.get() == 12
-
-
-async def test_a_node_sends_receipts_for_what_it_has_read():
-    peers = addresses(1, 2)
-    async with Node(1, peers) as one, Node(2, peers) as two, asyncio.timeout(20):
-        await one.record.heard("found 2")
-        for term in range(20):
-            one.say(2, term)
-            await two.hears(term)
+    assert one.record.events == ["found 2"]

@@ -1,12 +1,14 @@
-"""Transports over real sockets: free ports, a record of what they say, and nodes that are started and stopped."""
+"""Raft's transports on real sockets: free ports, a record of what they say, and nodes that are started and stopped."""
 
 import asyncio
+import struct
 
 from tests.support.processes.servers import quiet_ports
 
 from odradek.raft.core.messages import Heartbeat
-from odradek.raft.transport.grpc_transport import GrpcTransport
+from odradek.raft.transport.connection import SocketConnection
 from odradek.raft.transport.limits import TransportLimits
+from odradek.raft.transport.tcp_transport import TcpTransport
 
 LOOPBACK = "127.0.0.1"
 LIMITS = TransportLimits(retry_first_ms=10, retry_max_ms=50)
@@ -21,6 +23,38 @@ def addresses(*node_ids):
     return {
         node_id: (LOOPBACK, port) for node_id, port in zip(node_ids, free_ports(len(node_ids)), strict=True)
     }
+
+
+BUFFER = memoryview(bytearray(1 << 18))
+
+
+async def connect(transport, address):
+    """Let a transport listen at `address` and dial its peers. Returns the server."""
+    loop = asyncio.get_running_loop()
+
+    def accept():
+        connection = SocketConnection(BUFFER, transport.limits, is_caller=False)
+        transport.accept(connection, LOOPBACK)
+        return connection
+
+    transport.start(lambda address: dial(address, transport.limits))
+    return await loop.create_server(accept, *address)
+
+
+async def dial(address, limits):
+    connection = SocketConnection(BUFFER, limits, is_caller=True)
+    await asyncio.get_running_loop().create_connection(lambda: connection, *address)
+    return connection
+
+
+def frame(kind, payload=b"", number=0):
+    return struct.pack(">iBI", 5 + len(payload), kind, number) + payload
+
+
+async def read_frame(reader):
+    """Returns the kind, the number and the payload."""
+    size, kind, number = struct.unpack(">iBI", await reader.readexactly(9))
+    return kind, number, await reader.readexactly(size - 5)
 
 
 class Record:
@@ -72,7 +106,7 @@ class Node:
         self.cluster_id = cluster_id
         self.handshakes = 0
         self.address = peers[node_id]
-        self.transport = GrpcTransport(
+        self.transport = TcpTransport(
             node_id,
             self._name_cluster,
             peers,
@@ -98,10 +132,11 @@ class Node:
         await self.record.until(lambda: self.handshakes >= wanted)
 
     async def __aenter__(self):
-        await self.transport.start(*self.address)
+        self._server = await connect(self.transport, self.address)
         return self
 
     async def __aexit__(self, *_):
+        self._server.close()
         await self.transport.stop()
 
     def say(self, to, term):

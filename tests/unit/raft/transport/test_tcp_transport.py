@@ -9,7 +9,8 @@ from dataclasses import replace
 
 import pytest
 import uvloop
-from tests.unit.raft.grpc_kit import LIMITS, LOOPBACK, Node, Record, addresses
+from tests.support.in_process.raft_transports import LIMITS, LOOPBACK, Node, Record, addresses, connect
+from tests.support.waiting import until
 from tests.unit.raft.raft_cluster import SETTINGS, Journal, new_disk
 
 from odradek.raft.core.config import RaftConfig
@@ -17,18 +18,19 @@ from odradek.raft.core.messages import Heartbeat, SnapshotChunk
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.host import RaftHost
 from odradek.raft.ports import NotLeaderError
-from odradek.raft.transport.grpc_transport import GrpcTransport
 from odradek.raft.transport.handshake import History
+from odradek.raft.transport.tcp_transport import TcpTransport
 
 HOUR_MS = 3_600_000
 PATIENT = replace(LIMITS, retry_first_ms=HOUR_MS, retry_max_ms=HOUR_MS)
 PEER_PROGRAM = """
 import asyncio, sys
-from odradek.raft.transport.grpc_transport import GrpcTransport
+from odradek.raft.transport.tcp_transport import TcpTransport
+from tests.support.in_process.raft_transports import connect
 async def main(mine, other):
     peers = {1: ("127.0.0.1", other), 2: ("127.0.0.1", mine)}
-    transport = GrpcTransport(2, lambda: "abc", peers, print, lambda peer: None, lambda peer: None)
-    await transport.start("127.0.0.1", mine)
+    transport = TcpTransport(2, lambda: "abc", peers, print, lambda peer: None, lambda peer: None)
+    server = await connect(transport, peers[2])
     await asyncio.Event().wait()
 asyncio.run(main(int(sys.argv[1]), int(sys.argv[2])))
 """
@@ -53,14 +55,6 @@ async def test_messages_arrive_in_order_with_their_envelope(pair):
     assert two.terms() == list(range(1, 500))
     assert two.record.messages[0] == (0, Heartbeat(1, 2, 1, 0))
     assert one.terms() == [7]
-
-
-async def test_what_waits_leaves_as_one_write(pair):
-    one, two = pair
-    for term in range(1, 101):
-        one.say(2, term)
-    await two.record.until(lambda: len(two.terms()) == 100)
-    assert two.record.batches < 10, "all 100 were there before the loop could write"
 
 
 async def test_a_large_snapshot_chunk_passes(pair):
@@ -109,7 +103,7 @@ async def test_what_was_said_long_before_is_not():
     peers = addresses(1, 2)
     async with Node(1, peers, limits=replace(LIMITS, queue_age_ms_max=1)) as one:
         one.say(2, 5)
-        await one.shakes_hands(3)  # at least 20 ms of pauses
+        await asyncio.sleep(0.02)
         async with Node(2, peers) as two:
             await one.record.heard("found 2")
             one.say(2, 6)
@@ -154,18 +148,30 @@ async def test_a_peer_that_accepts_and_says_nothing_is_never_found():
     server.close()
 
 
+async def test_a_peer_without_messages_stays_connected():
+    limits = replace(LIMITS, keepalive_ms=5, keepalive_timeout_ms=2_000)
+    peers = addresses(1, 2)
+    async with Node(1, peers, limits=limits) as one, Node(2, peers, limits=limits):
+        await one.record.heard("found 2")
+        connection = one.transport._links[2]._connection
+        heard_s = connection._alive_s
+        await until(lambda: connection._alive_s > heard_s)
+        assert one.record.events == ["found 2"]
+
+
 # -- peers that come and go
 
 
 async def test_the_first_peers_of_a_node_on_its_own():
     peers = addresses(1, 2)
     record = Record()
-    alone = GrpcTransport(1, lambda: "", {}, record.on_batch, record.on_lost, record.on_found)
-    await alone.start(*peers[1])
+    alone = TcpTransport(1, lambda: "", {}, record.on_batch, record.on_lost, record.on_found)
+    server = await connect(alone, peers[1])
     async with Node(2, peers) as two:
         alone.set_peers(peers)
         await record.heard("found 2")
         await two.record.heard("found 1")
+        server.close()
         await alone.stop()
         await two.record.heard("lost 1")
 
@@ -310,15 +316,6 @@ async def test_nothing_is_left_behind(caplog):
     assert [record.getMessage() for record in caplog.records if record.name == "asyncio"] == []
 
 
-async def test_a_port_that_is_taken():
-    peers = addresses(1, 2)
-    async with Node(1, peers):
-        twin = Node(1, peers)
-        with pytest.raises(OSError, match=str(peers[1][1])):
-            await twin.transport.start(*peers[1])
-        await twin.transport.stop()
-
-
 async def _lines(caplog, words, count):
     """Until so many log lines hold the words."""
     arrived = asyncio.Event()
@@ -366,7 +363,7 @@ class Member:
         self.record = Record()
         self.machine = Told(self.record)
         self.peers, self.node_id = peers, node_id
-        self.transport = GrpcTransport(
+        self.transport = TcpTransport(
             node_id, lambda: "abc", peers, self._receive, self._lost, self.record.on_found, LIMITS
         )
         self.host = RaftHost(node_id, disk, "data/raft", transport=self.transport, settings=STEADY)
@@ -381,9 +378,10 @@ class Member:
     async def start(self):
         await self.host.start()
         self.groups = [self.host.open_group(group, list(self.peers), self.machine) for group in (0, 1)]
-        await self.transport.start(*self.peers[self.node_id])
+        self._server = await connect(self.transport, self.peers[self.node_id])
 
     async def stop(self):
+        self._server.close()
         await self.transport.stop()
         await self.host.stop()
 
