@@ -11,8 +11,7 @@ NATIVE := $(shell find $(addsuffix /odradek,$(SOURCES)) -name '*.[ch]')
 
 .DEFAULT_GOAL := help
 .PHONY: help start cluster test test-clients test-languages sim mutants fuzz generate fix clean dist audit release
-.PHONY: bench bench-cluster bench-eos bench-grpc bench-growth bench-compaction bench-instructions bench-compare
-.PHONY: bench-quotas bench-tls
+.PHONY: bench bench-cluster bench-page bench-growth bench-instructions
 .PHONY: jepsen jepsen-mutants jepsen-canary jepsen-tools
 .PHONY: check check-format check-lint check-types check-imports check-house
 
@@ -66,35 +65,20 @@ jepsen-canary: $(VENV)/.installed-test jepsen-tools ## the same with a cluster t
 jepsen-tools: ## install the Debian packages that make jepsen needs (SYSTEM_PACKAGES=no: skip)
 	@scripts/jepsen-tools
 
-bench: $(VENV)/.installed-test ## measure one node beside Apache Kafka
-	$(PY) -m tests.bench.run $(ARGS)
+bench: $(VENV)/.installed-test ## measure one node beside Apache Kafka (ARGS="--only requests-6 --no-kafka"): docs/benchmark-method.md
+	$(PY) -m tests.bench.run bench $(ARGS)
 
 bench-cluster: $(VENV)/.installed-test ## measure three nodes beside three of Apache Kafka: failover, throughput, latency, many partitions
-	$(PY) -m tests.bench.cluster $(ARGS)
+	$(PY) -m tests.bench.run bench-cluster $(ARGS)
 
-bench-eos: $(VENV)/.installed-test ## measure transactions beside Apache Kafka, on one node and on three
-	$(PY) -m tests.bench.eos $(ARGS)
-
-bench-grpc: $(VENV)/.installed-test ## measure gRPC beside Apache Kafka's protocol and clients
-	$(PY) -m tests.bench.grpc_api $(ARGS)
+bench-page: $(VENV)/.installed-test ## write docs/benchmarks.md and its chart from the last whole runs of these two
+	$(PY) -m tests.bench.report
 
 bench-growth: $(VENV)/.installed-test ## measure how long others wait beside very large requests, and start and stop at large sizes
 	$(PY) -m tests.bench.growth $(ARGS)
 
-bench-compaction: $(VENV)/.installed-test ## measure the speed of compaction, and the latency of Produce beside it
-	$(PY) -m tests.bench.compaction $(ARGS)
-
 bench-instructions: $(VENV)/.installed-test ## count the instructions of a Produce, a Fetch and a Heartbeat (needs valgrind)
 	$(PY) -m tests.bench.instructions $(ARGS)
-
-bench-quotas: $(VENV)/.installed-test ## measure how much a client at ten times its quota delays others
-	$(PY) -m tests.bench.quotas $(ARGS)
-
-bench-tls: $(VENV)/.installed-test ## measure the CPU time of Produce and Fetch over TLS and in plain text
-	$(PY) -m tests.bench.tls $(ARGS)
-
-bench-compare: $(VENV)/.installed-test ## measure this checkout beside another (ARGS=path)
-	$(PY) -m tests.bench.compare $(ARGS)
 
 check: check-format check-lint check-types check-imports check-house ## check format, lint, types, imports and tidiness (make -k check: show all failures)
 

@@ -1,4 +1,8 @@
-// Transactions through the Java producer, one after the other. Arguments and output are those of eos_load.py.
+// Transactions through the Java producer, one after the other.
+//
+//   TransactionLoad BOOTSTRAP TOPIC PARTITIONS RECORDS:SECONDS...
+//
+// Each RECORDS:SECONDS is a pass with transactions of that size. It prints the pass's seconds and the ms of each commit.
 
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -43,6 +47,6 @@ public class TransactionLoad {
             now = System.nanoTime();
             commits.add((now - asked) / 1e6);
         }
-        System.out.println("{\"seconds\": " + (now - began) / 1e9 + ", \"commits_ms\": " + commits + "}");
+        System.out.println("[" + (now - began) / 1e9 + ", " + commits + "]");
     }
 }

@@ -9,7 +9,7 @@ from collections import defaultdict
 
 from tests.bench import machine, report
 from tests.bench.growth_scenarios import SCENARIOS, Run
-from tests.bench.run import say
+from tests.bench.report import say
 from tests.support.places import CACHE
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import ApacheKafka
@@ -24,10 +24,9 @@ COLUMNS = {
     "longest": "Produce, longest, ms",
     "memory": "more memory, MB",
 }
-_PROMPT_RETENTION = {
-    "log.retention.check.interval.ms": "1000",
-    "log.initial.task.delay.ms": "0",
-    "log.segment.delete.delay.ms": "0",
+_PROPERTIES = {
+    "retention": {"log.retention.check.interval.ms": "1000", "log.segment.delete.delay.ms": "0"},
+    "compaction": {"log.cleaner.backoff.ms": "10"},
 }
 
 
@@ -40,7 +39,6 @@ def arguments():
     parser.add_argument("--rounds", type=int, default=1, help="rounds of a scenario; the median is shown")
     parser.add_argument("--kafka", action="store_true", help="alternate with Apache Kafka, shown in brackets")
     parser.add_argument("--no-touch", action="store_true", help="do not touch the free memory first")
-    parser.add_argument("--write", action="store_true", help=f"put the table into {report.PAGE.name}")
     options = parser.parse_args()
     if unknown := set(options.only.split(",")) - set(SCENARIOS):
         parser.error(f"unknown scenario: {', '.join(sorted(unknown))}")
@@ -52,7 +50,7 @@ def run_once(name, flavour, scale):
     shutil.rmtree(FOLDER, ignore_errors=True)
     os.sync()
     try:
-        with Cluster(flavour, FOLDER, nodes, _PROMPT_RETENTION if name == "retention" else {}) as cluster:
+        with Cluster(flavour, FOLDER, nodes, _PROPERTIES.get(name)) as cluster:
             scenario(run := Run(cluster, scale))
             return run.rows
     finally:
@@ -68,7 +66,7 @@ def cell(samples, column):
 
 
 def main():
-    options, facts, failures = arguments(), machine.facts(), []
+    options, failures = arguments(), []
     raise_limit()
     if not options.no_touch:
         machine.touch_memory()
@@ -91,10 +89,7 @@ def main():
                     for column, value in figures.items():
                         rows[words][flavour.name, column].append(value)
     lines = [[words, *(cell(samples, column) for column in COLUMNS)] for words, samples in rows.items()]
-    table = report.section(report.markdown_table(lines, ["What", *COLUMNS.values()]), facts, options.rounds)
-    say(f"\n{table}{''.join(failures)}")
-    if options.write and not failures:
-        report.write("bench-growth", table)
+    say(f"\n{report.table(['What', *COLUMNS.values()], lines)}{''.join(failures)}")
     return 1 if failures else 0
 
 

@@ -9,6 +9,7 @@ import statistics
 import time
 
 from tests.bench.bystander import TOPIC, Bystander
+from tests.bench.compaction import SEGMENT_BYTES, batches
 from tests.support.clients import wire
 from tests.support.clients.large_requests import (
     PATIENCE_S,
@@ -20,6 +21,9 @@ from tests.support.clients.large_requests import (
 )
 from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST
+
+from odradek.storage.disk.os_disk import OsDisk
+from odradek.storage.log.cleaner_checkpoint import read_cleaner_checkpoint
 
 AFTERMATH_S = 0.5
 """A row also watches what the node does after the response, such as freeing memory."""
@@ -46,6 +50,11 @@ class Run:
         topic["configs"] = [{"name": key, "value": str(value)} for key, value in dict(configs).items()]
         self.ask(Request("CREATE_TOPICS", topics=[topic], timeout_ms=60_000))
         self.insist(list_offsets({name: range(partitions)}))
+
+    def configure(self, topic, name, value):
+        configs = [{"name": name, "value": value}]
+        resource = {"resource_type": _TOPIC_RESOURCE, "resource_name": topic, "configs": configs}
+        self.ask(Request("INCREMENTAL_ALTER_CONFIGS", resources=[resource]))
 
     def ask(self, request):
         return request.send(self.server).checked()
@@ -136,11 +145,25 @@ def retention(run):
                 connection, {"t": [0]}, wire.record_batch([b"v"], int(time.time() * 1000) - 2 * (count - at))
             )
     assert len(list(run.server.folder.glob("data/t-0/*.log"))) == count
-    configs = [{"name": "retention.ms", "value": "1"}]
-    resource = {"resource_type": _TOPIC_RESOURCE, "resource_name": "t", "configs": configs}
     with run.row(f"Retention of {count:,} segments"):
-        run.ask(Request("INCREMENTAL_ALTER_CONFIGS", resources=[resource]))
+        run.configure("t", "retention.ms", "1")
         until(lambda: len(list((run.server.folder / "data/t-0").iterdir())) < 20, PATIENCE_S, "retention")
+
+
+def compaction(run):
+    run.create("t", 1, {"segment.bytes": SEGMENT_BYTES})
+    with run.server.connect(PATIENCE_S) as connection:
+        for batch in batches(run.scaled(100) * 10**6, 100, 150, "none"):
+            assert not wire.produce(connection, {"t": [0]}, bytes(batch))[0].error
+    folder = run.server.folder / "data/t-0"
+    end = max(int(path.stem) for path in folder.glob("*.log"))
+    with run.row(f"Compaction of {run.scaled(100)} MB"):
+        run.configure("t", "cleanup.policy", "compact")
+        until(
+            lambda: read_cleaner_checkpoint(OsDisk(), str(folder)).first_dirty >= end,
+            PATIENCE_S,
+            "compaction",
+        )
 
 
 def first_records(run):
@@ -226,6 +249,7 @@ SCENARIOS = {
     "connections": (connections, 1, True),
     "large-records": (large_records, 1, True),
     "retention": (retention, 1, False),
+    "compaction": (compaction, 1, False),
     "first-records": (first_records, 1, False),
     "everything": (everything, 1, False),
     "idle-3": (idle, 3, False),

@@ -1,167 +1,139 @@
-"""Load on a gRPC listener, from a process of its own: what `make bench-grpc` measures with.
+"""Loads on the gRPC listener, with records of 100 B.
 
-    python tests/bench/grpc_load.py MODE ADDRESS TOPIC COUNT
-
-Modes: produce (LogService, encoded batches), fetch, publish (RecordService, structured records), consume, idle (COUNT
-streams that wait). Prints one JSON object. Requests are serialised once and sent again and again, so that what is
-measured is the node and not this program; what comes back is parsed whole.
+A request is serialised once and sent again and again, so that the node is measured and not this program. Each response
+is parsed whole.
 """
 
-from __future__ import annotations
-
 import asyncio
-import json
-import sys
 import time
-from collections.abc import Awaitable, Callable
-from typing import Any, Final
+from functools import wraps
 
-import grpc
 import grpc.aio
 import uvloop
+from tests.bench.kafka_load import MEASURED_S
+from tests.bench.stage import PATIENCE_S
+from tests.support.clients import wire
 
-from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers
+from odradek.proto.kafka.record_batch import iter_headers
 from odradek.v1 import log_service_pb2, record_pb2, record_service_pb2
 
-RECORD_BYTES: Final = 100
-BATCH_RECORDS: Final = 4_000
-"""Of a record batch at the direct level: about 430 KB."""
-MESSAGE_RECORDS: Final = 1_000
-"""Of a Publish request."""
-IN_FLIGHT: Final = 4
-CREDIT: Final = 20_000
-OPTIONS: Final = [
-    ("grpc.max_receive_message_length", -1),
-    ("grpc.max_send_message_length", -1),
-    ("grpc.http2.max_frame_size", 4 << 20),
-]
+_VALUE = bytes(100)
+_BATCH_RECORDS = 4_000
+_PUBLISH_RECORDS = 1_000
+_IN_FLIGHT = 4
+_CREDIT = 20_000
+_OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.http2.max_frame_size", 4 << 20)]
 
 
-def _unary(channel: grpc.aio.Channel, method: str, response: Any) -> Callable[[bytes], Awaitable[Any]]:
-    call: Any = channel.unary_unary(f"/odradek.v1.{method}", response_deserializer=response.FromString)
-    return call  # type: ignore[no-any-return]
+def address_of(stage):
+    return stage.server.properties["odradek.grpc.listener"]
 
 
-async def _repeat(call: Callable[[bytes], Awaitable[Any]], request: bytes, times: int) -> list[Any]:
-    """`times` calls, `IN_FLIGHT` at a time."""
-    left = times
-    answers: list[Any] = []
+def _turn(load):
+    """Makes a turn of a coroutine function, which also gets a channel and a new topic."""
 
-    async def fast_path() -> None:
-        nonlocal left
-        while left > 0:
-            left -= 1
-            answers.append(await call(request))
+    async def connected(stage, topic):
+        async with (
+            asyncio.timeout(PATIENCE_S),
+            grpc.aio.insecure_channel(address_of(stage), _OPTIONS) as channel,
+        ):
+            await channel.channel_ready()
+            return await load(stage, channel, topic)
 
-    await asyncio.gather(*(fast_path() for _ in range(IN_FLIGHT)))
-    return answers
+    @wraps(load)
+    def turn(stage):
+        topic = stage.new_topic(3)
+        values = uvloop.run(connected(stage, topic))
+        stage.delete(topic)
+        return values
+
+    return turn
 
 
-async def produce(channel: grpc.aio.Channel, topic: str, count: int) -> dict[str, float]:
-    records = [Record(at, 1_700_000_000_000, None, bytes(RECORD_BYTES)) for at in range(BATCH_RECORDS)]
-    batch = bytes(build_batch(records))
-    request = log_service_pb2.ProduceRequest(
-        partitions=[log_service_pb2.ProducePartition(topic=topic, partition=0, record_batch=batch)]
-    ).SerializeToString()
+def _unary(channel, method, response):
+    return channel.unary_unary(f"/odradek.v1.{method}", response_deserializer=response.FromString)
+
+
+async def _repeat(stage, call, request, records_of):
+    """Calls for the time of a turn. Returns the records that were acknowledged, and the seconds."""
+    message, began, count = request.SerializeToString(), time.monotonic(), 0
+
+    async def repeat():
+        nonlocal count
+        while time.monotonic() - began < MEASURED_S * stage.scale:
+            response = await call(message)
+            count += records_of(response)
+
+    await asyncio.gather(*(repeat() for _ in range(_IN_FLIGHT)))
+    return count, time.monotonic() - began
+
+
+@_turn
+async def batches(stage, channel, topic):
+    """MB a second of Produce and of Fetch, which carry record batches."""
+    batch = wire.record_batch([_VALUE] * _BATCH_RECORDS)
+    request = log_service_pb2.ProduceRequest(partitions=[{"topic": topic, "record_batch": batch}])
+
+    def records_of(response):
+        assert not response.partitions[0].HasField("error"), response
+        return _BATCH_RECORDS
+
     call = _unary(channel, "LogService/Produce", log_service_pb2.ProduceResponse)
-    started = time.perf_counter()
-    answers = await _repeat(call, request, count // BATCH_RECORDS)
-    elapsed = time.perf_counter() - started
-    assert not any(answer.partitions[0].HasField("error") for answer in answers), answers[0]
-    done = len(answers)
-    return {"records_per_s": done * BATCH_RECORDS / elapsed, "mb_per_s": done * len(batch) / elapsed / 1e6}
-
-
-async def fetch(channel: grpc.aio.Channel, topic: str, count: int) -> dict[str, float]:
+    count, produce_s = await _repeat(stage, call, request, records_of)
+    stage.expect_records(topic, count)
     call = _unary(channel, "LogService/Fetch", log_service_pb2.FetchResponse)
-    offset = size = 0
-    started = time.perf_counter()
+    offset, began = 0, time.monotonic()
     while offset < count:
-        asked = log_service_pb2.FetchPartition(topic=topic, partition=0, offset=offset, max_bytes=3 << 20)
+        asked = {"topic": topic, "offset": offset, "max_bytes": 3 << 20}
         request = log_service_pb2.FetchRequest(partitions=[asked], max_wait_ms=1000)
-        answer = (await call(request.SerializeToString())).partitions[0]
-        assert not answer.HasField("error"), answer.error
-        for _, header in iter_headers(answer.record_batches):
-            offset = header.last_offset + 1
-        size += len(answer.record_batches)
-    elapsed = time.perf_counter() - started
-    return {"records_per_s": offset / elapsed, "mb_per_s": size / elapsed / 1e6}
+        (fetched,) = (await call(request.SerializeToString())).partitions
+        assert not fetched.HasField("error"), fetched.error
+        for _, header in iter_headers(fetched.record_batches):
+            assert header.last_offset + 1 == offset + _BATCH_RECORDS, f"offset {offset} is missing"
+            offset += _BATCH_RECORDS
+    megabytes = count / _BATCH_RECORDS * len(batch) / 1e6
+    return megabytes / produce_s, megabytes / (time.monotonic() - began)
 
 
-async def publish(channel: grpc.aio.Channel, topic: str, count: int) -> dict[str, float]:
-    records = [record_pb2.Record(value=bytes(RECORD_BYTES)) for _ in range(MESSAGE_RECORDS)]
-    request = record_service_pb2.PublishRequest(topic=topic, records=records).SerializeToString()
-    call = _unary(channel, "RecordService/Publish", record_service_pb2.PublishResponse)
-    started = time.perf_counter()
-    answers = await _repeat(call, request, count // MESSAGE_RECORDS)
-    elapsed = time.perf_counter() - started
-    return {"records_per_s": sum(len(answer.offsets) for answer in answers) / elapsed}
-
-
-def _consume(channel: grpc.aio.Channel) -> Any:
-    return channel.stream_stream(
+async def _subscribe(channel, **fields):
+    """A Consume stream that has been assigned its partitions."""
+    stream = channel.stream_stream(
         "/odradek.v1.RecordService/Consume",
         request_serializer=record_service_pb2.ConsumeRequest.SerializeToString,
         response_deserializer=record_service_pb2.ConsumeResponse.FromString,
     )()
+    await stream.write(record_service_pb2.ConsumeRequest(subscribe=fields, credit=_CREDIT))
+    assert (await stream.read()).HasField("assigned")
+    return stream
 
 
-async def consume(channel: grpc.aio.Channel, topic: str, count: int) -> dict[str, float]:
-    call = _consume(channel)
-    subscribe = record_service_pb2.Subscribe(topics=[topic], group_id=f"bench-{time.time_ns()}")
-    await call.write(record_service_pb2.ConsumeRequest(subscribe=subscribe, credit=CREDIT))
-    done = 0
-    started = time.perf_counter()
-    while done < count:
-        response = await call.read()
-        if response.WhichOneof("event") == "assigned":
-            started = time.perf_counter()  # without the time of the rebalance, as ConsumerPerformance does
-            continue
-        got = 0
-        done_with = record_service_pb2.Acknowledge()
-        for partition in response.records.partitions:
-            got += len(partition.records)
-            done_with.records.add(
-                topic=topic, partition=partition.partition, offset=partition.records[-1].offset
-            )
-        done += got
-        await call.write(record_service_pb2.ConsumeRequest(acknowledge=done_with, credit=got))
-    elapsed = time.perf_counter() - started
-    await call.done_writing()
-    while await call.read() is not grpc.aio.EOF:
-        pass
-    return {"records_per_s": done / elapsed}
+@_turn
+async def records(stage, channel, topic):
+    """Records a second of Publish, and of Consume in a group without the time to join it."""
+    request = record_service_pb2.PublishRequest(
+        topic=topic, records=[record_pb2.Record(value=_VALUE)] * _PUBLISH_RECORDS
+    )
+    call = _unary(channel, "RecordService/Publish", record_service_pb2.PublishResponse)
+    count, publish_s = await _repeat(stage, call, request, lambda response: len(response.offsets))
+    stage.expect_records(topic, count)
+    stream = await _subscribe(channel, topics=[topic], group_id=topic)
+    next_offsets, began = {}, time.monotonic()
+    while sum(next_offsets.values()) < count:
+        request = record_service_pb2.ConsumeRequest()
+        for part in (await stream.read()).records.partitions:
+            last, end = part.records[-1], next_offsets.get(part.partition, 0) + len(part.records)
+            assert (last.offset, last.value) == (end - 1, _VALUE), f"a record before offset {end} is wrong"
+            next_offsets[part.partition] = end
+            request.acknowledge.records.add(topic=topic, partition=part.partition, offset=last.offset)
+            request.credit += len(part.records)
+        await stream.write(request)
+    return count / publish_s, count / (time.monotonic() - began)
 
 
-async def idle(channel: grpc.aio.Channel, topic: str, count: int) -> dict[str, float]:
-    """Opens streams that wait for records, says so, and holds them until its input ends."""
-    held = []
-    for first in range(0, count, 200):
-        calls = [_consume(channel) for _ in range(first, min(first + 200, count))]
-        for call in calls:
-            subscribe = record_service_pb2.Subscribe(
-                topics=[topic], offset_reset=record_service_pb2.OFFSET_RESET_LATEST
-            )
-            await call.write(record_service_pb2.ConsumeRequest(subscribe=subscribe, credit=CREDIT))
-        for call in calls:
-            assert (await call.read()).WhichOneof("event") == "assigned"
-        held += calls
-    sys.stdout.write("open\n")
-    sys.stdout.flush()
-    await asyncio.get_running_loop().run_in_executor(None, sys.stdin.read)
-    for call in held:
-        call.cancel()
-    return {"streams": float(len(held))}
-
-
-MODES: Final = {"produce": produce, "fetch": fetch, "publish": publish, "consume": consume, "idle": idle}
-
-
-async def main(mode: str, address: str, topic: str, count: int) -> None:
-    async with grpc.aio.insecure_channel(address, options=OPTIONS) as channel:
-        result = await MODES[mode](channel, topic, count)
-    sys.stdout.write(json.dumps(result) + "\n")
-
-
-if __name__ == "__main__":
-    uvloop.run(main(sys.argv[1], sys.argv[2], sys.argv[3], int(sys.argv[4])))
+@_turn
+async def idle_streams(stage, channel, topic):
+    """KiB of the node's memory for each Consume stream that waits for records."""
+    streams = [await _subscribe(channel, topics=[topic])]  # the first one makes the node import modules
+    before, count = stage.server.resident_bytes(), stage.scaled(2000)
+    streams += [await _subscribe(channel, topics=[topic]) for _ in range(count)]
+    return [(stage.server.resident_bytes() - before) / count / 1024]

@@ -1,30 +1,33 @@
-"""Facts about the machine, and the one-time touch of its memory.
-
-Decides: which facts stand beside the figures, how memory is warmed. Does not decide: what is measured.
-On a virtual machine the first use of a memory page faults in the host; a broker that fills the page cache
-first would pay for it and its rival would not, so most of the free memory is touched once before measuring.
-"""
-
-from __future__ import annotations
+"""Facts about the machine and its software, and the warm-up of its memory."""
 
 import mmap
 import os
 import platform
+from importlib.metadata import version
 from pathlib import Path
 
+from confluent_kafka import libversion
+from tests.bench.stage import output_of
+from tests.support.places import ROOT
+
+from odradek.common.native import COMPILED, WHY_NOT_COMPILED
+from odradek.jepsen.db.kafka_jars import kafka_classpath
+
+CORE = "with the compiled core" if COMPILED else f"without the compiled core: {WHY_NOT_COMPILED}"
 _CHUNK = 64 << 20
 
 
-def facts() -> dict[str, str]:
-    """Name -> value, in the order in which they are printed."""
-    load = os.getloadavg()
+def facts():
+    """What the page states beside the figures. Needs Kafka's jars."""
+    (jar,) = Path(kafka_classpath()).parent.glob("kafka_2.13-*.jar")
+    file_system = output_of("df", "--output=fstype", ROOT).split()[-1]
+    memory = f"{meminfo_bytes('MemTotal') / (1 << 30):.1f} GiB of memory"
     return {
-        "cores": str(os.cpu_count()),
-        "processor": _first_value("/proc/cpuinfo", "model name"),
-        "memory": f"{meminfo_bytes('MemTotal') / (1 << 30):.1f} GiB",
-        "system": f"{platform.system()} {platform.release()}",
-        "python": f"{platform.python_implementation()} {platform.python_version()}",
-        "load average at start": " ".join(f"{value:.2f}" for value in load),
+        "Machine": f"{os.cpu_count()} cores ({_first_value('/proc/cpuinfo', 'model name')}), {memory}",
+        "System": f"{platform.system()} {platform.release()}, {file_system}",
+        "Odradek": f"{version('odradek')} on Python {platform.python_version()}, {CORE}",
+        "Apache Kafka": f"{jar.stem.partition('-')[2]} on {' '.join(output_of('java', '--version').split()[:2])}",
+        "librdkafka": libversion()[0],
     }
 
 
@@ -41,13 +44,15 @@ def meminfo_bytes(name: str) -> int:
     return int(_first_value("/proc/meminfo", name).split()[0]) * 1024
 
 
-def touch_memory(fraction: float = 0.6) -> int:
-    """Write to that fraction of the available memory once and give it back; returns the bytes touched."""
+def touch_memory(fraction: float = 0.6) -> None:
+    """Writes once to that fraction of the available memory, and frees it.
+
+    On a virtual machine the first use of a page is a fault in the host, for which only the first broker would pay.
+    """
     size = int(meminfo_bytes("MemAvailable") * fraction) // _CHUNK * _CHUNK
     if size == 0:
-        return 0
+        return
     pattern = b"\x5a" * _CHUNK
     with mmap.mmap(-1, size) as memory:
         for position in range(0, size, _CHUNK):
             memory[position : position + _CHUNK] = pattern
-    return size

@@ -1,42 +1,36 @@
-"""`make bench-quotas`: how much a client that tries ten times its quota delays the requests of others."""
+"""How much a client that tries ten times its quota delays the requests of others."""
 
-import argparse
 import multiprocessing
-import shutil
-import statistics
 import struct
-import sys
 import time
-from contextlib import contextmanager
+from functools import cache, partial
 from typing import NamedTuple
 
-from tests.bench import bystander, machine, report
-from tests.bench.run import say
+from tests.bench import bystander
+from tests.bench.definitions import KAFKA, Line, Load, Scenario
+from tests.bench.kafka_load import p50_and_p99
 from tests.support.clients import wire
 from tests.support.clients.quotas import set_quota
-from tests.support.places import CACHE
 from tests.support.processes.presets import create_topic
-from tests.support.processes.servers import HOST, ApacheKafka, Odradek, Server
+from tests.support.processes.servers import HOST
 
-FOLDER = CACHE / "bench-quotas"
 OFFENDER = "offender"
 BATCH = wire.record_batch([bytes(1000)] * 16)
-HEADER = ["Quota", "Broker", "Produce p99, ms", "ApiVersions p99, ms", "Offender, × quota"]
-NOTE = " Latencies are those of other clients: alone → beside the offender."
+WATCHED_S = 2.5
 
 
 class Offence(NamedTuple):
     """`frame` is sent `per_s` times a second if the broker lets it. A request uses `size` of the quota."""
 
-    quota: str
     limit: float
     frame: bytes
     per_s: float
     size: float
 
 
+@cache
 def offences(server):
-    """Makes the topics that they need."""
+    """By quota. Makes the topics that they need."""
     written, read = create_topic(server), create_topic(server, 50)
     produce = wire.request(wire.PRODUCE, 3, 0, wire.produce_body({written: [0]}, BATCH, acks=1), OFFENDER)
     fetch = wire.request(wire.FETCH, 4, 0, wire.fetch_body(read, 0, 0), OFFENDER)
@@ -53,11 +47,11 @@ def offences(server):
                 connection.send(list_offsets)
                 connection.receive()
         percent = 100 * (server.cpu_seconds() - began) / 3000
-    return [
-        Offence("producer_byte_rate", 1e6, produce, 1e7 / len(produce), len(produce)),
-        Offence("consumer_byte_rate", 1e6, fetch, 1e7 / 2**20, 0),
-        Offence("request_percentage", 2, list_offsets, 20 / percent, percent),
-    ]
+    return {
+        "producer_byte_rate": Offence(1e6, produce, 1e7 / len(produce), len(produce)),
+        "consumer_byte_rate": Offence(1e6, fetch, 1e7 / 2**20, 0),
+        "request_percentage": Offence(2, list_offsets, 20 / percent, percent),
+    }
 
 
 def _offend(port, offence, ready, used):
@@ -73,69 +67,42 @@ def _offend(port, offence, ready, used):
         time.sleep(max(0, due - time.monotonic()))
 
 
-@contextmanager
-def offending(server, offence, rates):
-    """Appends the rate that it achieved to `rates`, in multiples of the quota."""
+def _watch(stage):
+    """The p99 in ms of the Produce and ApiVersions requests of others."""
+    with bystander.Bystander(stage.server) as others:
+        time.sleep(WATCHED_S * stage.scale)
+    return [p50_and_p99(ms)[1] for ms in (others.produce_ms, others.api_versions_ms)]
+
+
+def _turn(stage, quota):
+    """In its first second the offender spends what it has saved, which counts in its rate."""
+    offence, alone = offences(stage.server)[quota], _watch(stage)
+    set_quota(stage.server, {"client-id": OFFENDER}, quota, offence.limit)
     spawn = multiprocessing.get_context("spawn")
     ready, used = spawn.Event(), spawn.RawValue("d")
-    process = spawn.Process(target=_offend, args=(server.port, offence, ready, used), daemon=True)
+    process = spawn.Process(target=_offend, args=(stage.server.port, offence, ready, used), daemon=True)
     process.start()
     assert ready.wait(30), "the offender did not connect"
     began = time.monotonic()
-    yield
+    time.sleep(1)
+    beside = _watch(stage)
     assert process.is_alive(), "the offender failed"
-    rates.append(used.value / (time.monotonic() - began) / offence.limit)
+    rate = used.value / (time.monotonic() - began) / offence.limit
     process.kill()  # it may be in a long pause
     process.join()
+    set_quota(stage.server, {"client-id": OFFENDER}, quota, None)
+    return beside[0] / alone[0], beside[1] / alone[1], rate
 
 
-def watch(server, seconds, samples):
-    with bystander.Bystander(server) as others:
-        time.sleep(seconds)
-    samples.append(
-        [statistics.quantiles(ms, n=100)[98] for ms in (others.produce_ms, others.api_versions_ms)]
+def _load(quota):
+    lines = (
+        Line(f"`{quota}`: others' p99 of Produce", "× alone", bound=1.2),
+        Line("Their p99 of ApiVersions", "× alone", bound=1.2),
+        Line("The offender's rate", "× quota"),
     )
+    return Load(f"quotas-{quota.partition('_')[0]}", partial(_turn, quota=quota), lines, [KAFKA])
 
 
-def measure(server, offence, options):
-    """The cells of one row. In its first second the offender spends what it has saved, which counts in its rate."""
-    alone, beside, rates = [], [], []
-    set_quota(server, {"client-id": OFFENDER}, offence.quota, offence.limit)
-    for _ in range(options.rounds):
-        watch(server, options.seconds, alone)
-        with offending(server, offence, rates):
-            time.sleep(1)
-            watch(server, options.seconds, beside)
-    set_quota(server, {"client-id": OFFENDER}, offence.quota, None)
-    cells = []
-    for column in range(2):
-        before, after = (statistics.median(one[column] for one in side) for side in (alone, beside))
-        cells.append(f"{before:.2f} → {after:.2f} ({after / before - 1:+.0%})")
-    return [*cells, f"{statistics.median(rates):.1f}"]
-
-
-def main():
-    parser = argparse.ArgumentParser(prog="make bench-quotas", description=__doc__)
-    parser.add_argument(
-        "--rounds", type=int, default=3, help="without and with the offender; the median is shown"
-    )
-    parser.add_argument("--seconds", type=float, default=2.5, help="of each half of a round")
-    parser.add_argument("--no-kafka", action="store_true", help="leave Apache Kafka out")
-    parser.add_argument("--write", action="store_true", help=f"put the table into {report.PAGE.name}")
-    options, rows = parser.parse_args(), []
-    for flavour in [Odradek()] if options.no_kafka else [Odradek(), ApacheKafka("1g")]:
-        shutil.rmtree(FOLDER, ignore_errors=True)
-        with Server(flavour, FOLDER) as server:
-            server.start(120)
-            for offence in offences(server):
-                rows.append([f"`{offence.quota}`", flavour.name, *measure(server, offence, options)])
-                say(f"{' | '.join(rows[-1])}\n")
-    shutil.rmtree(FOLDER, ignore_errors=True)
-    table = report.section(report.markdown_table(sorted(rows), HEADER), machine.facts(), options.rounds, NOTE)
-    say(f"\n{table}")
-    if options.write:
-        report.write("bench-quotas", table)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+SCENARIO = Scenario(
+    "Quotas", [*map(_load, ("producer_byte_rate", "consumer_byte_rate", "request_percentage"))]
+)

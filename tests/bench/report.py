@@ -1,159 +1,166 @@
-"""What the metrics mean, and the tables, on the terminal and in docs/benchmarks.md.
+"""Turns samples into tables, and the saved results of both commands into docs/benchmarks.md and its chart.
 
-Decides: names, units, which direction is better, the aim, medians and ratios. Does not decide: how a value is measured.
+`python -m tests.bench.report` writes the page.
 """
 
-from __future__ import annotations
+import json
+import sys
 
-import statistics
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-
-from tests.support.places import ROOT
+from tests.bench import chart, cluster_scenarios, scenarios
+from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, OTHER, Runs
+from tests.support.places import CACHE, ROOT
 
 PAGE = ROOT / "docs" / "benchmarks.md"
-Samples = Mapping[str, Mapping[str, Sequence[float]]]
-"""Server name -> metric name -> one value per round."""
-
-
-@dataclass(frozen=True, slots=True)
-class Metric:
-    """A row of the table. `aim` is prose: what the project wants of Odradek."""
-
-    words: str
-    unit: str
-    more_is_better: bool = False
-    aim: str = ""
-
-
-METRICS: dict[str, Metric] = {
-    "produce_100": Metric("Produce 100 B, acks=all", "records/s", True, "2 x Kafka"),
-    "consume_100": Metric("Consume 100 B", "records/s", True, "ahead"),
-    "produce_100_cpu": Metric("Broker CPU, produce 100 B", "s/GB", aim="no more"),
-    "consume_100_cpu": Metric("Broker CPU, consume 100 B", "s/GB", aim="no more"),
-    "produce_1k": Metric("Produce 1 KiB, acks=all", "records/s", True, "2 x Kafka"),
-    "consume_1k": Metric("Consume 1 KiB", "records/s", True, "ahead"),
-    "produce_1k_cpu": Metric("Broker CPU, produce 1 KiB", "s/GB", aim="no more"),
-    "consume_1k_cpu": Metric("Broker CPU, consume 1 KiB", "s/GB", aim="no more"),
-    "requests_20": Metric("One-record requests, 20 connections, 6 partitions", "requests/s", True, "ahead"),
-    "requests_20_p50": Metric("Their latency, p50", "ms"),
-    "requests_20_p99": Metric("Their latency, p99", "ms"),
-    "requests_20_p999": Metric("Their latency, p99.9", "ms"),
-    "requests_50": Metric("One-record requests, 50 connections, 6 partitions", "requests/s", True, "ahead"),
-    "requests_50_p50": Metric("Their latency, p50", "ms"),
-    "requests_50_p99": Metric("Their latency, p99", "ms"),
-    "requests_50_p999": Metric("Their latency, p99.9", "ms"),
-    "requests_single_20": Metric(
-        "One-record requests, 20 connections, 1 partition", "requests/s", True, "ahead"
+SECTIONS = {
+    "bench": ("One node", "`make bench`.", scenarios.SCENARIOS),
+    "bench-cluster": (
+        "Three nodes",
+        "`make bench-cluster`. Each partition has three replicas.",
+        cluster_scenarios.SCENARIOS,
     ),
-    "requests_single_20_p50": Metric("Their latency, p50", "ms"),
-    "requests_single_20_p99": Metric("Their latency, p99", "ms"),
-    "requests_single_20_p999": Metric("Their latency, p99.9", "ms"),
-    "requests_single_50": Metric(
-        "One-record requests, 50 connections, 1 partition", "requests/s", True, "ahead"
-    ),
-    "requests_single_50_p50": Metric("Their latency, p50", "ms"),
-    "requests_single_50_p99": Metric("Their latency, p99", "ms"),
-    "requests_single_50_p999": Metric("Their latency, p99.9", "ms"),
-    "e2e_1000_mean": Metric("End to end at 1,000 records/s, mean", "ms", aim="< 1"),
-    "e2e_1000_p50": Metric("End to end at 1,000 records/s, p50", "ms"),
-    "e2e_1000_p99": Metric("End to end at 1,000 records/s, p99", "ms", aim="< 3"),
-    "e2e_1000_p999": Metric("End to end at 1,000 records/s, p99.9", "ms"),
-    "ack_1000_p99": Metric("Acknowledgement at 1,000 records/s, p99", "ms"),
-    "e2e_5000_mean": Metric("End to end at 5,000 records/s, mean", "ms"),
-    "e2e_5000_p50": Metric("End to end at 5,000 records/s, p50", "ms"),
-    "e2e_5000_p99": Metric("End to end at 5,000 records/s, p99", "ms"),
-    "e2e_5000_p999": Metric("End to end at 5,000 records/s, p99.9", "ms"),
-    "ack_5000_p99": Metric("Acknowledgement at 5,000 records/s, p99", "ms"),
-    "e2e_tool_mean": Metric("EndToEndLatency (one at a time), mean", "ms", aim="< 1"),
-    "e2e_tool_p99": Metric("EndToEndLatency (one at a time), p99 (whole ms)", "ms", aim="< 3"),
-    "start": Metric("Start on an empty folder to the first answer", "s", aim="< 0.5"),
-    "restart": Metric("Start again after a clean stop", "s"),
-    "idle_memory": Metric("Resident memory, idle", "MB", aim="< 60"),
-    "partitions_create": Metric("Create 10,000 partitions", "s", aim="< 1"),
-    "partitions_ready": Metric("The same, until each of them answers", "s"),
-    "partitions_write": Metric("Write a record to each of them", "s"),
-    "partitions_recover": Metric("Serve all of them again after kill -9", "s", aim="< 3"),
-    "partitions_memory_empty": Metric("Memory of an empty partition", "KiB"),
-    "partitions_memory": Metric("Memory of a partition with a record", "KiB", aim="< 15"),
-    "connections_memory": Metric("Memory of 5,000 idle connections", "MB", aim="< 100"),
 }
+_COLUMNS = FLUSHING, KAFKA, OTHER, ODRADEK
+_HEADER = "What", "unit", *_COLUMNS, "times better", "target", "reached"
+_ONE_RUN_S = 3 * 3600
+_INTRODUCTION = """\
+# Benchmarks
+
+<!-- `make bench-page` writes this page and its chart: edit tests/bench/report.py. -->
+
+Odradek beside Apache Kafka, in one run on one machine, which the brokers share with their load. **Odradek syncs each
+record to disk before it acknowledges it. Kafka does that only with `flush.messages=1`.** The
+[method](benchmark-method.md) explains each line, and how to repeat the run.
+
+![How many times better Odradek is than Kafka with its defaults](benchmarks.svg)
+
+{facts}
+Figures are medians of {rounds} alternating rounds, except those marked †, which are from one round. *Times better*
+compares Odradek with Kafka's defaults, and a target such as *2 ×* is for that column. Odradek reaches {reached} of its
+{targets} targets.
+"""
 
 
-def figure(value: float) -> str:
+def say(text):
+    sys.stdout.write(text)
+    sys.stdout.flush()
+
+
+def results_file(name):
+    return CACHE / "bench" / f"{name}.json"
+
+
+def figure(value):
     """Three significant digits, with thousands separated."""
-    if value != 0 and abs(value) < 100:
-        return f"{value:.3g}"
-    return f"{float(f'{value:.3g}'):,.0f}"
+    if value is None:
+        return ""
+    rounded = float(f"{value:.3g}")
+    return f"{rounded:g}" if abs(rounded) < 1000 else f"{rounded:,.0f}"
 
 
-def _ratio(metric: Metric, ours: float, theirs: float) -> str:
-    """How many times better Odradek is: above 1 is ahead, whatever the direction of the metric."""
-    top, bottom = (ours, theirs) if metric.more_is_better else (theirs, ours)
-    if bottom <= 0 or top <= 0:
-        return "-"
-    return f"{top / bottom:.2f}"
+class Row:
+    """A line with what was measured of it. `rounds` has the values of its load, by column."""
 
-
-def rows(
-    samples: Samples, ours: str = "odradek", theirs: str = "kafka", metrics: Mapping[str, Metric] = METRICS
-) -> list[list[str]]:
-    """Metric, unit, median of Kafka, median of Odradek, ratio, aim; only of what was measured."""
-    found = []
-    for name, metric in metrics.items():
-        medians = {
-            server: statistics.median(values[name]) for server, values in samples.items() if values.get(name)
+    def __init__(self, load, index, rounds):
+        self.line = load.lines[index]
+        self.is_single = load.runs is Runs.ONCE
+        self.values = {
+            column: self.line.summary(found)
+            for column, turns in rounds.items()
+            if (found := [turn[index] for turn in turns if index < len(turn) and turn[index] is not None])
         }
-        if not medians:
-            continue
-        both = ours in medians and theirs in medians
-        ratio = _ratio(metric, medians[ours], medians[theirs]) if both else "-"
-        shown = [figure(medians[server]) if server in medians else "-" for server in (theirs, ours)]
-        found.append([metric.words, metric.unit, *shown, ratio, metric.aim])
-    return found
+        ours, theirs = self.values.get(ODRADEK, 0), self.values.get(KAFKA, self.values.get(OTHER, 0))
+        self.times = None
+        if ours > 0 and theirs > 0:
+            self.times = ours / theirs if self.line.more_is_better else theirs / ours
+
+    @property
+    def is_reached(self):
+        """None without a target, or without the figures to judge it."""
+        line, ours = self.line, self.values.get(ODRADEK)
+        if line.times and self.times and KAFKA in self.values:
+            return self.times >= line.times
+        if line.bound and ours is not None:
+            return ours >= line.bound if line.more_is_better else ours <= line.bound
+        return None
+
+    def cells(self):
+        line, target = self.line, ""
+        if line.times and KAFKA in self.values:
+            target = f"{line.times:g} ×"
+        elif line.bound:
+            target = f"{'≥' if line.more_is_better else '≤'} {figure(line.bound)}"
+        values = [figure(self.values.get(column)) for column in _COLUMNS]
+        verdict = {True: "yes", False: "**no**", None: ""}[self.is_reached]
+        return [line.words + " †" * self.is_single, line.unit, *values, figure(self.times), target, verdict]
 
 
-HEADER = ["What", "unit", "Apache Kafka", "Odradek", "times better", "aim"]
+def rows_of(loads, samples):
+    rows = (Row(load, at, samples.get(load.name, {})) for load in loads for at in range(len(load.lines)))
+    return [row for row in rows if row.values]
 
 
-def text_table(lines: Sequence[Sequence[str]]) -> str:
-    """Aligned columns for a terminal."""
-    everything = [HEADER, *lines]
-    widths = [max(len(line[column]) for line in everything) for column in range(len(HEADER))]
-    out = []
-    for line in everything:
-        cells = [
-            cell.rjust(width) if 1 < column < 5 else cell.ljust(width)
-            for column, (cell, width) in enumerate(zip(line, widths))
+def table(header, rows, aligned=True):
+    """Markdown without the columns that are empty. Figures stand on the right."""
+    columns = []
+    for name, *cells in zip(header, *rows):
+        if any(cells):
+            is_text = name in ("What", "unit", "reached")
+            width = max(4, *map(len, (name, *cells))) if aligned else 0
+            rule = "-" * max(width, 3) if is_text else "-" * max(width - 1, 3) + ":"
+            columns.append([(cell.ljust if is_text else cell.rjust)(width) for cell in (name, rule, *cells)])
+    return "".join(f"| {' | '.join(row)} |\n" for row in zip(*columns))
+
+
+def tables(chosen, samples, aligned=False):
+    return "".join(
+        f"### {scenario.title}\n\n{table(_HEADER, [row.cells() for row in rows], aligned)}\n"
+        for scenario in chosen
+        if (rows := rows_of(scenario.loads, samples))
+    )
+
+
+def refuse_unless_one_run(results):
+    first, second = results
+    if first["facts"] != second["facts"]:
+        sys.exit(f"The results are from different machines or versions: {first['facts']}, {second['facts']}")
+    if abs(first["began"] - second["began"]) > _ONE_RUN_S:
+        sys.exit(f"The results are more than {_ONE_RUN_S // 3600} hours apart, so they are not from one run.")
+
+
+def page(results):
+    """The text of the page and of its chart, from the results by command. Exits if a load has not run in full."""
+    refuse_unless_one_run(results.values())
+    body, rows = "", []
+    for command, (title, words, chosen) in SECTIONS.items():
+        samples, loads = results[command]["samples"], [load for one in chosen for load in one.loads]
+        missing = [
+            load.name
+            for load in loads
+            for wanted in [1 if load.runs is Runs.ONCE else results[command]["rounds"]]
+            if any(len(samples.get(load.name, {}).get(one, ())) != wanted for one in (ODRADEK, *load.rivals))
         ]
-        out.append("  ".join(cells).rstrip() + "\n")
-    return "".join(out)
+        if missing:
+            sys.exit(f'Figures are missing. Run: make {command} ARGS="--amend --only {",".join(missing)}"')
+        body += f"## {title}\n\n{words}\n\n{tables(chosen, samples)}"
+        rows += rows_of(loads, samples)
+    verdicts = [row.is_reached for row in rows if row.is_reached is not None]
+    facts = "".join(f"* {name}: {value}\n" for name, value in results["bench"]["facts"].items())
+    counts = {"rounds": results["bench"]["rounds"], "reached": sum(verdicts), "targets": len(verdicts)}
+    bars = [
+        (row.line.words, row.times, row.line.times)
+        for row in rows
+        if row.line.times and not row.is_single and row.line.unit != "s/GB"
+    ]
+    return f"{_INTRODUCTION.format(facts=facts, **counts)}\n{body.rstrip()}\n", chart.svg(bars)
 
 
-def markdown_table(lines: Sequence[Sequence[str]], header: Sequence[str] = HEADER) -> str:
-    """Figures stand on the right."""
-    words = ("What", "unit", "aim")
-    rule = "|".join("---" if name in words else "---:" for name in header)
-    rows = ["| " + " | ".join(line) + " |\n" for line in (header, *lines)]
-    return f"{rows[0]}|{rule}|\n{''.join(rows[1:])}"
+def main():
+    if absent := [f"make {command}" for command in SECTIONS if not results_file(command).exists()]:
+        sys.exit(f"There are no results of a whole run. Run: {'; '.join(absent)}")
+    text, picture = page({command: json.loads(results_file(command).read_text()) for command in SECTIONS})
+    PAGE.write_text(text, encoding="utf-8")
+    PAGE.with_suffix(".svg").write_text(picture, encoding="utf-8")
 
 
-def section(table: str, facts: Mapping[str, str], rounds: int, note: str = "") -> str:
-    """A table for the page, under the machine and the rounds that it comes from."""
-    machine = f"{facts['cores']} cores ({facts['processor']}), {facts['memory']}, {facts['system']}, {facts['python']}"
-    source = "One round" if rounds == 1 else f"Medians of {rounds} rounds"
-    return f"{source}. {machine}.{note}\n\n{table}"
-
-
-def with_section(page: str, name: str, text: str) -> str:
-    """The page with `text` between the marks of `name`. Raises ValueError where there is not one pair of them."""
-    begin, end = f"<!-- {name}:begin -->\n", f"<!-- {name}:end -->\n"
-    if page.count(begin) != 1 or page.count(end) != 1:
-        raise ValueError(f"no single pair of marks for {name}")
-    head, _, rest = page.partition(begin)
-    return f"{head}{begin}{text}{end}{rest.partition(end)[2]}"
-
-
-def write(name: str, text: str) -> None:
-    """Replace a section of the page."""
-    PAGE.write_text(with_section(PAGE.read_text(), name, text))
+if __name__ == "__main__":
+    main()

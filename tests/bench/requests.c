@@ -1,91 +1,72 @@
-/* One-record Produce requests over N connections, one in flight on each: how many small requests a broker answers.
+/* Small Produce requests, one in flight on each connection. A sample is the latency of a request.
  *
- *   requests --port P --topic T --partitions K --connections N --seconds S --warmup W --record-size B
+ *   requests PORT TOPIC_ID LEAD_IN_S SECONDS PARTITIONS FEWEST MOST PRODUCER_ID...
  *
- * Prints one JSON object: requests_per_s and the latency of an answer in ms. An error code in an answer ends the run.
+ * There is a connection for each producer id. A request has one record for each of FEWEST to MOST partitions, which
+ * are drawn anew for every request, as the keys of a real producer would choose them.
  */
 #include "wire.h"
 
-struct connection {
-    int fd;
-    struct produce_frame frame;
-    size_t sent, received;
-    uint8_t answer[512];
-    uint64_t started;
-    uint32_t correlation;
-};
+#include <sys/epoll.h>
 
-static void send_more(struct connection *c) {
-    while (c->sent < c->frame.size) {
-        ssize_t n = send(c->fd, c->frame.data + c->sent, c->frame.size - c->sent, MSG_NOSIGNAL);
-        if (n < 0 && errno == EAGAIN) return;
-        if (n <= 0) die("send");
-        c->sent += (size_t)n;
+enum { MAX_PARTITIONS = 100, MAX_PRODUCERS = 1000, FIXED_ARGUMENTS = 8 };
+
+static struct producer {
+    struct connection connection;
+    int64_t id;
+    uint32_t sequences[MAX_PARTITIONS];
+    int batches; /* of the request in flight */
+    uint64_t sent_ns;
+} producers[MAX_PRODUCERS];
+
+static int partitions, fewest, most, shuffled[MAX_PARTITIONS];
+
+static void produce(struct producer *one) {
+    one->batches = fewest + random() % (most - fewest + 1);
+    uint8_t *p = begin_produce(&one->connection, one->batches);
+    for (int i = 0; i < one->batches; i++) {
+        int drawn = i + random() % (partitions - i), index = shuffled[drawn];
+        shuffled[drawn] = shuffled[i];
+        shuffled[i] = index;
+        p = put_partition(p, index, 1, one->id, one->sequences[index]++);
     }
-}
-
-static void begin(struct connection *c) {
-    put32(c->frame.correlation, ++c->correlation);
-    c->sent = c->received = 0;
-    c->started = now_ns();
-    send_more(c);
-}
-
-/* True when the whole answer is there. */
-static int receive_more(struct connection *c) {
-    ssize_t n = recv(c->fd, c->answer + c->received, sizeof c->answer - c->received, 0);
-    if (n < 0 && errno == EAGAIN) return 0;
-    if (n <= 0) die("recv");
-    c->received += (size_t)n;
-    if (c->received < 4 || c->received < 4 + get32(c->answer)) return 0;
-    if (get32(c->answer + 4) != c->correlation) die("correlation id");
-    int error = produce_error(c->answer + 4);
-    if (error) {
-        fprintf(stderr, "produce answered error %d\n", error);
-        exit(1);
-    }
-    return 1;
+    one->sent_ns = now_ns();
+    send_produce(&one->connection, p);
 }
 
 int main(int argc, char **argv) {
-    int port = atoi(option(argc, argv, "--port", NULL));
-    int count = atoi(option(argc, argv, "--connections", "20"));
-    int partitions = atoi(option(argc, argv, "--partitions", "6"));
-    double seconds = atof(option(argc, argv, "--seconds", "8"));
-    double warmup = atof(option(argc, argv, "--warmup", "3"));
-    size_t size = (size_t)atoi(option(argc, argv, "--record-size", "100"));
-    const char *topic = option(argc, argv, "--topic", NULL);
-    crc_init();
-
-    int epoll = epoll_create1(0);
-    struct connection *connections = calloc((size_t)count, sizeof *connections);
-    struct epoll_event *events = calloc((size_t)count, sizeof *events);
-    if (epoll < 0 || !connections || !events) die("set up");
-    for (int i = 0; i < count; i++) {
-        struct connection *c = &connections[i];
-        c->fd = connect_loopback(port);
-        c->frame = make_produce(topic, (uint32_t)(i % partitions), size);
-        watch(epoll, c->fd, EPOLLIN, (uint64_t)i, EPOLL_CTL_ADD);
+    int active = argc - FIXED_ARGUMENTS, epoll = epoll_create1(0);
+    CHECK(active > 0 && active <= MAX_PRODUCERS, "1 to %d producer ids are needed", MAX_PRODUCERS);
+    set_topic_id(argv[2]);
+    partitions = atoi(argv[5]), fewest = atoi(argv[6]), most = atoi(argv[7]);
+    CHECK(0 < fewest && fewest <= most && most <= partitions && partitions <= MAX_PARTITIONS, "bad partition counts");
+    for (int i = 0; i < partitions; i++) shuffled[i] = i;
+    for (int i = 0; i < active; i++) {
+        producers[i].connection = dial(argv[1], 1 << 14);
+        producers[i].id = atoll(argv[FIXED_ARGUMENTS + i]);
+        struct epoll_event event = {.events = EPOLLIN, .data.ptr = &producers[i]};
+        CHECK(epoll_ctl(epoll, EPOLL_CTL_ADD, producers[i].connection.fd, &event) == 0, "epoll_ctl: %m");
     }
 
-    struct samples latency = {0};
-    uint64_t from = now_ns() + (uint64_t)(warmup * 1e9), until = from + (uint64_t)(seconds * 1e9), now = 0;
-    for (int i = 0; i < count; i++) begin(&connections[i]);
-    while (now < until) {
-        int ready = epoll_wait(epoll, events, count, 1000);
-        now = now_ns();
-        if (!ready) die("no answer for a second");
+    uint64_t from = now_ns() + atof(argv[3]) * NS, until = from + atof(argv[4]) * NS, records = 0;
+    for (int i = 0; i < active; i++) produce(&producers[i]);
+    while (active) {
+        static struct epoll_event events[MAX_PRODUCERS];
+        int ready = epoll_wait(epoll, events, MAX_PRODUCERS, PATIENCE_S * 1000);
+        CHECK(ready > 0, "no response for %d s", PATIENCE_S);
         for (int i = 0; i < ready; i++) {
-            struct connection *c = &connections[events[i].data.u64];
-            if (c->sent < c->frame.size) send_more(c);
-            if (!receive_more(c)) continue;
-            now = now_ns();
-            if (now >= from) add_sample(&latency, now - c->started);
-            begin(c);
+            struct producer *one = events[i].data.ptr;
+            receive(&one->connection);
+            const uint8_t *response = next_response(&one->connection);
+            if (!response) continue;
+            check_produced(response, one->batches);
+            records += one->batches;
+            uint64_t now = now_ns();
+            if (now > until && !sample_count) until = now; /* a cold JVM may stall for the whole time */
+            if (from <= now && now <= until) add_sample(now - one->sent_ns);
+            if (now < until) produce(one);
+            else active--;
         }
     }
-    printf("{\"requests_per_s\": %.1f, ", (double)latency.count / ((double)(now - from) / 1e9));
-    print_samples("latency_ms", &latency);
-    printf("}\n");
-    return 0;
+    print_result(records, until - from);
 }

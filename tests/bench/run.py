@@ -1,142 +1,226 @@
-"""`make bench`: Odradek beside Apache Kafka, alternating, on this machine.
+"""`make bench` and `make bench-cluster`: Odradek and Apache Kafka take turns under the same loads.
 
-Decides: order of the runs, folders, what is printed. Does not decide: loads (`scenarios.py`), meaning
-(`report.py`). Invariants: one server runs at a time; each run has a fresh folder on the disk of the
-repository (never a tmpfs), removed and synced afterwards, so that no run pays for another's dirty pages.
+The nodes of both run for a whole scenario, so Kafka is warmed up once and a round takes seconds. Only one of them has
+load at a time, and a turn begins when the disk is synced and the nodes are quiet.
 """
 
-from __future__ import annotations
-
 import argparse
+import contextlib
+import itertools
 import json
 import os
-import resource
 import shutil
 import sys
-from collections.abc import Sequence
+import time
+import traceback
+from pathlib import Path
 
-from tests.bench import machine, report
-from tests.bench.scenarios import SCENARIOS, Scenario
-from tests.bench.tools import ToolFailed, Tools
-from tests.support.places import CACHE
-from tests.support.processes.servers import ApacheKafka, Flavour, Odradek, Server, ServerFailed
+from tests.bench import cluster_scenarios, machine, quotas, report, scenarios, tls, transactions
+from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, OTHER, Runs
+from tests.bench.report import say
+from tests.bench.stage import Stage
+from tests.support.places import CACHE, ROOT
+from tests.support.processes.clusters import OdradekFromFile
+from tests.support.processes.servers import HOST, ApacheKafka, free_port
 
-from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath
+from odradek.jepsen.db.kafka_jars import JarsMissing
+from odradek.storage.disk.descriptors import raise_limit
 
-FOLDER = CACHE / "bench"
-Samples = dict[str, dict[str, list[float]]]
+ROUNDS = 5
+SUITES = {
+    "bench": (scenarios.SCENARIOS, [transactions.SCENARIO, tls.SCENARIO, quotas.SCENARIO]),
+    "bench-cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3)]),
+}
+"""By command: the scenarios of a whole run, and those that run only when `--only` names them."""
+_WARM_SHARE, _WARM_UP_STEP_S, _LONGEST_WARM_UP_S = 0.1, 10, 60
+_QUIET_SHARE, _QUIET_S, _LONGEST_WAIT_S = 0.3, 0.2, 3
 
 
-def say(text: str) -> None:
-    sys.stdout.write(text)
-    sys.stdout.flush()
+class Checkout(OdradekFromFile):
+    def __init__(self, root, programs):
+        self.root, self.program = root, programs / "odradek"
+
+    def command(self, folder, port, properties):
+        return [str(self.program), *super().command(folder, port, properties)[1:]]
 
 
-def arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
-    names = ", ".join(scenario.name for scenario in SCENARIOS)
+def _property(text):
+    name, value = text.split("=", 1)
+    return name, value
+
+
+def arguments(command, argv):
+    """The options, with the chosen loads in `scenarios`."""
+    whole, on_request = SUITES[command]
+    names = [load.name for scenario in whole + on_request for load in scenario.loads]
     parser = argparse.ArgumentParser(
-        prog="python -m tests.bench.run", description="Odradek beside Apache Kafka."
+        f"make {command}", description=__doc__, epilog=f"Loads: {', '.join(names)}"
     )
-    parser.add_argument("--rounds", type=int, default=3, help="rounds of every scenario; the median is shown")
-    parser.add_argument("--only", default="", metavar="NAME,...", help=f"some of: {names}")
-    parser.add_argument("--no-kafka", action="store_true", help="measure Odradek alone")
-    parser.add_argument("--no-odradek", action="store_true", help="measure Apache Kafka alone")
-    parser.add_argument("--no-touch", action="store_true", help="do not touch the free memory first")
-    parser.add_argument("--write", action="store_true", help=f"put the table into {report.PAGE.name}")
-    parser.add_argument(
-        "--set", action="append", default=[], metavar="NAME=VALUE", help="property for both servers"
-    )
-    parser.add_argument(
-        "--kafka-set", action="append", default=[], metavar="NAME=VALUE", help="property for Kafka"
-    )
-    parser.add_argument(
-        "--odradek-set", action="append", default=[], metavar="NAME=VALUE", help="for Odradek"
-    )
-    return parser.parse_args(argv)
+    add = parser.add_argument
+    add("--only", metavar="LOAD,...", help="a name also stands for those that begin with it and a hyphen")
+    add("--rounds", type=int, default=ROUNDS, help="the median is shown; default: %(default)s")
+    add("--scale", type=float, default=1, help="a factor for all durations and sizes")
+    add("--no-kafka", action="store_true", help="leave Apache Kafka out")
+    add("--beside", type=Path, metavar="CHECKOUT", help="another checkout with a .venv, in place of Kafka")
+    add("--amend", action="store_true", help="measure the chosen loads again for the saved results")
+    for name in "odradek", "kafka":
+        add(f"--{name}-set", type=_property, action="append", default=[], metavar="NAME=VALUE")
+    options = parser.parse_args(argv)
+    options.scenarios = whole
+    if options.only:
+        wanted = set(options.only.split(","))
+        if unknown := wanted - {*names, *(name.partition("-")[0] for name in names)}:
+            parser.error(f"no load is named {', '.join(sorted(unknown))}. There are: {', '.join(names)}")
+        options.scenarios = [
+            scenario._replace(loads=loads)
+            for scenario in whole + on_request
+            if (
+                loads := [
+                    load for load in scenario.loads if wanted & {load.name, load.name.partition("-")[0]}
+                ]
+            )
+        ]
+    if options.rounds < 1 or options.scale <= 0:
+        parser.error("--rounds and --scale must be above 0")
+    if options.beside and not (options.beside / ".venv/bin/odradek").exists():
+        parser.error(f"{options.beside} has no .venv/bin/odradek: install that checkout first")
+    options.has_kafka = not (options.no_kafka or options.beside)
+    is_changed = options.odradek_set or options.kafka_set or options.scale != 1 or options.rounds != ROUNDS
+    options.is_for_page = options.has_kafka and not is_changed and (options.amend or not options.only)
+    if options.amend and not (options.is_for_page and report.results_file(command).exists()):
+        parser.error("--amend needs the results of a whole run, and goes with no other option than --only")
+    return options
 
 
-def chosen(only: str) -> list[Scenario]:
-    wanted = [name for name in only.split(",") if name]
-    unknown = set(wanted) - {scenario.name for scenario in SCENARIOS}
-    if unknown:
-        raise SystemExit(f"unknown scenario: {', '.join(sorted(unknown))}")
-    return [scenario for scenario in SCENARIOS if not wanted or scenario.name in wanted]
-
-
-def flavours(options: argparse.Namespace) -> list[tuple[Flavour, dict[str, str]]]:
-    """The servers to measure, each with the properties asked for on the command line."""
-    common = dict(item.split("=", 1) for item in options.set)
-    found: list[tuple[Flavour, dict[str, str]]] = []
-    if not options.no_kafka:
-        found.append((ApacheKafka("1g"), common | dict(item.split("=", 1) for item in options.kafka_set)))
-    if not options.no_odradek:
-        found.append((Odradek(), common | dict(item.split("=", 1) for item in options.odradek_set)))
-    return found
-
-
-def run_once(
-    scenario: Scenario, flavour: Flavour, properties: dict[str, str], tools: Tools
-) -> dict[str, float]:
-    """One scenario on one fresh server; the folder is gone and the disk quiet when this returns."""
-    folder = FOLDER / "run"
+@contextlib.contextmanager
+def started(scenario, options):
+    """The stages of a scenario by column. Their data is on the disk of the repository, never in a tmpfs."""
+    flavours = {ODRADEK: Checkout(ROOT, Path(sys.executable).parent)}
+    if options.beside:
+        flavours[OTHER] = Checkout(options.beside, options.beside.resolve() / ".venv/bin")
+    if options.has_kafka and any(load.rivals for load in scenario.loads):
+        flavours[KAFKA] = ApacheKafka("1g" if scenario.nodes == 1 else "512m", alone=scenario.nodes == 1)
+    folder, stages = CACHE / "bench" / "nodes", {}
     shutil.rmtree(folder, ignore_errors=True)
-    os.sync()
-    try:
-        with Server(flavour, folder, dict(scenario.properties) | properties) as server:
-            return scenario.run(server, tools)
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
+    with contextlib.ExitStack() as held:
+        held.callback(shutil.rmtree, folder, ignore_errors=True)
+        for column, flavour in flavours.items():
+            given = dict(options.kafka_set if column == KAFKA else options.odradek_set)
+            (own := folder / column.split()[0]).mkdir(parents=True)
+            cluster = scenario.cluster(flavour, own, scenario.nodes, {**scenario.properties, **given})
+            stages[column] = Stage(held.enter_context(cluster), options.scale)
+            if column != KAFKA:
+                for server in cluster.nodes.values():
+                    server.configure({"odradek.grpc.listener": f"{HOST}:{free_port()}", **given})
+            cluster.start()
+        yield stages
+
+
+class Turns:
+    """Runs the loads of a scenario. `samples` has the values of each round, by load and column.
+
+    A broker takes no further turn in the scenario once one has failed, because its state is then unknown.
+    """
+
+    def __init__(self, stages, options):
+        self._stages, self._options = stages, options
+        self.samples, self.failures = {}, []
+
+    def run(self, loads):
+        unwarmed = [load for load in loads if load.runs is Runs.WARM]
+        for load in loads:
+            if load in unwarmed:
+                self._warm_up(unwarmed)
+                unwarmed = []
+            for number in range(1 if load.runs is Runs.ONCE else self._options.rounds):
+                for column in self._columns(load)[:: -1 if number % 2 else 1]:
+                    if values := self._turn(load, column, f"round {number + 1}"):
+                        self.samples.setdefault(load.name, {}).setdefault(column, []).append(values)
+
+    def _columns(self, load):
+        own = [column for column in (ODRADEK, OTHER) if column in self._stages]
+        return [*own, *load.rivals] if KAFKA in self._stages else own
+
+    def _warm_up(self, loads):
+        """All loads come before the first is measured, because a JVM compiles again when a load takes new branches."""
+        for load in loads:
+            for column in self._columns(load):
+                if column != KAFKA:
+                    self._turn(load, column, "warm-up")
+        if of_kafka := [load for load in loads if KAFKA in self._columns(load)]:
+            self._warm_kafka_up(self._stages[KAFKA], of_kafka)
+
+    def _warm_kafka_up(self, stage, loads):
+        """Repeats the loads until the JIT compilers have little left to do, or the time is up."""
+        turns, end = itertools.cycle(loads), time.monotonic() + _LONGEST_WARM_UP_S * stage.scale
+        while True:
+            compiling, total, began = stage.compiler_seconds(), stage.cpu_seconds(), time.monotonic()
+            for count, load in enumerate(turns, 1):
+                if not self._turn(load, KAFKA, "warm-up", settle=False):
+                    return
+                if count >= len(loads) and time.monotonic() - began > _WARM_UP_STEP_S * stage.scale:
+                    break
+            share = (stage.compiler_seconds() - compiling) / max(stage.cpu_seconds() - total, 0.01)
+            say(f"Kafka spent {share:.0%} of its CPU time compiling\n")
+            if share < _WARM_SHARE or time.monotonic() > end:
+                return
+
+    def _turn(self, load, column, words, settle=True):
+        owner = KAFKA if column == FLUSHING else column
+        if (stage := self._stages.get(owner)) is None:
+            return None
+        label = f"{load.name}, {words}, {column}"
+        try:
+            stage.set_flushing(column == FLUSHING)
+            if settle:
+                self._settle()
+            values = load.turn(stage)
+        except Exception:
+            self.failures.append(label)
+            say(f"{label}: FAILED\n{traceback.format_exc()}{stage.cluster.log_tails()}\n")
+            self._stages.pop(owner).cluster.kill_all()
+            self.samples.get(load.name, {}).pop(column, None)
+            return None
+        say(f"{label}: {'; '.join(map(report.figure, values))}\n")
+        return values
+
+    def _settle(self):
+        """Waits, so that a turn pays neither for the dirty pages nor for the compiler threads of the one before."""
         os.sync()
+        for _ in range(round(_LONGEST_WAIT_S * min(self._options.scale, 1) / _QUIET_S)):
+            before = sum(stage.cpu_seconds() for stage in self._stages.values())
+            time.sleep(_QUIET_S)
+            if sum(stage.cpu_seconds() for stage in self._stages.values()) - before < _QUIET_SHARE * _QUIET_S:
+                return
 
 
-def measure(options: argparse.Namespace, tools: Tools) -> tuple[Samples, list[str]]:
-    """All rounds; the samples, and a line for every run that failed."""
-    servers = flavours(options)
-    samples: Samples = {flavour.name: {} for flavour, _ in servers}
-    failures: list[str] = []
-    for scenario in chosen(options.only):
-        for number in range(options.rounds):
-            ordered = servers if number % 2 == 0 else servers[::-1]
-            for flavour, properties in ordered:
-                say(f"{scenario.name}, round {number + 1}, {flavour.name}: ")
-                try:
-                    values = run_once(scenario, flavour, properties, tools)
-                except (ToolFailed, ServerFailed, OSError) as error:
-                    failures.append(f"{scenario.name}, round {number + 1}, {flavour.name}: {error}")
-                    say(f"FAILED: {error}\n")
-                    continue
-                for name, value in values.items():
-                    samples[flavour.name].setdefault(name, []).append(value)
-                say(", ".join(f"{name} {report.figure(value)}" for name, value in values.items()) + "\n")
-    return samples, failures
-
-
-def main(argv: Sequence[str] | None = None) -> int:
-    options = arguments(argv)
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, 1 << 16)), hard))
-    FOLDER.mkdir(parents=True, exist_ok=True)
-    try:
-        kafka_classpath()
-        tools = Tools(FOLDER / "tools")
-    except (JarsMissing, ToolFailed) as error:
-        say(f"cannot measure: {error}\n")
-        return 2
-    facts = machine.facts()
-    for name, value in facts.items():
-        say(f"{name}: {value}\n")
-    if not options.no_touch:
-        say(f"touched {machine.touch_memory() / (1 << 30):.1f} GiB of memory\n")
-    samples, failures = measure(options, tools)
-    (FOLDER / "results.json").write_text(json.dumps({"facts": facts, "samples": samples}, indent=1) + "\n")
-    lines = report.rows(samples)
-    say("\n" + report.text_table(lines))
-    if options.write:
-        report.write("bench", report.section(report.markdown_table(lines), facts, options.rounds))
-    for failure in failures:
-        say(f"FAILED: {failure}\n")
+def main(command, *argv):
+    options, failures = arguments(command, argv), []
+    results = {"began": time.time(), "rounds": options.rounds, "samples": {}}
+    raise_limit()
+    say(f"Load average {os.getloadavg()[0]:.2f}, Odradek {machine.CORE}\n")
+    if options.has_kafka:
+        try:
+            results["facts"] = machine.facts()
+        except (JarsMissing, FileNotFoundError) as error:
+            sys.exit(f"Apache Kafka cannot run: {error}. --no-kafka measures Odradek alone.")
+        machine.touch_memory(0.6 * min(options.scale, 1))
+    if options.amend:
+        saved = json.loads(report.results_file(command).read_text())
+        report.refuse_unless_one_run([saved, results])
+        results = saved
+    file = report.results_file(command if options.is_for_page else "last")
+    for scenario in options.scenarios:
+        with started(scenario, options) as stages:
+            turns = Turns(stages, options)
+            turns.run(scenario.loads)
+        failures += turns.failures
+        results["samples"] |= {load.name: turns.samples.get(load.name, {}) for load in scenario.loads}
+        file.write_text(json.dumps(results) + "\n")
+    say(f"\n{report.tables(options.scenarios, results['samples'], aligned=True)}")
+    say(f"Every round is in {file.relative_to(ROOT)}.\n" + "".join(f"FAILED: {one}\n" for one in failures))
     return 1 if failures else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(*sys.argv[1:]))

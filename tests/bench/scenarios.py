@@ -1,228 +1,286 @@
-"""What is measured: one function per scenario, run on a fresh server of either kind.
+"""The scenarios of `make bench`: the loads on one node, their lines and their targets."""
 
-Decides: loads, order of the steps, what is warm. Does not decide: rounds, medians and tables (`run.py`,
-`report.py`). A function gets a prepared server that is not running, starts it, and returns metric name ->
-value (`report.METRICS`).
-"""
-
-from __future__ import annotations
-
-import socket
+import contextlib
+import json
+import shutil
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from functools import cache, partial
 
-from tests.bench.tools import ToolFailed, Tools
+from tests.bench import grpc_load, kafka_load
+from tests.bench.definitions import KAFKA, Line, Load, Runs, Scenario
+from tests.bench.stage import PATIENCE_S, output_of
 from tests.support.clients import wire
-from tests.support.processes.servers import HOST, Server
+from tests.support.processes.clusters import until
 
-Values = dict[str, float]
-TOPIC, PARTITIONS = "bench", 6
-PRODUCER = {"acks": "all", "linger.ms": "10", "batch.size": "131072", "buffer.memory": "67108864"}
-CREATE_TIMEOUT_S = 120.0
-CREATE_AT_ONCE = 5000
-MANY_TOPICS, MANY_EACH = 10, 1000
-IDLE_CONNECTIONS = 5000
-SETTLE_S = 3.0
+SETTLE_S = 2.0
+_VALUE = b"x" * 100
+_PARTITIONS_IN_A_REQUEST = 250
 
 
-@dataclass(frozen=True, slots=True)
-class Scenario:
-    """A name for --only, what it does in words, and the function that does it."""
-
-    name: str
-    words: str
-    run: Callable[[Server, Tools], Values]
-    properties: Mapping[str, str] = field(default_factory=dict)
+def _requests(name, words, times, partitions, **options):
+    lines = Line(f"One-record requests, {words}", "requests/s", times), Line("Their p99", "ms")
+    return Load(
+        f"requests-{name}", partial(kafka_load.small_requests, partitions=partitions, **options), lines
+    )
 
 
-def create(server: Server, topics: dict[str, int]) -> float:
-    """Create topics and wait until every partition answers; the seconds that the requests alone took.
+def _bulk(name, words, size, records):
+    lines = (
+        Line(f"Produce {words}", "records/s", 1.5),
+        Line("Broker CPU for it", "s/GB", 1),
+        Line(f"Consume {words}", "records/s", 1),
+        Line("Broker CPU for it", "s/GB", 1),
+    )
+    return Load(f"produce-{name}", partial(kafka_load.bulk, size=size, records=records, consume=True), lines)
 
-    At most 5,000 partitions in a request: Kafka's controller refuses a change of more than 10,000 records.
-    """
-    with server.connect(timeout=CREATE_TIMEOUT_S) as connection:
-        started = time.monotonic()
-        outcome: dict[str | None, tuple[int, str | None]] = {}
-        part: dict[str, int] = {}
-        for name, count in topics.items():
-            if sum(part.values()) + count > CREATE_AT_ONCE:
-                outcome |= wire.create_topics(connection, part)
-                part = {}
-            part[name] = count
-        outcome |= wire.create_topics(connection, part)
-        took = time.monotonic() - started
-    failed = {name: error for name, error in outcome.items() if error[0]}
-    if failed:
-        raise ToolFailed(f"CreateTopics answered {failed}")
-    await_offsets(server, topics)
+
+def _fetches(megabytes):
+    turn = partial(kafka_load.discarded_fetches, megabytes=megabytes)
+    return Load(
+        f"fetch-{megabytes}mb", turn, [Line(f"Discarded fetches of {megabytes} MB", "MB/s", 1)], [KAFKA]
+    )
+
+
+def first_start(stage):
+    """Seconds from the start on empty folders until the nodes serve, and the MB of an idle node."""
+    stage.cluster.kill_all()
+    for server in stage.cluster.nodes.values():
+        shutil.rmtree(server.folder / "data")
+        server.configure({})  # formats Kafka's folder
+    took = stage.cluster.start()
+    time.sleep(SETTLE_S * stage.scale)
+    return took, max(server.resident_bytes() for server in stage.cluster.nodes.values()) / 1e6
+
+
+def _restart(stage):
+    stage.cluster.stop()
+    return [stage.cluster.start()]
+
+
+def _idle_connections(stage):
+    before = stage.server.resident_bytes()
+    with contextlib.ExitStack() as held:
+        for _ in range(stage.scaled(5000)):
+            connection = held.enter_context(stage.server.connect())
+            wire.api_versions(connection)
+            wire.metadata(connection, [])
+        time.sleep(SETTLE_S * stage.scale)
+        return [(stage.server.resident_bytes() - before) / 1e6]
+
+
+def _many_topics(stage):
+    return {f"many-{number}": range(stage.scaled(1000)) for number in range(10)}
+
+
+def _end_offsets(stage):
+    """Those of all partitions of `_many_topics`, once each of them answers."""
+    offsets = {}
+
+    def look():
+        for topic, partitions in _many_topics(stage).items():
+            if topic not in offsets:
+                found = wire.list_offsets(connection, {topic: partitions})
+                if any(one.error for one in found):
+                    return None
+                offsets[topic] = {one.offset for one in found}
+        return set().union(*offsets.values())
+
+    with stage.server.connect(PATIENCE_S) as connection:
+        return until(look, PATIENCE_S, "an end offset for each partition")
+
+
+def _write_to_each(stage):
+    """Seconds for a record to each partition. The requests are encoded before, and the responses read afterwards."""
+    batch, (before,) = wire.record_batch([_VALUE]), _end_offsets(stage)
+    bodies = [
+        wire.produce_body({topic: partitions[low : low + _PARTITIONS_IN_A_REQUEST]}, batch)
+        for topic, partitions in _many_topics(stage).items()
+        for low in partitions[::_PARTITIONS_IN_A_REQUEST]
+    ]
+    with stage.server.connect(PATIENCE_S) as connection:
+        began = time.monotonic()
+        responses = [connection.call(wire.PRODUCE, 3, body) for body in bodies]
+        took = time.monotonic() - began
+    errors = [one for response in responses for one in wire.produced(response) if one.error]
+    assert not errors, f"Produce answered {errors[0]}"
+    assert _end_offsets(stage) == {before + 1}, "an acknowledged record is missing"
     return took
 
 
-def await_offsets(server: Server, topics: Mapping[str, int], end_offset: int | None = None) -> None:
-    """Wait until ListOffsets answers every partition without error (and with this end offset)."""
-    deadline = time.monotonic() + CREATE_TIMEOUT_S
-    wanted = {(topic, index) for topic, count in topics.items() for index in range(count)}
-    with server.connect(timeout=CREATE_TIMEOUT_S) as connection:
-        while wanted and time.monotonic() < deadline:
-            asked: dict[str, list[int]] = {}
-            for topic, index in sorted(wanted):
-                asked.setdefault(topic, []).append(index)
-            for found in wire.list_offsets(connection, dict(asked)):
-                if found.error == 0 and (end_offset is None or found.offset == end_offset):
-                    wanted.discard((str(found.topic), found.partition))
-            if wanted:
-                time.sleep(0.02)
-    if wanted:
-        raise ToolFailed(f"{len(wanted)} partitions without leader or offset, such as {min(wanted)}")
+@cache
+def _create_partitions(stage):
+    """Seconds until 10,000 new partitions answer, seconds for their first records, and the KiB of each."""
+    time.sleep(SETTLE_S * stage.scale)
+    idle, began = stage.server.resident_bytes(), time.monotonic()
+    for topic, partitions in _many_topics(stage).items():
+        stage.cluster.create_topic(topic, len(partitions), 1)
+    _end_offsets(stage)
+    ready_s = time.monotonic() - began
+    return (
+        ready_s,
+        _write_to_each(stage),
+        (stage.server.resident_bytes() - idle) / stage.scaled(10_000) / 1024,
+    )
 
 
-def bulk(size: int, records: int, label: str) -> Callable[[Server, Tools], Values]:
-    """Fill a topic at full speed, then read it through a group; each once to warm up and once measured."""
-
-    def run(server: Server, tools: Tools) -> Values:
-        server.start()
-        create(server, {TOPIC: PARTITIONS})
-        tools.produce(server, TOPIC, records // 4, size, PRODUCER)
-        gigabytes = records * size / 1e9
-        before = server.cpu_seconds()
-        produced = tools.produce(server, TOPIC, records, size, PRODUCER)
-        produce_cpu = (server.cpu_seconds() - before) / gigabytes
-        tools.consume(server, TOPIC, records // 4)
-        before = server.cpu_seconds()
-        consumed = tools.consume(server, TOPIC, records)
-        consume_cpu = (server.cpu_seconds() - before) / gigabytes
-        return {
-            f"produce_{label}": produced,
-            f"produce_{label}_cpu": produce_cpu,
-            f"consume_{label}": consumed,
-            f"consume_{label}_cpu": consume_cpu,
-        }
-
-    return run
+def _write_to_partitions(stage):
+    _create_partitions(stage)
+    return [_write_to_each(stage)]
 
 
-def small_requests(server: Server, tools: Tools) -> Values:
-    """Produce requests of one record of 100 B over 20 and 50 connections, to 6 partitions and to one."""
-    server.start()
-    create(server, {TOPIC: PARTITIONS, "single": 1})
-    values: Values = {}
-    for topic, partitions, label in ((TOPIC, PARTITIONS, "requests"), ("single", 1, "requests_single")):
-        for connections in (20, 50):
-            found = tools.requests(server, topic, partitions, connections)
-            values[f"{label}_{connections}"] = found["requests_per_s"]
-            values[f"{label}_{connections}_p50"] = found["p50"]
-            values[f"{label}_{connections}_p99"] = found["p99"]
-            values[f"{label}_{connections}_p999"] = found["p99.9"]
+def _recover_partitions(stage):
+    _create_partitions(stage)
+    before = _end_offsets(stage)
+    stage.cluster.kill_all()
+    began = time.monotonic()
+    stage.cluster.start(timeout_s=PATIENCE_S)
+    assert _end_offsets(stage) == before, "an acknowledged record is missing"
+    with stage.server.connect(PATIENCE_S) as connection:
+        for topic, partitions in _many_topics(stage).items():
+            assert _VALUE in wire.fetch(connection, topic, partitions[-1], 0)[2], f"no record in {topic}"
+    return [time.monotonic() - began]
+
+
+def _python_client(stage):
+    """Records a second that `odradek bench` sends and reads."""
+    topic, records = stage.new_topic(), stage.scaled(1_000_000)
+
+    def rate(verb, *options):
+        command = [stage.cluster.flavour.program, "bench", verb, topic, "-n", records, *options, "-o", "json"]
+        result = json.loads(output_of(*command, "--server", grpc_load.address_of(stage)))
+        assert result["records"] == records, f"odradek bench {verb} reported {result}"
+        return result["records_per_second"]
+
+    values = rate("produce", "--list", 1000), rate("consume")
+    stage.delete(topic)
     return values
 
 
-def latency(server: Server, tools: Tools) -> Values:
-    """End to end at 1,000 and 5,000 records a second, and with Kafka's own tool one record at a time."""
-    server.start()
-    create(server, {TOPIC: 1, "tool": 1})
-    values: Values = {}
-    for rate in (1000, 5000):
-        with server.connect() as connection:
-            (end,) = wire.list_offsets(connection, {TOPIC: [0]})
-        found = tools.latency(server, TOPIC, end.offset, rate)
-        for name in ("mean", "p50", "p99", "p99.9"):
-            values[f"e2e_{rate}_{name.replace('.', '')}"] = found["end_to_end_ms"][name]
-        values[f"ack_{rate}_p99"] = found["ack_ms"]["p99"]
-    tool = tools.end_to_end(server, "tool", 5000)
-    return values | {"e2e_tool_mean": tool["mean"], "e2e_tool_p99": tool["p99"]}
+def _compaction(name, words, size, in_a_batch, codec="none", bound=None):
+    def turn(stage):
+        """Runs the checkout's own `speed`, which calls its storage library without a node."""
+        checkout, arguments = stage.cluster.flavour, (stage.scaled(20_000_000), size, in_a_batch, codec)
+        program = f"from tests.bench.compaction import speed; print(speed{arguments})"
+        return [float(output_of(checkout.program.with_name("python"), "-c", program, folder=checkout.root))]
+
+    return Load(
+        f"compaction-{name}", turn, [Line(f"Compaction, {words}", "MB/s", bound=bound)], [], Runs.COLD
+    )
 
 
-def start(server: Server, tools: Tools) -> Values:
-    """An empty folder: spawn to the first Metadata answer; memory when idle; then the same folder again."""
-    first = server.start()
-    time.sleep(SETTLE_S)
-    idle = server.resident_bytes() / 1e6
-    server.stop(60)
-    return {"start": first, "restart": server.start(), "idle_memory": idle}
-
-
-def many_partitions(server: Server, tools: Tools) -> Values:
-    """10,000 partitions: create, write a record to each, kill -9, serve all of them again."""
-    server.start()
-    time.sleep(SETTLE_S)
-    idle = server.resident_bytes()
-    topics = {f"many-{number}": MANY_EACH for number in range(MANY_TOPICS)}
-    total = MANY_TOPICS * MANY_EACH
-    began = time.monotonic()
-    created = create(server, topics)
-    ready = time.monotonic() - began
-    empty = server.resident_bytes()
-    began = time.monotonic()
-    _write_each(server, topics)
-    wrote = time.monotonic() - began
-    written = server.resident_bytes()
-    server.kill()
-    began = time.monotonic()
-    server.start(timeout_s=CREATE_TIMEOUT_S)
-    await_offsets(server, topics, end_offset=1)
-    _read_some(server, topics)
-    recovered = time.monotonic() - began
-    return {
-        "partitions_create": created,
-        "partitions_ready": ready,
-        "partitions_write": wrote,
-        "partitions_recover": recovered,
-        "partitions_memory_empty": (empty - idle) / total / 1024,
-        "partitions_memory": (written - idle) / total / 1024,
-    }
-
-
-def _write_each(server: Server, topics: Mapping[str, int]) -> None:
-    batch = wire.record_batch([b"x" * 100])
-    with server.connect(timeout=CREATE_TIMEOUT_S) as connection:
-        for topic, count in topics.items():
-            for low in range(0, count, 250):
-                indexes = range(low, min(low + 250, count))
-                failed = [found for found in wire.produce(connection, {topic: indexes}, batch) if found.error]
-                if failed:
-                    raise ToolFailed(f"produce answered {failed[0]}")
-
-
-def _read_some(server: Server, topics: Mapping[str, int]) -> None:
-    with server.connect(timeout=CREATE_TIMEOUT_S) as connection:
-        for topic, count in topics.items():
-            for index in (0, count // 2, count - 1):
-                error, _, records = wire.fetch(connection, topic, index, 0)
-                if error or b"x" * 100 not in records:
-                    raise ToolFailed(f"fetch of {topic}-{index} answered error {error}, {len(records)} bytes")
-
-
-def idle_connections(server: Server, tools: Tools) -> Values:
-    """5,000 connections that each asked for ApiVersions and Metadata once: how much resident memory grew."""
-    server.start()
-    time.sleep(SETTLE_S)
-    before = server.resident_bytes()
-    ask = wire.request(wire.API_VERSIONS, 0, 1, b"") + wire.request(wire.METADATA, 1, 2, wire.array([]))
-    connections: list[wire.Connection] = []
-    try:
-        for _ in range(IDLE_CONNECTIONS):
-            connection = wire.Connection(HOST, server.port)
-            connections.append(connection)
-            connection.send(ask)
-            connection.receive()
-            connection.receive()
-        time.sleep(SETTLE_S)
-        grown = server.resident_bytes() - before
-        assert all(connection.socket.fileno() >= 0 for connection in connections)
-    finally:
-        for connection in connections:
-            connection.close()
-    with socket.create_connection((HOST, server.port), timeout=10):
-        return {"connections_memory": grown / 1e6}
-
-
-SCENARIOS = (
-    Scenario("produce-100", "produce and consume 100 B records", bulk(100, 8_000_000, "100")),
-    Scenario("produce-1k", "produce and consume 1 KiB records", bulk(1024, 1_500_000, "1k")),
-    Scenario("requests", "one-record requests over 20 and 50 connections", small_requests),
-    Scenario("latency", "end to end latency", latency),
-    Scenario("start", "start, restart, idle memory", start),
-    Scenario("partitions", "10,000 partitions", many_partitions),
-    Scenario("connections", "5,000 idle connections", idle_connections),
-)
+SMALL_REQUESTS = [
+    _requests("1", "1 partition", 2, 1),
+    _requests("6", "6 partitions", 2, 6),
+    _requests("100", "100 partitions", 1.2, 100),
+    _requests("idempotent", "6 partitions, idempotent", 1.5, 6, idempotent=True),
+    Load(
+        "requests-several",
+        partial(kafka_load.small_requests, partitions=6, idempotent=True, in_a_request=(2, 4)),
+        [Line("Requests to 2 to 4 of 6 partitions, idempotent", "requests/s", 1.5), Line("Their p99", "ms")],
+    ),
+]
+LATENCY = [
+    Load(
+        "latency-1000",
+        partial(kafka_load.end_to_end, rate=1000),
+        [Line("End to end at 1,000 records/s, p50", "ms", 0.75), Line("The same, p99", "ms", bound=3)],
+    ),
+    Load(
+        "latency-5000",
+        partial(kafka_load.end_to_end, rate=5000),
+        [Line("End to end at 5,000 records/s, p50", "ms"), Line("The same, p99", "ms")],
+    ),
+]
+BULK = [_bulk("100", "100 B", 100, 4_500_000), _bulk("1k", "1 KiB", 1024, 900_000), _fetches(10), _fetches(1)]
+MANY_PARTITIONS = [
+    Load(
+        "partitions-create",
+        _create_partitions,
+        [
+            Line("Create 10,000 partitions, until each answers", "s", bound=1),
+            Line("The first record to each", "s"),
+            Line("Memory of a partition with a record", "KiB", bound=15),
+        ],
+        [KAFKA],
+        Runs.ONCE,
+    ),
+    Load(
+        "partitions-write",
+        _write_to_partitions,
+        [Line("A record to each of 10,000 partitions with files", "s", 1)],
+    ),
+    Load(
+        "partitions-recover",
+        _recover_partitions,
+        [Line("Serve all of them again after `kill -9`", "s", bound=3)],
+        [KAFKA],
+        Runs.ONCE,
+    ),
+]
+START = [
+    Load(
+        "start-empty",
+        first_start,
+        [Line("Start on an empty folder", "s", bound=0.5), Line("Resident memory, idle", "MB", bound=60)],
+        [KAFKA],
+        Runs.COLD,
+    ),
+    Load("start-again", _restart, [Line("Start after a clean stop", "s")], [KAFKA], Runs.ONCE),
+    Load(
+        "start-connections",
+        _idle_connections,
+        [Line("Memory of 5,000 idle connections", "MB", bound=100)],
+        [KAFKA],
+        Runs.ONCE,
+    ),
+]
+GRPC = [
+    Load(
+        "grpc-idle",
+        grpc_load.idle_streams,
+        [Line("Memory of an idle Consume stream", "KiB", bound=50)],
+        [],
+        Runs.ONCE,
+    ),
+    Load(
+        "grpc-records",
+        grpc_load.records,
+        [
+            Line("gRPC Publish", "records/s", bound=500_000),
+            Line("gRPC Consume", "records/s", bound=1_000_000),
+        ],
+        [],
+    ),
+    Load(
+        "grpc-batches",
+        grpc_load.batches,
+        [
+            Line("gRPC Produce of batches", "MB/s", bound=200),
+            Line("gRPC Fetch of batches", "MB/s", bound=200),
+        ],
+        [],
+    ),
+    Load(
+        "client",
+        _python_client,
+        [
+            Line("Python client, sent in lists", "records/s", bound=400_000),
+            Line("Python client, read", "records/s", bound=600_000),
+        ],
+        [],
+    ),
+]
+COMPACTION = [
+    _compaction("100", "records of 100 B, 150 in a batch", 100, 150, bound=100),
+    _compaction("zstd", "the same with zstd", 100, 150, "zstd"),
+    _compaction("1k", "records of 1,000 B, 16 in a batch", 1000, 16),
+]
+_PROMPT = kafka_load.BULK_PROPERTIES | kafka_load.PROMPT_GROUPS
+SCENARIOS = [
+    Scenario("Small requests and latency", SMALL_REQUESTS + LATENCY),
+    Scenario("Bulk records", BULK, properties=_PROMPT),
+    Scenario("10,000 partitions", MANY_PARTITIONS),
+    Scenario("Start and memory", START),
+    Scenario("gRPC and the Python client", GRPC, properties=_PROMPT),
+    Scenario("Compaction", COMPACTION),
+]

@@ -1,15 +1,79 @@
-"""docs/benchmarks.md has a place for every table, and the README repeats their figures."""
+"""The verdicts of the tables, the page and its chart, and the README's copy of their figures."""
 
 import re
+from xml.etree import ElementTree
 
+import pytest
 from tests.bench import report
+from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, Line, Load, Runs
 from tests.support.places import ROOT
 
 
-def test_each_program_finds_the_place_of_its_table() -> None:
-    page = report.PAGE.read_text()
-    for name in ("bench", "bench-cluster", "bench-eos", "bench-grpc", "bench-growth"):
-        assert "\nnew\n<!--" in report.with_section(page, name, "new\n")
+@pytest.mark.parametrize(
+    ("line", "kafka", "shown"),
+    [
+        (Line("", "requests/s", times=2), 10, "| 10 | 20 | 2 | 2 × | yes"),
+        (Line("", "requests/s", times=2), 10.1, "| 10.1 | 20 | 1.98 | 2 × | **no**"),
+        (Line("", "ms", times=0.75), 16, "| 16 | 20 | 0.8 | 0.75 × | yes"),
+        (Line("", "ms", times=0.75), 14, "| 14 | 20 | 0.7 | 0.75 × | **no**"),
+        (Line("", "MB/s", bound=21), 1, "| 1 | 20 | 20 | ≥ 21 | **no**"),
+        (Line("", "s", bound=21), 1, "| 1 | 20 | 0.05 | ≤ 21 | yes"),
+        (Line("", "s", bound=21, summary=max), 1, "| 1 | 900 | 0.00111 | ≤ 21 | **no**"),
+    ],
+)
+def test_a_median_is_judged_against_kafkas_defaults_in_the_direction_of_its_unit(line, kafka, shown):
+    rounds = {ODRADEK: [[900], [20], [1]], KAFKA: [[kafka]], FLUSHING: [[5000]]}
+    cells = report.Row(Load("", None, [line]), 0, rounds).cells()
+    assert " | ".join(filter(None, cells)) == f"{line.unit} | 5,000 {shown}"
+
+
+@pytest.fixture
+def results():
+    """Of a whole run, in which each figure of Odradek is 3, and each of Kafka 1."""
+
+    def samples(load):
+        rounds = 1 if load.runs is Runs.ONCE else 5
+        values = {ODRADEK: 3} | dict.fromkeys(load.rivals, 1)
+        return {column: [[value] * len(load.lines)] * rounds for column, value in values.items()}
+
+    return {
+        command: {
+            "began": 0,
+            "rounds": 5,
+            "facts": {"Machine": "2 cores"},
+            "samples": {load.name: samples(load) for scenario in scenarios for load in scenario.loads},
+        }
+        for command, (_, _, scenarios) in report.SECTIONS.items()
+    }
+
+
+def test_the_page_has_the_machine_and_the_tables_and_its_chart_the_ratios(results):
+    text, picture = report.page(results)
+    assert "* Machine: 2 cores\n" in text
+    assert "| One-record requests, 1 partition | requests/s | 1 | 1 | 3 | 3 | 2 × | yes |\n" in text
+    assert "| OffsetCommit, p50 | ms | 1 | 1 | 3 | 0.333 | ≤ 3 | yes |\n" in text
+    words = [element.text for element in ElementTree.fromstring(picture)]
+    assert words[words.index("End to end at 1,000 records/s, p50") + 1] == "0.33"
+
+
+@pytest.mark.parametrize(
+    ("spoil", "message"),
+    [
+        (lambda one: one["facts"].update(Machine="4 cores"), "different machines"),
+        (lambda one: one.update(began=86_400), "not from one run"),
+        (lambda one: one["samples"]["commit"][FLUSHING].pop(), 'bench-cluster ARGS="--amend --only commit"'),
+    ],
+)
+def test_the_page_comes_only_from_one_whole_run(results, spoil, message):
+    spoil(results["bench-cluster"])
+    with pytest.raises(SystemExit, match=message):
+        report.page(results)
+
+
+def test_the_method_explains_every_load():
+    method = (ROOT / "docs/benchmark-method.md").read_text(encoding="utf-8")
+    names = [load.name for _, _, chosen in report.SECTIONS.values() for one in chosen for load in one.loads]
+    assert [name for name in names if f"`{name}`" not in method] == []
 
 
 def test_the_readme_has_figures_of_the_page() -> None:

@@ -1,233 +1,170 @@
-/* The part of the Kafka protocol that the load generators speak: Produce v7, Fetch v4, record batch v2.
- * Loopback only, blocking connect, then non-blocking sockets driven by epoll.
- */
-#ifndef ODRADEK_BENCH_WIRE_H
-#define ODRADEK_BENCH_WIRE_H
-
+/* What the load generators in C share: Produce v13 with records of 100 B, blocking sockets on loopback, quantiles. */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/epoll.h>
-#include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
-static inline void die(const char *what) {
-    fprintf(stderr, "%s: %s\n", what, errno ? strerror(errno) : "failed");
-    exit(1);
+enum { VALUE_BYTES = 100, BATCH_HEADER = 61, CRC_FROM = 21, PATIENCE_S = 30 };
+#define NS 1000000000ull
+
+#define CHECK(condition, ...)             \
+    do {                                  \
+        if (!(condition)) {               \
+            fprintf(stderr, __VA_ARGS__); \
+            exit(1);                      \
+        }                                 \
+    } while (0)
+
+static uint64_t clock_ns(clockid_t clock) {
+    struct timespec now;
+    clock_gettime(clock, &now);
+    return now.tv_sec * NS + now.tv_nsec;
 }
 
-static inline uint64_t now_ns(void) {
-    struct timespec ts;
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec;
-}
+static uint64_t now_ns(void) { return clock_ns(CLOCK_MONOTONIC); }
 
-/* ---- big endian ---- */
+/* ---- encoding: each `put` returns the position after what it wrote ---- */
 
-static inline void put16(uint8_t *p, uint16_t v) { p[0] = v >> 8; p[1] = (uint8_t)v; }
-static inline void put32(uint8_t *p, uint32_t v) { put16(p, v >> 16); put16(p + 2, (uint16_t)v); }
-static inline void put64(uint8_t *p, uint64_t v) { put32(p, v >> 32); put32(p + 4, (uint32_t)v); }
-static inline uint16_t get16(const uint8_t *p) { return (uint16_t)(p[0] << 8 | p[1]); }
-static inline uint32_t get32(const uint8_t *p) { return (uint32_t)get16(p) << 16 | get16(p + 2); }
-static inline uint64_t get64(const uint8_t *p) { return (uint64_t)get32(p) << 32 | get32(p + 4); }
-
-/* ---- CRC-32C, table driven: one batch of 100 B costs well under a microsecond ---- */
-
-static uint32_t crc_table[256];
-
-static inline void crc_init(void) {
-    for (uint32_t i = 0; i < 256; i++) {
-        uint32_t c = i;
-        for (int k = 0; k < 8; k++) c = c & 1 ? 0x82F63B78u ^ (c >> 1) : c >> 1;
-        crc_table[i] = c;
-    }
-}
-
-static inline uint32_t crc32c(const uint8_t *p, size_t n) {
-    uint32_t c = 0xFFFFFFFFu;
-    while (n--) c = crc_table[(c ^ *p++) & 0xFF] ^ (c >> 8);
-    return ~c;
-}
-
-/* ---- varints: zig-zag, as the fields of a record are ---- */
-
-static inline size_t put_varint(uint8_t *p, int64_t value) {
-    uint64_t v = ((uint64_t)value << 1) ^ (uint64_t)(value >> 63);
-    size_t n = 0;
-    for (; v > 0x7F; v >>= 7) p[n++] = (uint8_t)(v | 0x80);
-    p[n++] = (uint8_t)v;
-    return n;
-}
-
-static inline const uint8_t *get_varint(const uint8_t *p, int64_t *value) {
-    uint64_t v = 0;
-    int shift = 0;
-    for (; *p & 0x80; p++, shift += 7) v |= (uint64_t)(*p & 0x7F) << shift;
-    v |= (uint64_t)*p++ << shift;
-    *value = (int64_t)(v >> 1) ^ -(int64_t)(v & 1);
+static uint8_t *put(uint8_t *p, int bytes, uint64_t value) {
+    while (bytes--) *p++ = value >> 8 * bytes;
     return p;
 }
 
-/* ---- frames ---- */
+static uint64_t get(const uint8_t *p, int bytes) {
+    uint64_t value = 0;
+    while (bytes--) value = value << 8 | *p++;
+    return value;
+}
 
-enum { BATCH_HEADER = 61, CRC_FROM = 21, MAX_PAYLOAD = 1 << 20 };
+static uint8_t *put_varint(uint8_t *p, uint32_t value) {
+    for (; value > 0x7F; value >>= 7) *p++ = value | 0x80;
+    *p++ = value;
+    return p;
+}
 
-/* A produce frame of one record. `payload` points into it; call seal_produce() after changing the payload. */
-struct produce_frame {
-    uint8_t *data;
-    size_t size;
-    uint8_t *correlation;
-    uint8_t *batch;
-    size_t batch_size;
-    uint8_t *payload;
+static uint8_t *put_string(uint8_t *p, const char *text) { return mempcpy(put(p, 2, strlen(text)), text, strlen(text)); }
+
+static uint32_t crc32c(const uint8_t *p, const uint8_t *end) {
+    static uint32_t table[256];
+    if (!table[1])
+        for (uint32_t byte = 0; byte < 256; byte++) {
+            table[byte] = byte;
+            for (int bit = 0; bit < 8; bit++) table[byte] = (table[byte] & 1) * 0x82F63B78u ^ table[byte] >> 1;
+        }
+    uint32_t crc = ~0u;
+    while (p < end) crc = table[(crc ^ *p++) & 0xFF] ^ crc >> 8;
+    return ~crc;
+}
+
+/* ---- connections ---- */
+
+struct connection {
+    int fd;
+    uint32_t requests, responses; /* also the next correlation id of each */
+    uint8_t *buffer;
+    size_t capacity, filled, taken;
 };
 
-static inline uint8_t *put_string(uint8_t *p, const char *s) {
-    size_t n = strlen(s);
-    put16(p, (uint16_t)n);
-    memcpy(p + 2, s, n);
-    return p + 2 + n;
+static struct connection dial(const char *port, size_t capacity) {
+    struct connection c = {.fd = socket(AF_INET, SOCK_STREAM, 0), .buffer = malloc(capacity), .capacity = capacity};
+    struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons(atoi(port)), .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    CHECK(c.buffer && connect(c.fd, (struct sockaddr *)&to, sizeof to) == 0, "connect: %m");
+    setsockopt(c.fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    return c;
 }
 
-static inline uint8_t *put_request_header(uint8_t *p, uint16_t key, uint16_t version, uint8_t **correlation) {
-    put16(p, key);
-    put16(p + 2, version);
-    *correlation = p + 4;
-    return put_string(p + 8, "bench");
+/* One request is built at a time, from `begin_request` to `send_request`. */
+static uint8_t request[1 << 20];
+
+static uint8_t *begin_request(struct connection *c, int key, int version) {
+    return put_string(put(put(put(request + 4, 2, key), 2, version), 4, c->requests++), "bench");
 }
 
-static inline void seal_produce(struct produce_frame *f) {
-    put32(f->batch + 17, crc32c(f->batch + CRC_FROM, f->batch_size - CRC_FROM));
+static void send_request(struct connection *c, const uint8_t *end) {
+    put(request, 4, end - request - 4);
+    CHECK(send(c->fd, request, end - request, MSG_NOSIGNAL) == end - request, "send: %m");
 }
 
-static inline struct produce_frame make_produce(const char *topic, uint32_t partition, size_t payload) {
-    struct produce_frame f = {0};
-    f.data = calloc(1, payload + strlen(topic) + 256);
-    if (!f.data) die("calloc");
-    uint8_t *p = put_request_header(f.data + 4, 0, 7, &f.correlation);
-    put16(p, 0xFFFF);              /* transactional id: null */
-    put16(p + 2, 0xFFFF);          /* acks: all */
-    put32(p + 4, 30000);           /* timeout */
-    put32(p + 8, 1);               /* one topic */
-    p = put_string(p + 12, topic);
-    put32(p, 1);                   /* one partition */
-    put32(p + 4, partition);
-    uint8_t *records_size = p + 8;
-    f.batch = p + 12;
-
-    uint8_t head[32];              /* record: attributes, deltas, key (null), value length */
-    size_t n = 0;
-    head[n++] = 0;
-    n += put_varint(head + n, 0);
-    n += put_varint(head + n, 0);
-    n += put_varint(head + n, -1);
-    n += put_varint(head + n, (int64_t)payload);
-    uint8_t *r = f.batch + BATCH_HEADER;
-    r += put_varint(r, (int64_t)(n + payload + 1));
-    memcpy(r, head, n);
-    f.payload = r + n;
-    for (size_t i = 0; i < payload; i++) f.payload[i] = (uint8_t)('a' + i % 26);
-    f.payload[payload] = 0;        /* no headers */
-    f.batch_size = (size_t)(f.payload + payload + 1 - f.batch);
-
-    struct timespec wall;
-    clock_gettime(CLOCK_REALTIME, &wall);
-    uint64_t ms = (uint64_t)wall.tv_sec * 1000u + (uint64_t)wall.tv_nsec / 1000000u;
-    put64(f.batch, 0);
-    put32(f.batch + 8, (uint32_t)(f.batch_size - 12));
-    put32(f.batch + 12, 0xFFFFFFFFu);   /* partition leader epoch */
-    f.batch[16] = 2;
-    put16(f.batch + 21, 0);             /* attributes */
-    put32(f.batch + 23, 0);             /* last offset delta */
-    put64(f.batch + 27, ms);
-    put64(f.batch + 35, ms);
-    put64(f.batch + 43, ~0ull);         /* no producer id */
-    put16(f.batch + 51, 0xFFFF);
-    put32(f.batch + 53, 0xFFFFFFFFu);
-    put32(f.batch + 57, 1);
-    put32(records_size, (uint32_t)f.batch_size);
-    f.size = (size_t)(f.batch + f.batch_size - f.data);
-    put32(f.data, (uint32_t)(f.size - 4));
-    seal_produce(&f);
-    return f;
+static void receive(struct connection *c) {
+    memmove(c->buffer, c->buffer + c->taken, c->filled -= c->taken);
+    c->taken = 0;
+    ssize_t size = recv(c->fd, c->buffer + c->filled, c->capacity - c->filled, 0);
+    CHECK(size > 0, "the broker closed the connection, or its response is too large");
+    c->filled += size;
 }
 
-/* Error code of a Produce v7 answer of one partition; `frame` begins at the correlation id. */
-static inline int produce_error(const uint8_t *frame) {
-    size_t name = get16(frame + 8);
-    return (int16_t)get16(frame + 10 + name + 8);
+/* The next whole response after its correlation id, or NULL. */
+static const uint8_t *next_response(struct connection *c) {
+    const uint8_t *frame = c->buffer + c->taken;
+    if (c->filled - c->taken < 4 || c->filled - c->taken < 4 + get(frame, 4)) return NULL;
+    CHECK(get(frame + 4, 4) == c->responses++, "a response is out of order");
+    c->taken += 4 + get(frame, 4);
+    return frame + 8;
 }
 
-/* ---- sockets ---- */
+/* ---- Produce ---- */
 
-static inline int connect_loopback(int port) {
-    int fd = socket(AF_INET, SOCK_STREAM, 0);
-    struct sockaddr_in to = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port)};
-    to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    if (fd < 0 || connect(fd, (struct sockaddr *)&to, sizeof to) < 0) die("connect");
-    int on = 1;
-    setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
-    return fd;
+static uint8_t topic_id[16];
+
+static void set_topic_id(const char *hex) {
+    for (int i = 0; i < 16; i++) CHECK(sscanf(hex + 2 * i, "%2hhx", &topic_id[i]) == 1, "%s is no topic id", hex);
 }
 
-static inline void watch(int epoll, int fd, uint32_t events, uint64_t tag, int op) {
-    struct epoll_event event = {.events = events, .data = {.u64 = tag}};
-    if (epoll_ctl(epoll, op, fd, &event) < 0) die("epoll_ctl");
+static uint8_t *begin_produce(struct connection *c, int partitions) {
+    uint8_t *p = put(begin_request(c, 0, 13), 2, 0); /* no tagged fields, no transactional id */
+    p = put(put(p, 2, -1), 4, PATIENCE_S * 1000);    /* acks=all */
+    return put_varint(mempcpy(put_varint(p, 1 + 1), topic_id, 16), partitions + 1);
+}
+
+/* A batch of `count` records for a partition. A producer id of -1 is a producer that is not idempotent. */
+static uint8_t *put_partition(uint8_t *p, int index, int count, int64_t producer, uint32_t sequence) {
+    static uint8_t batch[sizeof request];
+    uint64_t ms = clock_ns(CLOCK_REALTIME) / 1000000;
+    uint8_t *b = put(put(batch + CRC_FROM, 2, 0), 4, count - 1);
+    b = put(put(put(b, 8, ms), 8, ms), 8, producer);
+    b = put(producer < 0 ? put(b, 6, -1) : put(put(b, 2, 0), 4, sequence), 4, count);
+    for (int delta = 0; delta < count; delta++) { /* the varints of a record are zig-zag encoded */
+        b = put(put_varint(b, 2 * (VALUE_BYTES + (delta < 64 ? 7 : 8))), 2, 0);
+        b = put_varint(put(put_varint(b, 2 * delta), 1, 1), 2 * VALUE_BYTES); /* a null key */
+        b = put((uint8_t *)memset(b, 'x', VALUE_BYTES) + VALUE_BYTES, 1, 0);
+    }
+    put(put(put(put(batch + 8, 4, b - batch - 12), 4, -1), 1, 2), 4, crc32c(batch + CRC_FROM, b));
+    return put(mempcpy(put_varint(put(p, 4, index), b - batch + 1), batch, b - batch), 1, 0);
+}
+
+static void send_produce(struct connection *c, uint8_t *p) { send_request(c, put(p, 2, 0)); }
+
+/* Ends the program unless each of the partitions has a result without an error. */
+static void check_produced(const uint8_t *response, int partitions) {
+    enum { RESULTS = 19, RESULT_BYTES = 33 }; /* only a result with an error is longer */
+    CHECK(response[RESULTS - 1] == partitions + 1, "Produce answered for other partitions");
+    for (const uint8_t *p = response + RESULTS; partitions--; p += RESULT_BYTES)
+        CHECK(get(p + 4, 2) == 0, "Produce answered error %d", (int16_t)get(p + 4, 2));
 }
 
 /* ---- latencies: every sample is kept, so the quantiles are exact ---- */
 
-struct samples {
-    uint64_t *ns;
-    size_t count, room;
-};
+static uint64_t samples[1 << 24];
+static size_t sample_count;
 
-static inline void add_sample(struct samples *s, uint64_t ns) {
-    if (s->count == s->room) {
-        s->room = s->room ? s->room * 2 : 1 << 16;
-        s->ns = realloc(s->ns, s->room * sizeof *s->ns);
-        if (!s->ns) die("realloc");
-    }
-    s->ns[s->count++] = ns;
+static void add_sample(uint64_t ns) {
+    CHECK(sample_count < sizeof samples / sizeof *samples, "too many samples");
+    samples[sample_count++] = ns;
 }
 
-static inline int by_size(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-    return (x > y) - (x < y);
+static int ascending(const void *a, const void *b) {
+    return (*(uint64_t *)a > *(uint64_t *)b) - (*(uint64_t *)a < *(uint64_t *)b);
 }
 
-static inline void print_samples(const char *name, struct samples *s) {
-    double sum = 0;
-    if (!s->count) die("no sample");
-    qsort(s->ns, s->count, sizeof *s->ns, by_size);
-    for (size_t i = 0; i < s->count; i++) sum += (double)s->ns[i];
-    printf("\"%s\": {\"mean\": %.6f", name, sum / (double)s->count / 1e6);
-    const struct { const char *name; double q; } points[] = {{"p50", .5}, {"p99", .99}, {"p99.9", .999}, {"max", 1}};
-    for (size_t i = 0; i < 4; i++) {
-        size_t at = (size_t)(points[i].q * (double)s->count);
-        if (at >= s->count) at = s->count - 1;
-        printf(", \"%s\": %.6f", points[i].name, (double)s->ns[at] / 1e6);
-    }
-    printf("}");
+/* The output of a generator: acknowledged records, samples a second, p50 and p99 in ms. */
+static void print_result(uint64_t records, uint64_t measured_ns) {
+    CHECK(sample_count, "the time is too short for a sample");
+    qsort(samples, sample_count, sizeof *samples, ascending);
+    printf("%ju %f %f %f\n", (uintmax_t)records, 1e9 * sample_count / measured_ns, samples[sample_count / 2] / 1e6,
+           samples[sample_count * 99 / 100] / 1e6);
 }
-
-static inline const char *option(int argc, char **argv, const char *name, const char *fallback) {
-    for (int i = 1; i + 1 < argc; i++)
-        if (!strcmp(argv[i], name)) return argv[i + 1];
-    if (!fallback) {
-        fprintf(stderr, "%s is missing\n", name);
-        exit(2);
-    }
-    return fallback;
-}
-
-#endif

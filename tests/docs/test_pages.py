@@ -36,6 +36,7 @@ PAGES = [path.relative_to(ROOT).as_posix() for path in DOCUMENTS if INDEX.parent
 #: Pages that begin with text alone.
 FOR_READING = [
     "docs/README.md",
+    "docs/benchmarks.md",
     "docs/operate/upgrades.md",
     "docs/reference/protocol.md",
     "docs/start/concepts.md",

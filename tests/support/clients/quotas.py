@@ -1,4 +1,4 @@
-"""AlterClientQuotas, and clients that go above a quota. For tests and `make bench-quotas`."""
+"""AlterClientQuotas, and clients that go above a quota. For tests and benchmarks."""
 
 import struct
 import time

@@ -1,0 +1,57 @@
+"""What a benchmark is made of. A scenario has loads, and a load measures one or more lines of the tables."""
+
+from collections.abc import Callable, Mapping, Sequence
+from enum import Enum, auto
+from statistics import median
+from typing import NamedTuple
+
+from tests.support.processes.clusters import Cluster
+
+ODRADEK, KAFKA, FLUSHING, OTHER = "Odradek", "Kafka", "Kafka, flush.messages=1", "Other checkout"
+"""The columns of the tables. Both of Kafka's are measured on the same processes."""
+
+
+class Line(NamedTuple):
+    """A row of a table. Odradek's target is either `times` better than Kafka with its defaults, or a `bound`."""
+
+    words: str
+    unit: str
+    times: float | None = None
+    bound: float | None = None
+    summary: Callable[[Sequence[float]], float] = median
+
+    @property
+    def more_is_better(self):
+        return self.unit.endswith("/s")
+
+
+class Runs(Enum):
+    WARM = auto()
+    """In every round, after a warm-up."""
+    COLD = auto()
+    """In every round, without a warm-up."""
+    ONCE = auto()
+    """In one round, because it takes Kafka long or cannot be repeated on the same nodes."""
+
+
+class Load(NamedTuple):
+    """`turn` takes a `Stage` and returns a value for each line, or None for a line that it did not measure.
+
+    It raises an exception if a broker answers with an error or loses a record.
+    """
+
+    name: str
+    turn: Callable[..., Sequence[float | None]]
+    lines: Sequence[Line]
+    rivals: Sequence[str] = (KAFKA, FLUSHING)
+    runs: Runs = Runs.WARM
+
+
+class Scenario(NamedTuple):
+    """Loads that run on the same nodes, and share a table."""
+
+    title: str
+    loads: Sequence[Load]
+    nodes: int = 1
+    properties: Mapping[str, str] = {}
+    cluster: type[Cluster] = Cluster
