@@ -71,6 +71,18 @@ def begin(steps: Steps[None], unpaused: int) -> asyncio.Future[None] | None:
     return None
 
 
+async def run_if_long(steps: Steps[T], unpaused: int = 0) -> T:
+    """Like `begin`, for a coroutine that needs the result. Short work then costs no future and no time slice."""
+    try:
+        while unpaused >= 0:
+            next(steps)
+            unpaused -= 1
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    return await run(steps)
+
+
 def later(steps: Steps[None]) -> asyncio.Future[None]:
     """Queue a generator to run in time slices in the background. Unlike `spawn`, run none of it before returning."""
     if running.account is not None:

@@ -1,8 +1,9 @@
 """Decides when a Fetch request is answered: at once, or after it has waited for records or for the disk.
 
 A request that finds fewer than `min_bytes` is parked, and rereads at most once per event-loop iteration. A request in a
-fetch session reads only the partitions that have changed ("dirty" ones). The first partition with records returns a
-whole batch even above the size limits, so a consumer always makes progress (KIP-74).
+fetch session reads only the partitions that have changed ("dirty" ones). Any other reads all once, and then skips those
+that had no records and have not changed. The first partition with records returns a whole batch even above the size
+limits, so a consumer always makes progress (KIP-74).
 
 A request whose records are not in the page cache is parked until they are, up to DISK_GRACE_MS beyond `max_wait_ms`. So
 it gets the response that a blocking read would give, and the event loop serves others meanwhile.
@@ -163,6 +164,9 @@ class FetchOperation(FetchParams):
                 return True
             watch.fetch = self
         self._asked: list[FetchPartition] = []  # the partitions of a full request
+        self._unchanged: dict[
+            LocalPartition | None, PartitionRead
+        ] = {}  # reads at the end, without a session
         self._is_due = request.max_wait_ms <= 0
         self._is_open = self._is_working = True
         self.run(self._serve(self._update_session()))
@@ -250,8 +254,12 @@ class FetchOperation(FetchParams):
         self.copy_room = self.copied_bytes_max
         size = unknown = 0
         must_answer = is_cold = is_full = False
-        reads = []
+        reads, unchanged = [], self._unchanged
         for asked in list(watch.session.dirty) if watch and is_incremental else self._asked:
+            if unchanged and (read := unchanged.get(asked.partition)) and read.asked is asked:
+                reads.append(read)
+                yield
+                continue
             if room <= 0 and (is_cold or (size and is_incremental)):
                 break  # the rest stays dirty, and comes first in the next answer
             if is_full and asked.is_reported:
@@ -285,7 +293,9 @@ class FetchOperation(FetchParams):
                 watch.track(asked)
             elif not (must_answer or self._is_due) and asked.partition is not None:
                 self._is_watching = True
-                self._fetches.watchers.add(self, (asked.partition,))
+                self._fetches.watchers.add(self, asked.partition)
+                if read is not None and read.is_at_end:
+                    unchanged[asked.partition] = read
             yield
         is_answer = not is_cold and (
             must_answer
@@ -345,6 +355,7 @@ class FetchOperation(FetchParams):
         self._fetches.timer.schedule(deadline_ms)
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
+        self._unchanged.pop(partition, None)
         if change & INVALIDATED:
             self._is_broken = True
         if self.replica_id < 0:
@@ -423,7 +434,7 @@ class FetchOperation(FetchParams):
         elif self._is_watching:
             begin(fetches.watchers.discard(self), STEPS_AT_ONCE)
         if len(self._asked) > STEPS_AT_ONCE:
-            begin(slices.release(self._asked), STEPS_AT_ONCE)
+            begin(_release(self._asked, self._unchanged), STEPS_AT_ONCE)
         if self._is_parked:
             fetches.deadlines.discard(self)
             if self.replica_id >= 0:
@@ -443,7 +454,7 @@ class _SessionWatch:
     def track(self, asked: FetchPartition) -> None:
         if asked.partition is not None and asked.partition not in self._asked and not self.is_ended:
             self._asked[asked.partition] = asked
-            self._watchers.add(self, (asked.partition,))
+            self._watchers.add(self, asked.partition)
 
     def forget(self, key: Key) -> None:
         asked = self.session.forget(key)
@@ -474,6 +485,13 @@ class _SessionWatch:
     def _let_go(self, partition: LocalPartition) -> None:
         del self._asked[partition]
         self._watchers.remove(self, partition)
+
+
+def _release(asked: list[FetchPartition], reads: dict[LocalPartition | None, PartitionRead]) -> Steps[None]:
+    while reads:
+        reads.popitem()
+        yield
+    yield from slices.release(asked)
 
 
 def _expire(due: list[FetchOperation], now_ms: int) -> Steps[None]:

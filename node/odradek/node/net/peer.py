@@ -73,7 +73,7 @@ class PeerConnection(asyncio.BufferedProtocol):
     """A client connection to another node, with at most one Kafka request in flight."""
 
     def __init__(self, buffer: memoryview) -> None:
-        self._reader = FrameReader(buffer, _FRAME_BYTES_MAX)
+        self._reader = FrameReader(buffer, _FRAME_BYTES_MAX, is_trusted=True)
         self._transport: asyncio.Transport | None = None
         self._answer: asyncio.Future[memoryview] | None = None
         self._claim: MemoryClaim | None = None
@@ -104,10 +104,13 @@ class PeerConnection(asyncio.BufferedProtocol):
         return self._reader.get_buffer()
 
     def buffer_updated(self, nbytes: int) -> None:
-        self._reader.buffer_updated(nbytes)
-        self._turn_bytes += nbytes
         if self._claim is not None:
             self._claim.hold(self._claim.size + nbytes)
+        if (frame := self._reader.sole_frame(nbytes)) is not None:
+            self._take(keep(frame))
+            return
+        self._reader.buffer_updated(nbytes)
+        self._turn_bytes += nbytes
         try:
             frame = self._reader.next_frame()
             if frame is not None:
@@ -131,23 +134,23 @@ class PeerConnection(asyncio.BufferedProtocol):
     ) -> Message:
         """Send a request and return the response. Closes the connection on PeerUnavailableError or TimeoutError."""
         assert self._answer is None, "one request at a time"
-        key = api_key_of(message)
+        key, loop = api_key_of(message), asyncio.get_running_loop()
         self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
         header = RequestHeader(int(key), version, self._next_correlation_id, client_id)
         # Encode first, so that an EncodeError leaves the connection usable.
-        parts = await slices.run(request_frame_steps(header, message))
+        parts = await slices.run_if_long(request_frame_steps(header, message))
         if self._transport is None or self._transport.is_closing():
             raise PeerNotReachedError("the connection is closed")
-        self._answer = asyncio.get_running_loop().create_future()
+        self._answer = loop.create_future()
         self._claim = claim
         self._transport.writelines(parts)
+        timer = loop.call_later(timeout_ms / 1000, self._fail, TimeoutError)  # cheaper than asyncio.timeout
         try:
-            async with asyncio.timeout(timeout_ms / 1000):
-                frame = await self._answer
+            frame = await self._answer
             correlation_id, position = decode_response_header(frame, int(key), version)
             if correlation_id != header.correlation_id:
                 raise PeerUnavailableError(f"answer to request {correlation_id}, not {header.correlation_id}")
-            return await slices.run(decode_steps(response_class(key), version, frame, position))
+            return await slices.run_if_long(decode_steps(response_class(key), version, frame, position))
         except DecodeError as error:
             self.close()
             raise PeerUnavailableError(f"{key.name}: {error}") from None
@@ -155,6 +158,7 @@ class PeerConnection(asyncio.BufferedProtocol):
             self.close()
             raise
         finally:
+            timer.cancel()
             self._answer = self._claim = None
 
     def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
@@ -181,7 +185,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         else:
             self._answer.set_result(frame)
 
-    def _fail(self, error: PeerUnavailableError) -> None:
+    def _fail(self, error: PeerUnavailableError | type[TimeoutError]) -> None:
         if self._answer is not None and not self._answer.done():
             self._answer.set_exception(error)
 

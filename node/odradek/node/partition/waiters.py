@@ -7,7 +7,6 @@ a partition that nobody waits for holds nothing.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
 from typing import Final, Generic, TypeVar
 
 from odradek.common.slices import Steps
@@ -73,11 +72,9 @@ class PartitionWatchers(Generic[P, W]):
     def __len__(self) -> int:
         return len(self._partitions_of)
 
-    def add(self, watcher: W, partitions: Iterable[P]) -> None:
-        watched = self._partitions_of.setdefault(watcher, {})
-        for partition in partitions:
-            watched[partition] = None
-            self._by_partition.setdefault(partition, {})[watcher] = None
+    def add(self, watcher: W, partition: P) -> None:
+        self._partitions_of.setdefault(watcher, {})[partition] = None
+        self._by_partition.setdefault(partition, {})[watcher] = None
 
     def remove(self, watcher: W, partition: P) -> None:
         watched = self._partitions_of.get(watcher)

@@ -256,7 +256,10 @@ class _EncoderWriter:
         if default == "[]":
             return f"({value} is None or {value})" if item.nullable else value
         if item.kind == "struct" and not default.endswith("()"):
-            return f"({value} is not {default} and {value} != {default})"
+            fields = [f".{field.name}" for field in self.source.scope[default].FIELDS]
+            parts = fields if fields and not item.nullable else [""]  # `Struct.__eq__` is ten times slower
+            differs = " or ".join(f"{value}{part} != {default}{part}" for part in parts)
+            return f"({value} is not {default} and ({differs}))"
         return f"{value} != {default}"
 
 

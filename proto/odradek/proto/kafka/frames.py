@@ -47,9 +47,21 @@ class FrameReader:
     """Cuts the bytes of one connection into Kafka frames. The caller receives into `get_buffer`, reports the byte count
     to `buffer_updated`, calls `next_frame` until it returns None, and then `settle`."""
 
-    __slots__ = ("_end", "_have", "_large", "_shared", "_size", "_start", "_window", "frame_bytes_max")
+    __slots__ = (
+        "_end",
+        "_have",
+        "_is_trusted",
+        "_large",
+        "_shared",
+        "_size",
+        "_start",
+        "_window",
+        "frame_bytes_max",
+    )
 
-    def __init__(self, shared: memoryview, frame_bytes_max: int) -> None:
+    def __init__(self, shared: memoryview, frame_bytes_max: int, *, is_trusted: bool = False) -> None:
+        """A large frame of a trusted peer gets its full size at once, which saves the copies of growing."""
+        self._is_trusted = is_trusted
         assert len(shared) >= 2 * _LARGE_FROM, f"receive buffer of {len(shared)} bytes is too small"
         self._shared = shared
         self.frame_bytes_max = frame_bytes_max
@@ -152,5 +164,6 @@ class FrameReader:
 
     def _grow(self, received: memoryview) -> None:
         doubled = max(_GROW_FROM, 2 * self._have)
-        self._large = allocate(min(self._size, doubled) if self._have < _DOUBLED_BYTES_MAX else self._size)
+        is_proven = self._is_trusted or self._have >= _DOUBLED_BYTES_MAX
+        self._large = allocate(self._size if is_proven else min(self._size, doubled))
         self._large[: self._have] = received

@@ -47,7 +47,7 @@ def test_one_alone_that_was_fenced_meanwhile_asks_for_what_stayed_behind():
 def test_a_watcher_is_woken_once_a_turn_however_often_its_partitions_advance():
     world = World()
     watcher = Watcher()
-    world.replicas.watchers.add(watcher, [world.partition("t", 0)])
+    world.replicas.watchers.add(watcher, world.partition("t", 0))
     for _ in range(3):
         world.produce(("t", 0, batch()))
         world.flusher.step()
@@ -77,7 +77,7 @@ def test_other_settings_reach_an_open_log(by_maintenance):
 def test_a_failed_directory_wakes_whoever_watches():
     world = World()
     watcher = Watcher()
-    world.replicas.watchers.add(watcher, [world.partition("t", 0)])
+    world.replicas.watchers.add(watcher, world.partition("t", 0))
     world.produce(("t", 0, batch()))
     world.disk.fail_call(1, sticky=True)
     world.flush()

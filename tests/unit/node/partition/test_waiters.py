@@ -21,8 +21,9 @@ def test_a_duplicate_of_an_earlier_batch_waits_with_the_newest():
 
 def test_a_watcher_of_many_partitions_is_forgotten_in_all():
     watchers = PartitionWatchers()
-    watchers.add(1, ["p", "q"])
-    watchers.add(2, ["q"])
+    watchers.add(1, "p")
+    watchers.add(1, "q")
+    watchers.add(2, "q")
     assert watchers.of("q") == [1, 2]
     list(watchers.discard(1))
     assert watchers.of("p") == [] and watchers.of("q") == [2]
@@ -33,8 +34,8 @@ def test_a_watcher_of_many_partitions_is_forgotten_in_all():
 
 def test_one_partition_of_a_watcher_may_be_let_go():
     watchers = PartitionWatchers()
-    watchers.add(1, ["p"])
-    watchers.add(1, ["q"])
+    watchers.add(1, "p")
+    watchers.add(1, "q")
     watchers.remove(1, "p")
     watchers.remove(1, "p")
     assert watchers.of("p") == [] and watchers.of("q") == [1]

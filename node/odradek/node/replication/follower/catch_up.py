@@ -85,8 +85,7 @@ class CatchUp:
             partition.appended_bytes += len(piece)
             partition.traffic.replication_bytes_in += len(piece)
         store = partition.log
-        end = store.log_end_offset
-        if log_start_offset > store.log_start_offset and log_start_offset <= end:
+        if store.log_start_offset < log_start_offset <= store.log_end_offset:
             if store.advance_log_start_offset(log_start_offset) is not ErrorCode.NONE:
                 return self._failure(partition, has_moved=moved)
             partition.replica.on_log_start_moved()

@@ -17,7 +17,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
 
@@ -60,6 +59,7 @@ from odradek.storage.log.purge_point import PurgePoint
 log = logging.getLogger(__name__)
 
 _RETRY_MS_MIN: Final = 20
+_UNPAUSED_PARTITIONS: Final = 32
 _BULK_FROM: Final = 32
 """After this many logs of one response, the fsyncs of the others get a lower priority than small writes."""
 _SESSION_ERRORS: Final = frozenset(
@@ -198,7 +198,7 @@ class ReplicaFetcher:
             store.log_start_offset,
         )
         until_ms = max(followed.held_until_ms, self._ports.throttle.ask_at_ms(partition))
-        if until_ms > self._ports.monotonic():
+        if until_ms and until_ms > self._ports.monotonic():
             self.session.delay(followed, until_ms)
         self._news.set()
 
@@ -216,7 +216,9 @@ class ReplicaFetcher:
                 if self._kind is not FetcherKind.MAIN:
                     # This Fetch may add a partition to the ISR, so wait until the main fetcher can take it over soon.
                     await self._source.main_returns_soon.wait()
-                await self._wait_for_syncs()
+                while self._unsynced:
+                    self._synced.clear()
+                    await self._synced.wait()
                 wait_ms_max = self._source.wait_ms_max
                 if self._kind is FetcherKind.MAIN and any(self._source.by_kind[1:]):
                     wait_ms_max = wait_ms_max or HAND_OVER_MS
@@ -248,11 +250,6 @@ class ReplicaFetcher:
             await asyncio.sleep(pause_ms / 1000)
             pause_ms = min(2 * pause_ms, max(self._ports.config.backoff_ms_max, _RETRY_MS_MIN))
 
-    async def _wait_for_syncs(self) -> None:
-        while self._unsynced:
-            self._synced.clear()
-            await self._synced.wait()
-
     async def _wait_for_news(self) -> None:
         self._news.clear()
         due_ms = self.session.next_deadline_ms()
@@ -269,10 +266,11 @@ class ReplicaFetcher:
         ports, config = self._ports, self._ports.config
         max_bytes = config.response_bytes_max if self._pace is None else self._pace.next_bytes()
         is_long = self._kind is FetcherKind.MAIN and ask.max_wait_ms > HAND_OVER_MS
+        building = fetch_request(ask, ports.node_id, broker_epoch, config, max_bytes)
         if is_long:
             self._source.main_returns_soon.clear()
         try:
-            request = await slices.run(fetch_request(ask, ports.node_id, broker_epoch, config, max_bytes))
+            request = await slices.run_if_long(building, _UNPAUSED_PARTITIONS)
             response = await ports.peers.request(
                 self.leader_id, request, FETCH_VERSION, config.request_timeout_ms, claim=self._claim
             )
@@ -285,12 +283,12 @@ class ReplicaFetcher:
     async def _ask(self, ask: FetchRequestData, broker_epoch: int) -> bool:
         """Send a Fetch to the leader and apply its response. False if the leader rejected the whole request."""
         response = await self._fetch(ask, broker_epoch)
-        error = ErrorCode(response.error_code)
+        error = response.error_code
         self.session.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
-        if error is not ErrorCode.NONE and error not in _SESSION_ERRORS:
-            log.warning("node %d rejected a replica fetch: %s", self.leader_id, error.name)
+        if error and error not in _SESSION_ERRORS:
+            log.warning("node %d rejected a replica fetch: %s", self.leader_id, ErrorCode(error).name)
             return False
-        for followed in await slices.run(self._take_all(response)):
+        for followed in await slices.run_if_long(self._take_all(response), 1):
             await self._find_range(followed)
         return True
 
@@ -356,14 +354,14 @@ class ReplicaFetcher:
     def _while_current(self, followed: FetchState, work: Steps[ApplyResult]) -> Steps[ApplyResult | None]:
         """Run a generator that changes a follower's log. Abandon it and return None if, while it had yielded, the
         partition left this fetcher or changed its fetch position."""
-        with closing(work):
+        try:
             while self.session.is_sent(followed):
-                try:
-                    next(work)
-                except StopIteration as end:
-                    step: ApplyResult = end.value
-                    return step
-                yield
+                yield next(work)
+        except StopIteration as end:
+            step: ApplyResult = end.value
+            return step
+        finally:
+            work.close()
         return None
 
     def _on_error(self, partition: LocalPartition, followed: FetchState, error: ErrorCode) -> None:

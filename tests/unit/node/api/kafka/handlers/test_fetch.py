@@ -155,6 +155,13 @@ def test_a_fetch_for_many_bytes_reads_only_when_there_can_be_enough(world, sessi
     assert world.replicas.traffic.of("t").bytes_out == 3 * SIZE
 
 
+def test_a_parked_fetch_without_a_session_rereads_only_what_has_changed(world):
+    outcome = world.fetch(at(6), at(0, 1), at(0, 2), at(0, 1))
+    write(world, 1)
+    assert [len(one.records) for one in outcome.partitions] == [0, SIZE, 0, SIZE]
+    assert outcome.partitions[0].high_watermark == 6 and world.reads.call_count == 4 + 2
+
+
 def test_a_read_that_ends_with_its_segment_is_answered_when_there_is_more(world):
     world.topics.config = LogConfig(segment_bytes=SIZE)
     write(world, 1, 1)
