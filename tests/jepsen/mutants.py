@@ -56,6 +56,7 @@ _LONG_CUTS = (
 
 MUTANTS = [
     Mutant("segments-not-synced", "queue", "power-all", _LOST, more="--at-least power-all=2"),
+    Mutant("journal-not-replayed", "queue", "power-all", _LOST, more="--at-least power-all=2"),
     Mutant("duplicates-not-recognised", "idempotent", "none", _TWICE, 10),
     Mutant(
         "truncation-skipped",

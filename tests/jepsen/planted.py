@@ -41,6 +41,8 @@ from odradek.storage.disk.os_disk import OsFile
 from odradek.storage.disk.port import DiskError
 from odradek.storage.disk.ring_flusher import RingFlusher
 from odradek.storage.log import damage, recovery
+from odradek.storage.log.journal import Journal
+from odradek.storage.log.journal_format import PREFIX
 from odradek.storage.log.region import Region
 from odradek.storage.validation import batch_validator
 
@@ -52,12 +54,12 @@ def segments_not_synced(patch: Patches) -> None:
     """Records are acknowledged once they are in the page cache; everything else is synced as it should be."""
     sync, pin, unpin = OsFile.sync, OsFile.pin, OsFile.unpin
 
-    def is_segment(file: OsFile) -> bool:
+    def has_records(file: OsFile) -> bool:
         folder, _, name = file.path.rpartition("/")
-        return name.endswith(".log") and "-" in folder.rpartition("/")[2]
+        return name.startswith(PREFIX) or (name.endswith(".log") and "-" in folder.rpartition("/")[2])
 
-    patch.setattr(OsFile, "sync", lambda self: None if is_segment(self) else sync(self))
-    patch.setattr(OsFile, "pin", lambda self, *how: _NOTHING if is_segment(self) else pin(self, *how))
+    patch.setattr(OsFile, "sync", lambda self: None if has_records(self) else sync(self))
+    patch.setattr(OsFile, "pin", lambda self, *how: _NOTHING if has_records(self) else pin(self, *how))
     patch.setattr(OsFile, "unpin", lambda self, fd: None if fd == _NOTHING else unpin(self, fd))
     fdatasync = os.fdatasync
     patch.setattr(os, "fdatasync", lambda fd: None if fd == _NOTHING else fdatasync(fd))
@@ -86,6 +88,7 @@ def checksums_not_compared(patch: Patches) -> None:
 
     for module in (batch_validator, damage):
         patch.setattr(module, "compute_crc", as_written)
+    patch.setattr(Journal, "enable", lambda *_: None)  # a replay would mend the newest records
 
 
 def recovery_cuts_the_last_batch(patch: Patches) -> None:

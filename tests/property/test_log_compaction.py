@@ -29,7 +29,7 @@ from odradek.storage.disk.maintenance_steps import do_now
 
 class Node:
     def __init__(self):
-        self.storage = Storage()
+        self.storage = Storage(journal_bytes=5000)
         self.log = self.storage.open(COMPACT)
         self.log.load()
         self.work = iter(())
@@ -76,6 +76,7 @@ class World:
             self.write()
         elif action == "commit":
             self.leader.storage.flush()
+            node.storage.work()
             commit(log)
         elif action == "compact":
             node.storage.flush()
@@ -171,7 +172,7 @@ def test_the_same_with_many_seeds(first):
 
 def _prepared():
     """A log with clean and dirty segments, expired tombstones and aborted transactions, and what it says."""
-    storage = Storage()
+    storage = Storage(journal_bytes=1 << 20)
     log = storage.open(COMPACT)
     for number in range(12):
         produce(log, [(b"%d" % number, b"v" * 40), (b"%d" % (number - 3), None)], 1)

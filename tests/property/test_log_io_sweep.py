@@ -1,7 +1,8 @@
 """Fail the Nth disk call, for all N: nothing that was acknowledged is lost, and the log opens again.
 
 The scenario goes through everything that writes: the first append, rolls, a snapshot, a truncation, DeleteRecords,
-retention, a clean end and a new start. It is run once to count its calls, then once for each of them.
+retention, checkpoints of the journal, a clean end and a new start. It is run once to count its calls, then once for
+each of them.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ class Scenario:
     """What a node does, noting what it acknowledged: everything below `acknowledged` was reported as flushed."""
 
     def __init__(self) -> None:
-        self.storage = Storage()
+        self.storage = Storage(journal_bytes=1000)
         self.acknowledged = 0
         self.start = 0
         self.refused = 0
@@ -65,6 +66,7 @@ class Scenario:
         if result.error == ErrorCode.NONE:
             assert result.base_offset == end
             self.storage.flush()
+            self.storage.work()
         else:
             assert result.error == ErrorCode.KAFKA_STORAGE_ERROR, result
             assert log.is_offline or log.log_end_offset == end

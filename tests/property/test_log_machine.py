@@ -13,7 +13,7 @@ from random import Random
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
+from tests.support.in_process.storage_kit import JOURNAL_SIZES, NOW_MS, Storage, batch
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
@@ -49,8 +49,6 @@ def _place(found: TimestampOffset | ErrorCode | None) -> tuple[int, int] | None:
 class LogMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.storage = Storage()
-        self.log: PartitionLog = self.storage.open(CONFIG)
         self.batches: list[Kept] = []
         self.start = 0
         self.flushed = 0
@@ -64,8 +62,10 @@ class LogMachine(RuleBasedStateMachine):
 
     floor = 0
 
-    @initialize()
-    def begin(self) -> None:
+    @initialize(journal_bytes=st.sampled_from(JOURNAL_SIZES))
+    def begin(self, journal_bytes: int) -> None:
+        self.storage = Storage(journal_bytes=journal_bytes)
+        self.log: PartitionLog = self.storage.open(CONFIG)
         self.log.load(self.now_ms)
 
     # what clients do
@@ -206,6 +206,7 @@ class LogMachine(RuleBasedStateMachine):
         self.flushed = self.end
         self.must_flush = False
         assert self.log.flushed_offset == self.end
+        self.storage.work(3)
 
     @rule()
     def checkpoint(self) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from tests.support.in_process.storage_kit import NOW_MS, Storage, batch, read_all
+from tests.support.in_process.storage_kit import JOURNAL_SIZES, NOW_MS, Storage, batch, read_all
 
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
@@ -23,7 +23,7 @@ class _Life:
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
-        self.storage = Storage()
+        self.storage = Storage(journal_bytes=JOURNAL_SIZES[seed % 3])
         self.now_ms = NOW_MS
         self.number = 0
         self._begin()
@@ -46,6 +46,7 @@ class _Life:
             self.appended[result.base_offset] = result.last_offset
             if rng.random() < 0.7:
                 self.storage.flush()
+                self.storage.work(3)
         elif choice < 0.7:
             offset = rng.randint(0, log.flushed_offset)
             log.advance_log_start_offset(offset)

@@ -85,6 +85,8 @@ class Node:
         self.incarnation = 0
         self.raft_limits: dict[str, Any] = {}
         """Of `HostSettings`, in place of those of all nodes."""
+        self.storage_limits: dict[str, int] = {}
+        """Of `StorageLimits`, likewise."""
         self.is_rotten = False
         """Bits of what it had synced have flipped."""
         self.has_lost_records = False
@@ -249,7 +251,7 @@ class Node:
             random=cluster.new_random(f"process {self.node_id}.{self.incarnation}"),
             raft_transport=partial(RoughTransport, self.machine, self.incarnation, on_send),
             raft_limits=HostSettings(**RAFT_LIMITS | self.raft_limits),
-            storage_limits=STORAGE_LIMITS,
+            storage_limits=STORAGE_LIMITS._replace(**self.storage_limits),
             elapsed_ms=lambda: int(loop.time() * 1000),
         )
 

@@ -83,6 +83,16 @@ def relaxed_flushes(world: World, random: Random) -> None:
     nemesis.kinds += [nemesis.kill, nemesis.cut_power]
 
 
+def small_journals(world: World, random: Random) -> None:
+    """Journal files are full after a few writes, and many writes are too large for them."""
+    for node in world.cluster.nodes:
+        node.storage_limits = {
+            "journal_file_bytes": random.choice([500, 3_000]),
+            "journal_write_bytes": random.choice([120, 1_000]),
+        }
+    world.nemesis.kinds.append(world.nemesis.cut_power)
+
+
 def full_disk(world: World, random: Random) -> None:
     """The disk of one node is full until the end of the faults."""
     _spoil_disk(world, random, DiskHealth(is_full=True))
@@ -186,6 +196,7 @@ CONDITIONS: Final[dict[Condition, float]] = {
     settings_that_differ: 0.25,
     voters_switched_off: 0.1,
     relaxed_flushes: 0.2,
+    small_journals: 0.3,
     damaged_raft_logs: 0.15,
     damaged_partition_logs: 0.15,
     full_disk: 0.1,

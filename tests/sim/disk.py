@@ -20,6 +20,8 @@ from odradek.storage.disk.flusher import Flusher, SyncRound, sync_each
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
 from odradek.storage.disk.worker import Post, Worker
+from odradek.storage.log.journal_format import Write, journal_files, read_journal
+from odradek.storage.segment.segment import segment_name
 
 _CALLS_PER_EVICTION = 20
 """Memory is scarce: readers that are behind find their records evicted, sometimes again after a warming."""
@@ -45,6 +47,7 @@ class SimDisk(MemoryDisk):
         self.health = DiskHealth()
         self.random = random
         self.cold_reads = 0
+        self._journals: dict[str, tuple[dict[str, bytes], dict[str, list[Write]]]] = {}
         self.has_failed_sync = False
         """A sync failed: what it should have kept is lost, though processes go on seeing it until a reboot."""
 
@@ -86,6 +89,32 @@ class SimDisk(MemoryDisk):
         node = self._durable.get(path)
         return None if node is None else node.durable
 
+    def journaled(self, directory: str) -> dict[str, list[Write]]:
+        """What a log directory's journal durably has, by the path of the segment."""
+        names = journal_files(
+            path[len(directory) + 1 :] for path in self._durable if path.startswith(directory)
+        )
+        files = {f"{directory}/{name}": self._durable[f"{directory}/{name}"].durable for name in names}
+        if directory not in self._journals or self._journals[directory][0] != files:
+            files, segments = {path: bytes(data) for path, data in files.items()}, {}
+            for name, log in read_journal(files).items():
+                for write in log.writes:
+                    segments.setdefault(
+                        f"{directory}/{name}/{segment_name(write.base_offset)}.log", []
+                    ).append(write)
+            self._journals[directory] = files, segments
+        return self._journals[directory][1]
+
+    def replayed_view(self, path: str) -> bytearray | None:
+        """A segment as a power cut and a replay of the journal would leave it: not to be changed or kept."""
+        data = self.durable_view(path)
+        if writes := self.journaled(path.partition("/")[0]).get(path):
+            data = bytearray(data or b"")
+            for write in writes:
+                if write.position <= len(data):
+                    data[write.position : write.position + len(write.data)] = write.data
+        return data
+
     def view(self, path: str) -> bytearray | None:
         """What processes see of a file, not copied."""
         node = self._names.get(path)
@@ -93,7 +122,7 @@ class SimDisk(MemoryDisk):
 
     def segments(self, folder: str, *, durable: bool) -> list[str]:
         """The segments of a log in order of their offsets."""
-        names = self._durable if durable else self._names
+        names = {*self._durable, *self.journaled(folder.partition("/")[0])} if durable else self._names
         return sorted(name for name in names if name.startswith(folder) and name.endswith(".log"))
 
     def durable_files(self, suffix):
@@ -165,6 +194,7 @@ class DelayedFlusher(Flusher):
         running, self._round = self._round, SyncRound()
         seconds = self._disk.sync_time_s()
         try:
+            self.before_round()
             complete = self._disk.begin(partial(sync_each, running.targets))
         except DiskError as error:
             self.failed = True

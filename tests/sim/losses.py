@@ -31,6 +31,10 @@ def lose_of_partition(disk: SimDisk, random: Random, tp: tuple[str, int]) -> str
         losses["directory"] = paths
     else:
         losses = {what: lost for what, lost in losses.items() if logs[-1] not in lost}
+    # A replay of the journal would bring back a part of such a file, and the rest is missed only by a read.
+    journaled = disk.journaled(logs[0].partition("/")[0])
+    begun = {path for path, writes in journaled.items() if not writes[0].position}
+    losses = {what: lost for what, lost in losses.items() if begun.isdisjoint(lost)}
     if not losses:
         return None
     what = random.choice(list(losses))

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from tests.sim import planted_consensus as consensus
 from tests.sim import planted_edges as edges
+from tests.sim import planted_journal as journal
 from tests.sim import planted_service as service
 from tests.sim import planted_transactions as transactions
 from tests.sim.cluster import Patches
@@ -43,6 +44,7 @@ class Mutant(NamedTuple):
 
 _SHARD = "tests/unit/node/transactions/test_shard.py"
 _HANDLERS = "tests/unit/node/api/kafka/handlers/test_transactions.py"
+_JOURNAL = "tests/unit/storage/log/test_journal.py"
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
 MUTANTS = [
@@ -92,6 +94,41 @@ MUTANTS = [
         80,
         conditions=("damaged_partition_logs",),
         incident="FAST'17 and Kora: a leader's damaged log",
+    ),
+    Mutant(journal.journal_not_replayed, 20, conditions=("small_journals",)),
+    Mutant(journal.journal_removed_before_its_logs_are_synced, 20, conditions=("small_journals",)),
+    Mutant(
+        journal.journal_removed_before_its_replay_is_synced,
+        scenario=f"{_JOURNAL}::test_a_replay_survives_the_next_power_cut",
+    ),
+    Mutant(
+        journal.journal_stands_for_a_folder_with_large_appends,
+        scenario=f"{_JOURNAL}::test_a_large_append_is_written_once_and_takes_the_new_folder_along",
+    ),
+    Mutant(
+        journal.journal_keeps_truncated_records,
+        scenario=f"{_JOURNAL}::test_a_replay_does_not_undo_a_truncation",
+    ),
+    Mutant(
+        journal.journal_keeps_deleted_segments,
+        scenario=f"{_JOURNAL}::test_a_compacted_segment_is_not_overwritten",
+    ),
+    Mutant(journal.journal_keeps_deleted_logs, scenario=f"{_JOURNAL}::test_a_deleted_log_stays_deleted"),
+    Mutant(
+        journal.journal_used_before_a_deletion_is_synced,
+        scenario=f"{_JOURNAL}::test_a_log_that_takes_the_name_of_a_deleted_one_gets_only_its_own_records",
+    ),
+    Mutant(
+        journal.journal_used_before_a_truncation_is_synced,
+        scenario=f"{_JOURNAL}::test_no_entry_lies_over_records_whose_truncation_is_not_synced",
+    ),
+    Mutant(
+        journal.journal_trusts_the_page_cache_after_a_failed_sync,
+        scenario=f"{_JOURNAL}::test_after_a_failed_checkpoint_the_next_process_writes_the_records_again",
+    ),
+    Mutant(
+        journal.journal_checksums_not_compared,
+        scenario=f"{_JOURNAL}::test_a_corrupt_frame_takes_the_directory_offline_and_changes_nothing",
     ),
     Mutant(transactions.aborted_transactions_not_told, 40, conditions=("transactions",)),
     Mutant(transactions.last_stable_offset_one_too_high, 40, conditions=("transactions",)),

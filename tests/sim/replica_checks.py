@@ -184,7 +184,7 @@ class ReplicaChecks:
             disk = node.disk
             cursor = LogCursor(
                 lambda: disk.segments(folder, durable=durable),
-                disk.durable_view if durable else disk.view,
+                disk.replayed_view if durable else disk.view,
             )
             self._cursors[key] = cursor
         cursor.refresh()

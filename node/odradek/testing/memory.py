@@ -14,6 +14,7 @@ from odradek.node.ports import NodePorts, RaftTransport, system_ports
 from odradek.node.runtime.clock import wall_ms
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
+from odradek.storage.limits import StorageLimits
 
 ROOT = "/memory"
 """The log directory on the in-memory disk."""
@@ -40,6 +41,7 @@ def memory_ports(disk: VolatileDisk) -> NodePorts:
         wall_ms,
         Random(os.urandom(16)),
         _no_transport,
+        storage_limits=StorageLimits(journal_file_bytes=0),  # its syncs cost nothing
     )
 
 

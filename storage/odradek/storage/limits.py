@@ -4,7 +4,7 @@ from typing import Final, NamedTuple
 
 
 class StorageLimits(NamedTuple):
-    """The checkpoint interval of a log directory, and how much of a log is read to restore producer state."""
+    """The checkpoint interval and journal size of a log directory, and how much is read to restore producer state."""
 
     checkpoint_interval_ms: int = 60_000
     """The time between checkpoints of the recovery points. At startup, a log that ends below its own has lost data."""
@@ -12,6 +12,10 @@ class StorageLimits(NamedTuple):
     """How many bytes before a producer snapshot are searched for the last batches of its producers."""
     replay_segments: int = 2
     """The most segments before a producer snapshot that are searched for the last batches of its producers."""
+    journal_file_bytes: int = 16 << 20
+    """The bytes of entries that fill a journal file, of which a log directory has at most two. 0 means no journal."""
+    journal_write_bytes: int = 12 * 1024
+    """The largest write that is copied to the journal. It is less than the full batch of a Java producer, 16 KiB."""
 
 
 DEFAULT_LIMITS: Final = StorageLimits()

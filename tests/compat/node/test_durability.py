@@ -147,7 +147,7 @@ def test_a_torn_tail_is_cut_back_to_the_last_whole_batch(own_node: Server) -> No
     cut, noise, zeros = (create_topic(own_node, prefix=tail) for tail in ("cut", "noise", "zeros"))
     with own_node.connect() as connection:
         for number in range(5):
-            batch = wire.record_batch([str(number).encode() * 100])
+            batch = wire.record_batch([str(number).encode() * 20_000])  # too large for the journal to restore
             wire.produce(connection, {cut: [0], noise: [0], zeros: [0]}, batch)
     own_node.kill()
     for topic, end, tail in (cut, -10, b""), (noise, None, bytes(range(1, 200))), (zeros, None, bytes(5000)):
@@ -157,7 +157,7 @@ def test_a_torn_tail_is_cut_back_to_the_last_whole_batch(own_node: Server) -> No
     for topic, kept in (cut, 4), (noise, 5), (zeros, 5):
         await_leaders(own_node, topic, 1)
         stored = read_all(own_node, topic, 0)
-        assert stored == {number: str(number).encode() * 100 for number in range(kept)}, topic
+        assert stored == {number: str(number).encode() * 20_000 for number in range(kept)}, topic
         assert confluent.send(own_node, topic, [b"next"]) == [kept], topic
 
 

@@ -3,8 +3,8 @@
 `stored/format-N.tar.xz` is the data directory of a node, written by the last release with data format N. That node was
 stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop.
 That of format 3 has a transaction too, which committed the same offsets again. That of format 4 also has a user, and a
-compacted topic whose tombstone is gone. That of format 5 has the purge point of that topic.
-A change of the format adds the file of the one before.
+compacted topic whose tombstone is gone. That of format 5 has the purge point of that topic. That of format 6 has the
+feature level 6. A change of the format adds the file of the one before.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScram
 from tests.compat.node.reading import read_all
 from tests.support.clients import confluent
 from tests.support.clients.compacted import configure, put, read_table
+from tests.support.clients.large_requests import Request
 from tests.support.processes.clusters import until
 from tests.support.processes.servers import Odradek, Server
 from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant, revoke
@@ -29,6 +30,7 @@ from tests.support.security.sasl_client import Client
 from odradek.common.slices import finish
 from odradek.node.controller.features import DATA_VERSION
 from odradek.node.security.authorization import acls
+from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.purge_point import read_purge_point
@@ -44,7 +46,7 @@ MOSTLY_LONG = [
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
-@pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
+@pytest.mark.parametrize("archive", STORED[:-1], ids=lambda archive: archive.name.partition(".")[0])
 def test_data_of_an_earlier_release_opens_whole_and_takes_a_user(archive: Path, tmp_path: Path) -> None:
     with tarfile.open(archive) as stored:
         stored.extractall(tmp_path / "data", filter="data")
@@ -106,6 +108,29 @@ def test_a_transaction_continues_the_records_and_offsets_of_an_earlier_release(
         assert confluent.poll(consumer, 36)[-1].value() == b"new"
         consumer.close()
         assert [place.offset for place in committed] == [12, 23]
+
+
+def test_the_journal_is_used_once_the_level_is_raised_and_restores_what_a_log_lacks(tmp_path: Path) -> None:
+    data = tmp_path / "data"
+    with tarfile.open(STORED[-1]) as stored:
+        stored.extractall(data, filter="data")
+    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
+        node.start()
+        check(node)
+        put(node, "empty", [(b"key", b"before")])
+        assert not list(data.glob(".odradek-journal.*")), "the earlier release can still open the directory"
+        update = UpdateFeaturesRequest.FeatureUpdateKey(feature=DATA_VERSION, max_version_level=7)
+        Request("UPDATE_FEATURES", feature_updates=[update], timeout_ms=30_000).send(node).checked()
+        (segment,) = data.glob("empty-0/*.log")
+        synced = segment.read_bytes()
+        put(node, "empty", [(b"key", b"after")])
+        node.kill()
+        segment.write_bytes(synced)  # as a power cut would
+        node.start()
+        assert list(read_all(node, "empty", 0).values()) == [b"before", b"after"]
+        put(node, "empty", [(b"key", b"last")])
+        node.stop()
+    assert b"last" in segment.read_bytes() and not list(data.glob(".odradek-journal.*"))
 
 
 async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_path: Path) -> None:

@@ -1,13 +1,18 @@
 """What the storage tests share: batches, and a node's storage on a disk in memory that can be crashed."""
 
+from random import Random
+
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, EndTxnMarker, Record, build_batch, iter_headers
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
+from odradek.storage.limits import StorageLimits
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 
 TOPIC_ID = bytes(range(16))
 NOW_MS = 1_700_000_000_000
+JOURNAL_SIZES = (0, 700, 1 << 20)
+"""No journal, one that is full after a few writes, and one that never is."""
 SMALL = LogConfig(segment_bytes=1000, index_interval_bytes=150)
 
 
@@ -29,9 +34,15 @@ def batch(
 
 
 class Storage:
-    """One node's log directories on one disk. Nothing is flushed before `flush` is called."""
+    """One node's log directories on one disk. Nothing is flushed before `flush` is called.
 
-    def __init__(self, disk=None, paths=("data",)):
+    `journal_bytes` fill a file of the journal, which takes writes of up to 300 bytes. With 0 there is no journal, so
+    that a start does not mend what a test has damaged.
+    """
+
+    def __init__(self, disk=None, paths=("data",), journal_bytes=0):
+        self.limits = StorageLimits(journal_file_bytes=journal_bytes, journal_write_bytes=300)
+        self.random = Random(0)
         self.memory = MemoryDisk()
         self.disk = self.memory if disk is None else disk
         self.paths = paths
@@ -39,14 +50,17 @@ class Storage:
         self.dirs = self._start()
 
     def _start(self):
+        self.posted = []
         dirs = LogDirs(
             self.disk,
             self.paths,
-            lambda step: None,
-            flusher=SteppedFlusher,
+            self.posted.append,
+            flusher=lambda name, post, on_failure: SteppedFlusher(name, None, on_failure),
+            limits=self.limits,
             on_log_dir_failure=lambda log_dir, error: self.failures.append((log_dir, error)),
         )
         dirs.start(NOW_MS)
+        dirs.enable_journals(self.random.randbytes)
         return dirs
 
     def open(self, config=SMALL, topic="t", partition=0):
@@ -58,6 +72,12 @@ class Storage:
             flusher = log_dir.flusher
             assert isinstance(flusher, SteppedFlusher)
             flusher.step()
+
+    def work(self, steps=1 << 30):
+        """Let the directories' workers take so many steps, or go on until they have nothing to do."""
+        while self.posted and steps:
+            self.posted.pop(0)()
+            steps -= 1
 
     def restart(self):
         """Stop cleanly and start again."""

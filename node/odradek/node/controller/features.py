@@ -39,6 +39,8 @@ DATA_VERSION: Final = "odradek.data.version"
 and compacted logs, level 4 ACLs, users, tokens and quotas (`metadata/tables`). Format 5 does not depend on a level."""
 ACL_CHANGES_LEVEL: Final = 6
 """From this level of `odradek.data.version` on, a record lists only the changed ACLs of a resource, not all of them."""
+JOURNAL_LEVEL: Final = 7
+"""From this level of `odradek.data.version` on, acknowledged records may be only in a log directory's journal."""
 
 
 class FeatureRange(NamedTuple):
@@ -54,13 +56,13 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         KRAFT_VERSION: FeatureRange(0, 1),
         METADATA_VERSION: FeatureRange(7, 30),
         TRANSACTION_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, 6),
+        DATA_VERSION: FeatureRange(0, 7),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
 
 BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
-    {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 6}
+    {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 7}
 )
 
 

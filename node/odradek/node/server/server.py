@@ -19,6 +19,7 @@ from odradek.node.api.kafka.handlers.envelope import answer_node
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import ConfigError, ListenerConfig, NodeConfig
 from odradek.node.config.listeners import cannot_listen
+from odradek.node.controller.features import DATA_VERSION, JOURNAL_LEVEL
 from odradek.node.log_dirs.cleaner import LogCleaner
 from odradek.node.log_dirs.identity import NodeIdentity, claim_directories
 from odradek.node.log_dirs.maintenance import LogMaintenance
@@ -361,6 +362,8 @@ class Server:
 
     def _on_image(self, *_: object) -> None:
         """Apply changed dynamic configs to the cleaner, certificates and connection limits. Open connections stay."""
+        if self._node.image.features.get(DATA_VERSION, 0) >= JOURNAL_LEVEL:
+            self._log_dirs.enable_journals(self._ports.random.randbytes)
         config = self._node.node_config
         if config is not self._limited_by:
             self._limited_by = config

@@ -1,7 +1,8 @@
 """Writes a compacted segment and swaps it for the old segments. A crash leaves the old ones or the new one.
 
     1. BASE.log.cleaned and its indexes are written and synced. Recovery deletes such files. If tombstones or
-       transaction markers were removed, the file that records this (`log/purge_point`) is synced too.
+       transaction markers were removed, the file that records this (`log/purge_point`) is synced too. The journal's
+       entries of the old segments are revoked.
     2. The empty file BASE.END.swap is created. Once it exists, recovery completes the swap after a crash.
     3. The old segments in [BASE, END) are deleted, the `.cleaned` files renamed, and the cleaner checkpoint written,
        all without yielding to the event loop.
@@ -106,6 +107,8 @@ class CleanedSegment:
         if purge_point:
             local.write_purge_point(purge_point)
             paths.append(f"{local.path}/{PURGE_POINT}")
+        if local.log_dir.journal.covers(local.name, self.end_offset):
+            yield from local.log_dir.journal.release([local.name])
         yield from self._sync(*paths, names=True)
         local.swap_mark = f"{segment.path}.{self.end_offset}{SWAP_MARK}"
         self._disk.open(local.swap_mark, create=True).close()

@@ -69,6 +69,11 @@ class Flusher(ABC):
         """Files and directories synced since the start."""
         self.durations: Durations = new_durations()
         """How long the rounds took from their first sync to the last."""
+        self.before_round: Callable[[], None] = lambda: None
+        """Called on the loop thread between a submission and its sync, for the journal to write what it has collected.
+
+        It submits nothing. A DiskError from it counts as a failed sync.
+        """
         self._ended_syncs = 0
 
     @property
@@ -199,6 +204,11 @@ class ThreadFlusher(Flusher):
         self._closed = False
 
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
+        try:
+            self.before_round()  # the thread may begin a round at any moment
+        except DiskError as error:
+            self.failed = True
+            self._post(partial(self._on_failure, error))
         self._put((log, end_offset, generation, target))
         if self._thread is None:
             self._start()
@@ -307,6 +317,7 @@ class SteppedFlusher(Flusher):
         if self.failed or not round_.targets:
             return
         try:
+            self.before_round()
             sync_each(round_.targets)
         except DiskError as error:
             self.failed = True

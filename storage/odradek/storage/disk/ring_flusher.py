@@ -92,6 +92,7 @@ class RingFlusher(Flusher):
         if self.failed:
             return
         try:
+            self.before_round()
             sync_each(last.targets)
         except DiskError as error:
             self._fail(error)
@@ -103,6 +104,11 @@ class RingFlusher(Flusher):
     def _begin(self) -> None:
         self._scheduled = False
         if self._running is not None or self.failed or not self._next.targets:
+            return
+        try:
+            self.before_round()
+        except DiskError as error:
+            self._fail(error)
             return
         running = self._running = self._next
         self.is_syncing = True

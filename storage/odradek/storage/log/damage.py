@@ -14,9 +14,10 @@ left, and reports the first lost offset (`PartitionLog.damaged_offset`). The cas
 
 A read of lost records gives CORRUPT_MESSAGE. These checks add no reads to the start of a node.
 
-Not detected: the loss of records after the last recovery point, which is checkpointed once a minute. If the first or
-last batch of a leader epoch is corrupted to the neighbouring epoch, that shows only when a follower's Fetch ends with
-it, or when recovery after a crash compares it with the epoch checkpoint, which a power cut may have lost.
+Not detected: the loss of records after the last recovery point, which is checkpointed once a minute. A lost closed
+segment of which the journal restores a part is missed only by a read. If the first or last batch of a leader epoch is
+corrupted to the neighbouring epoch, that shows only when a follower's Fetch ends with it, or when recovery after a
+crash compares it with the epoch checkpoint, which a power cut may have lost.
 
 Once another replica has the lost records, the node's `partition/damaged_replica` truncates the log at the first lost
 offset (`PartitionLog.repair`), and fetches them again.

@@ -5,7 +5,8 @@ them to the flusher in the order in which they must become durable.
 
 Invariants: flushed offset <= submitted offset <= log end. What an offset needs (a rolled segment, the directory entry
 of a new file, a checkpoint) is submitted before the offset is, so no record below the flushed offset can be lost in a
-power cut. The flusher's reports on syncs that were submitted before a truncation are ignored.
+power cut. The flusher's reports on syncs that were submitted before a truncation are ignored. The log submits the
+journal in place of its segment only if the journal has every byte that was written since the last submission.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.flusher import PathSync
-from odradek.storage.disk.port import DiskError, NotCachedError, Syncable, replace_file, write_file
+from odradek.storage.disk.port import DiskError, File, NotCachedError, Syncable, replace_file, write_file
 from odradek.storage.log.checkpoints import PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import after_cut
 from odradek.storage.log.damage import examine
@@ -51,7 +52,11 @@ class LocalLog:
     """
 
     __slots__ = (
+        "_covered_bytes",
+        "_is_folder_new",
+        "_journal_file",
         "_submitted",
+        "_truncated_at",
         "_unsynced",
         "active",
         "ahead",
@@ -61,6 +66,7 @@ class LocalLog:
         "has_directory",
         "is_compacting",
         "log_dir",
+        "name",
         "needs_purge_file",
         "offsets",
         "on_flush",
@@ -85,6 +91,7 @@ class LocalLog:
         self.offsets = offsets
         self.segments = segments = found.segments
         self.path = segments.directory
+        self.name = self.path.rpartition("/")[2]
         self.topic_id = topic_id
         self.active = segments.active
         self.offsets.log_end = self.offsets.durable_end = self._submitted = self.active.next_offset
@@ -95,6 +102,14 @@ class LocalLog:
         self.flush_due_ms = NEVER
         """The time by which `flush.ms` requires the unsubmitted records to be submitted to the flusher."""
         self._unsynced: dict[Syncable, None] = {}
+        self._covered_bytes = self.active.size
+        """How many bytes of the active segment are submitted to the flusher or copied to the journal."""
+        self._journal_file: File | None = None
+        """The file of the journal that got the last copy, until it is submitted."""
+        self._truncated_at = -1 if found.names_are_synced else self.end_offset
+        """Appends bypass the journal until the flushed offset has passed this, and so the last truncation is synced."""
+        self._is_folder_new = False
+        """Whether the log's folder and first files are not submitted yet. The journal can stand in for them."""
         self.ahead: Buffer | None = None
         """The large batch that `write_ahead` has partly written behind the log end, if any."""
         self.cleaned = found.cleaned
@@ -123,7 +138,24 @@ class LocalLog:
         if self.ahead is not None:
             records = self._rest_of(records)
         self.active.append_all(records, headers, interval)
+        self._copy_to_journal(records)
         self.offsets.log_end, self.ahead = headers[-1].last_offset + 1, None
+
+    def _copy_to_journal(self, written: Buffer) -> None:
+        """Offer the journal the bytes that were just appended. Without this call, `submit` has the segment synced."""
+        offsets, active, position = self.offsets, self.active, self._covered_bytes
+        end = position + len(written)
+        if offsets.waits_for_sync and end == active.size and offsets.durable_end > self._truncated_at:
+            file = self.log_dir.journal.add(self.name, self.topic_id, active.base_offset, position, written)
+            if file is not None:
+                self._covered_bytes, self._journal_file = end, file
+
+    @property
+    def is_in_journal(self) -> bool:
+        """Whether a submission now would need no sync but that of the journal."""
+        return (
+            not self._unsynced and self._journal_file is not None and self._covered_bytes == self.active.size
+        )
 
     def write_ahead(self, batch: Buffer) -> Steps[None]:
         """Write most of a large batch past the log end, so that appending it is quick. Any other write discards this.
@@ -157,7 +189,7 @@ class LocalLog:
             file = self.active.open()
             file.truncate(self.active.size)
             self._unsynced[file] = None  # a clean start trusts the size of the file
-            self.ahead = None
+            self.ahead, self._truncated_at = None, self.end_offset
 
     def open_active(self) -> None:
         """Give the active segment its file, and the log its directory, if they are missing."""
@@ -169,23 +201,25 @@ class LocalLog:
             return
         self.create_directory()
         active.create_files()
-        self.sync_names()
+        if not self._is_folder_new:
+            self.sync_names()
 
     def create_directory(self) -> None:
         if self.has_directory:
             return
-        disk = self.log_dir.disk
-        name = self.path.rpartition("/")[2]
+        disk, name = self.log_dir.disk, self.name
         self.log_dir.before_directory(name)
         self._unsynced |= dict.fromkeys(self.log_dir.on_new_log(name, self.topic_id))
         disk.makedirs(self.path)
-        metadata = f"{self.path}/{PARTITION_METADATA}"
-        write_file(disk, metadata, encode_partition_metadata(self.topic_id))
-        # Synced with the first records: if a power cut undoes a deletion, the topic id tells whose they are.
-        self._unsynced[PathSync(disk, metadata)] = None
-        self._unsynced[PathSync(disk, self.log_dir.path, is_directory=True)] = None
+        write_file(disk, f"{self.path}/{PARTITION_METADATA}", encode_partition_metadata(self.topic_id))
         self.log_dir.names.add(name)
-        self.has_directory = True
+        self.has_directory = self._is_folder_new = True
+
+    def _sync_new_folder(self) -> None:
+        # Synced with the first records: if a power cut undoes a deletion, the topic id tells whose they are.
+        self.sync_file(PARTITION_METADATA)
+        self._unsynced[PathSync(self.log_dir.disk, self.log_dir.path, is_directory=True)] = None
+        self._is_folder_new = False
 
     def write_file(self, name: str, data: bytes, *, durable: bool = True) -> None:
         """Replace a metadata file of the log. If `durable`, it is synced before the flushed offset next advances."""
@@ -198,7 +232,7 @@ class LocalLog:
         """Replace the file `purge-point`. It is synced now with `sync`, else before the flushed offset advances."""
         self.create_directory()
         replace_file(self.log_dir.disk, f"{self.path}/{PURGE_POINT}", point.encode(), sync=sync)
-        if not sync:
+        if not sync or self._is_folder_new:
             self.sync_file(PURGE_POINT)
         self.needs_purge_file = False
 
@@ -232,6 +266,7 @@ class LocalLog:
             self._unsynced[file] = None
             self.log_dir.backlog.add(bulk, self.submit_pending)
         self.active = self.segments.roll(self.offsets.log_end, now_ms)
+        self._covered_bytes, self._journal_file = 0, None
         self.open_active()
 
     # flushing
@@ -241,18 +276,23 @@ class LocalLog:
         flusher = self.log_dir.flusher
         generation = self.segments.generation
         self.flush_due_ms = NEVER
+        file, size = self.active.file, self.active.size
+        journal, self._journal_file = self._journal_file if self._covered_bytes == size else None, None
+        if self._is_folder_new and (journal is None or self._unsynced):
+            self._sync_new_folder()
         if self._unsynced:
             for target in self._unsynced:
                 flusher.submit(self, self._submitted, generation, target)
             self._unsynced.clear()
-        file = self.active.file
         if file is not None:
             end = self._submitted = self.offsets.log_end
-            flusher.submit(self, end, generation, file)
+            self._covered_bytes = size
+            flusher.submit(self, end, generation, journal or file)
 
     def submit_pending(self) -> tuple[int, Syncable | None]:
         """Submit to the flusher if anything is unsubmitted. Returns the number of syncs, and the active file."""
         if count := len(self._unsynced) + (self._submitted < self.offsets.log_end):
+            count += 2 * self._is_folder_new
             self.submit()
             return count, self.active.file
         return 0, None
@@ -273,7 +313,8 @@ class LocalLog:
 
     @property
     def needs_flush(self) -> bool:
-        return bool(self._unsynced) or self.offsets.durable_end < self.offsets.log_end
+        is_empty_folder = self._is_folder_new and not self.active.size
+        return bool(self._unsynced) or is_empty_folder or self.offsets.durable_end < self.offsets.log_end
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
         """Advance the flushed offset to what the flusher reports, unless the log was truncated since the submission."""
@@ -285,6 +326,7 @@ class LocalLog:
         self.segments.generation += 1
         self.offsets.log_end, self._submitted = end, min(self._submitted, end)
         self.offsets.durable_end = min(self.offsets.durable_end, end)
+        self._truncated_at, self._journal_file = end, None
         self.cleaned = after_cut(self.log_dir.disk, self.path, self.cleaned, self.active.base_offset)
 
     # reading
@@ -381,7 +423,7 @@ class LocalLog:
         if not 0 <= self.damaged_offset <= offset:
             log.error("%s: the records from offset %d on are damaged", self.path, offset)
             self.damaged_offset = offset
-            self.log_dir.on_damage(self.path.rpartition("/")[2])
+            self.log_dir.on_damage(self.name)
 
     def check(self, offset: int) -> list[BatchHeader]:
         """Check some batches from `offset` on, and record any corruption. Returns the headers of the intact ones."""

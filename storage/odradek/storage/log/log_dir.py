@@ -1,4 +1,4 @@
-"""One entry of `log.dirs`: its lock, its checkpoint files, its flusher, and whether it is online.
+"""One entry of `log.dirs`: its lock, its checkpoint files, its flusher and journal, and whether it is online.
 
 The checkpoint entries of a deleted log must never apply to a later log of the same name. So they are removed before
 such a log gets its directory, or at the next maintenance. One write serves all logs that were deleted meanwhile.
@@ -47,6 +47,8 @@ from odradek.storage.log.checkpoints import (
     RECOVERY_POINTS,
     OffsetFile,
 )
+from odradek.storage.log.journal import Journal
+from odradek.storage.log.journal_format import journal_files
 from odradek.storage.segment.segment import CorruptSegmentError
 
 logger = logging.getLogger(__name__)
@@ -84,6 +86,7 @@ class LogDirectory:
         self.flusher = flusher(path, post, self.fail)
         self.backlog = Backlog(self.flusher, PathSync(disk, path, is_directory=True))
         self.worker = disk.worker(path, post)
+        self.journal = Journal(disk, path, self.flusher, self.worker, limits, self.fail)
         self.error: DiskError | None = None
         self.warnings = RateLimitedLog(logger)
         self._on_failure = on_failure
@@ -138,11 +141,17 @@ class LogDirectory:
         """Logs whose new log start offset is not on disk yet, with the offset and what to call once it is."""
 
     def open(self, now_ms: int) -> None:
-        """Lock the directory, list its logs and read its checkpoint files. Loads no log. Raises DiskError."""
+        """Lock the directory, replay its journal, list its logs and read its checkpoint files. Raises DiskError."""
         disk = self.disk
         make_directory(disk, self.path)
         self._lock = disk.lock(f"{self.path}/{LOCK_FILE}")
-        for name in disk.listdir(self.path):
+        entries = disk.listdir(self.path)
+        if journal := journal_files(entries):
+            from odradek.storage.log.journal_replay import replay  # a clean start does not need it
+
+            replay(disk, self.path, journal)
+            entries = disk.listdir(self.path)
+        for name in entries:
             if name.endswith(FUTURE_SUFFIX) and disk.exists(f"{self.path}/{name}/{MOVED}"):
                 self.moved.append(name)
             elif name.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)):
@@ -194,7 +203,9 @@ class LogDirectory:
         if self.error is None:
             self.error = error
             self.backlog.clear()
+            self.journal.on_directory_failed()
             if isinstance(error, DiskSyncError):
+                self.flusher.failed = True  # it may hold the same file, and a second sync proves nothing
                 mark_failed_sync(self.disk, self.path)
             self._on_failure(self, error)
 
@@ -250,12 +261,13 @@ class LogDirectory:
         return name not in self._moved_starts
 
     def before_truncation(self, name: str, offset: int, end_min: int, *, fully: bool = False) -> None:
-        """Update the checkpoint files before a log is truncated at `offset`. Raises DiskError.
+        """Update the journal and the checkpoint files before a log is truncated at `offset`. Raises DiskError.
 
         A higher recovery point is lowered to `end_min`, the lowest possible new log end, so that recovery checks later
         appends. If the log is emptied (`fully`), its log start offset is raised to `offset`. Both come first, because a
         log that ends below its recovery point, or begins after its start offset, looks as if it had lost data.
         """
+        do_now(self.journal.release([name]))
         if fully and name in self.names and self.log_start_offsets.get(name, 0) < offset:
             self.log_start_offsets[name] = offset
             with suppress(DiskFullError):  # the truncation will free space
@@ -287,6 +299,7 @@ class LogDirectory:
     def before_directory(self, name: str) -> None:
         """Before a log gets its directory, take an older log of that name out of the checkpoints. Raises DiskError."""
         self.lost_names.discard(name)
+        do_now(self.journal.before_reuse(name))
         if name in self._stale_names:
             do_now(self.write_checkpoints())
 
@@ -303,6 +316,7 @@ class LogDirectory:
         self, name: str, end_offset: int, log_start_offset: int, high_watermark: int
     ) -> None:
         """Checkpoint the offsets of a log that is about to move here, durable up to its end. Raises DiskError."""
+        do_now(self.journal.before_reuse(name))
         self.recovery_points[name] = end_offset
         self.log_start_offsets[name] = log_start_offset
         if high_watermark >= 0:
@@ -342,7 +356,9 @@ class LogDirectory:
             if suffix == DELETE_SUFFIX:  # the worker may be removing it
                 return self.move_away(name, f"{int(unique, 16) + 1:032x}", suffix)
             self.disk.remove_tree(moved)
+        self.journal.revoke_deleted(name)
         self.disk.rename(f"{self.path}/{name}", moved)
+        self.journal.on_vacated(name)
         return moved
 
     def discard(self, name: str, unique: str, due_ms: int) -> None:
@@ -407,7 +423,10 @@ class LogDirectory:
 
     def write_start_offsets(self) -> MaintenanceSteps:
         """Checkpoint the log start offsets, and let the logs delete the segments below them. Raises DiskError."""
-        moved, full = self._moved_starts.copy(), None
+        moved, full, journal = self._moved_starts.copy(), None, self.journal
+        yield from journal.release(
+            name for name, (offset, _) in moved.items() if journal.covers(name, offset)
+        )
         try:
             yield from self.log_start_offsets.write()
         except DiskFullError as error:  # the logs delete their segments anyway, which frees space

@@ -550,7 +550,7 @@ class PartitionLog:
         log_dir.changed[self.name] = None
         log_dir.changed_bytes += size
         if self.offsets.waits_for_sync:
-            if bulk is None:
+            if bulk is None or local.is_in_journal:
                 local.submit()
             else:
                 log_dir.backlog.add(bulk, local.submit_pending)

@@ -1,9 +1,9 @@
-"""Shuts a log directory down cleanly: syncs every record, then the checkpoints, then `.kafka_cleanshutdown`.
+"""Shuts a log directory down cleanly: syncs the records, removes the journal, writes checkpoints and a shutdown marker.
 
 A clean close writes a log's indexes, producer snapshot and epochs, which takes many seconds for thousands of logs. So
-when many have changed, only those with the most new bytes get these files. The marker file names the others, which are
-recovered at their first use. A second line for each says that it is synced, so that a reboot does not count as a loss
-of records.
+when many have changed, only those with the most new bytes get these files. The marker, `.kafka_cleanshutdown`, names
+the others, which are recovered at their first use. A second line for each says that it is synced, so that a reboot does
+not count as a loss of records.
 """
 
 from __future__ import annotations
@@ -49,6 +49,7 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
         return
     if is_together:
         log_dir.disk.sync_volume(log_dir.path)
+    log_dir.journal.empty()
     if full is not None:
         raise full
     for log, local in loaded.items():

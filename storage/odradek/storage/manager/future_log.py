@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.storage.disk.flusher import PathSync
+from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError, File, MissingFileError, NotCachedError, replace_file
 from odradek.storage.log.checkpoints import LEADER_EPOCHS, PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT
@@ -251,6 +252,7 @@ class FutureLog:
         assert self.is_ready(), f"{self.path}: {self._total - self._synced} bytes may be lost"
         self._is_completing = True
         self._local().submit_pending()  # the backlog cannot submit a closed file
+        do_now(self.source.log_dir.journal.release([self.source.name]))
         self.source.close(submit=False)
         self.step(self.lag_bytes() + 1)
         assert self.lag_bytes() == 0, f"{self.path}: {self.lag_bytes()} bytes behind"

@@ -116,6 +116,11 @@ class LogDirs:
         except DiskError as error:
             log_dir.fail(error)
 
+    def enable_journals(self, random_bytes: Callable[[int], bytes]) -> None:
+        """Let small appends become durable through the journals, which releases before data format 7 would ignore."""
+        for log_dir in self.dirs:
+            log_dir.journal.enable(random_bytes)
+
     def release_locks(self) -> None:
         """Unlock the directories without closing anything, after a start that failed."""
         for log_dir in self.dirs:

@@ -113,6 +113,7 @@ class LogSchedule:
         yield from log_dir.maintain(now_ms, _REMOVALS_PER_CALL)
         if log_dir.changed_bytes > log_dir.checkpointed_bytes and now_ms >= log_dir.checkpoint_due_ms:
             log_dir.checkpoint_due_ms = now_ms + log_dir.limits.checkpoint_interval_ms
+            log_dir.journal.checkpoint()
             yield from self.save_recovery_points(
                 log_dir, with_indexes=log_dir.changed_bytes >= CHECKPOINT_BYTES
             )

@@ -1,0 +1,61 @@
+"""Planted faults of a log directory's journal, one or more for each of its invariants (`storage/log/journal`)."""
+
+from __future__ import annotations
+
+from tests.sim.cluster import Patches
+
+from odradek.storage.log import journal_format, journal_replay
+from odradek.storage.log.journal import Journal
+from odradek.storage.log.local_log import LocalLog
+
+
+def journal_not_replayed(patch: Patches) -> None:
+    patch.setattr(journal_replay, "_restore_log", lambda *_: 0)
+
+
+def journal_removed_before_its_replay_is_synced(patch: Patches) -> None:
+    patch.setattr(journal_replay, "files_of", lambda *_: ())
+
+
+def journal_removed_before_its_logs_are_synced(patch: Patches) -> None:
+    patch.setattr(Journal, "_syncing", lambda self, logs: iter(()))
+
+
+def journal_stands_for_a_folder_with_large_appends(patch: Patches) -> None:
+    """A new log's folder is not synced with an append that the journal does not have."""
+    patch.setattr(LocalLog, "_sync_new_folder", lambda self: None)
+
+
+def journal_keeps_truncated_records(patch: Patches) -> None:
+    patch.setattr(Journal, "release", lambda self, names: iter(()))
+
+
+def journal_keeps_deleted_segments(patch: Patches) -> None:
+    """Retention and compaction do not revoke its entries."""
+    patch.setattr(Journal, "covers", lambda self, name, below: False)
+
+
+def journal_keeps_deleted_logs(patch: Patches) -> None:
+    patch.setattr(Journal, "revoke_deleted", lambda self, name: None)
+
+
+def journal_used_before_a_deletion_is_synced(patch: Patches) -> None:
+    patch.setattr(Journal, "before_reuse", lambda self, name: iter(()))
+
+
+def journal_used_before_a_truncation_is_synced(patch: Patches) -> None:
+    shorten = LocalLog._shorten
+
+    def forgetful(self: LocalLog, end: int) -> None:
+        shorten(self, end)
+        self._truncated_at = -1
+
+    patch.setattr(LocalLog, "_shorten", forgetful)
+
+
+def journal_trusts_the_page_cache_after_a_failed_sync(patch: Patches) -> None:
+    patch.setattr(journal_replay, "has_failed_sync", lambda *_: False)
+
+
+def journal_checksums_not_compared(patch: Patches) -> None:
+    patch.setattr(journal_format, "crc32c", lambda data: 0)

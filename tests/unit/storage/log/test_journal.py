@@ -1,0 +1,339 @@
+"""The journal: what a round syncs, what a replay restores, and what it must leave alone."""
+
+import asyncio
+from random import Random
+
+import pytest
+from tests.support.in_process.compacting import COMPACT, compact, seal
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch, produce
+
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import iter_records
+from odradek.storage.disk.flusher import ThreadFlusher
+from odradek.storage.disk.os_disk import OsDisk
+from odradek.storage.disk.port import DiskFullError
+from odradek.storage.disk.ring_flusher import ring_or_thread
+from odradek.storage.log.journal_format import journal_files
+from odradek.storage.log.journal_replay import replay
+from odradek.storage.log_config import LogConfig
+from odradek.storage.manager.log_dirs import LogDirs
+
+LARGE = b"L" * 400
+"""A value that is too large for the journal of `Storage`."""
+SEGMENT = "data/t-0/00000000000000000000.log"
+MINUTE_LATER = NOW_MS + 60_000
+
+
+@pytest.fixture
+def storage():
+    return Storage(journal_bytes=1 << 20)
+
+
+def write(storage, log, *values):
+    """Append each value, and have it acknowledged."""
+    for value in values:
+        append(log, value=value)
+        storage.flush()
+    assert log.flushed_offset == log.log_end_offset
+
+
+def values(log):
+    found = []
+    while (offset := log.log_start_offset + len(found)) < log.log_end_offset:
+        found += [record.value for record in iter_records(log.read(offset, 1 << 20, log.log_end_offset))]
+    assert log.damaged_offset < 0
+    return found
+
+
+def journals(storage, path="data"):
+    return [f"{path}/{name}" for name in journal_files(storage.disk.listdir(path))]
+
+
+def synced_by_a_round(storage):
+    calls = storage.memory.log = []
+    storage.flush()
+    return [call.partition(" ")[2] for call in calls if call.startswith("sync")]
+
+
+def fail_on(storage, operation, part, *, is_full=False):
+    """From now on this operation fails on paths that contain `part`, until the function returned is called."""
+    count = storage.memory.count
+
+    def failing(called, path, on_failure=None):
+        if called == operation and part in path:
+            if is_full:
+                raise DiskFullError(path, "no space left")
+            storage.memory.fail_call(1)
+        count(called, path, on_failure)
+
+    storage.memory.count = failing
+    return lambda: delattr(storage.memory, "count")
+
+
+@pytest.mark.parametrize("bulk", [None, "request"])
+def test_a_round_has_one_sync_for_any_number_of_logs_and_a_power_cut_takes_none(storage, bulk):
+    write(storage, storage.open(topic="first"), b"begins the journal")
+    for value in (b"new folder", b"second"):
+        logs = [storage.open(partition=number) for number in range(70)]
+        for log in logs:
+            log.append_as_leader(batch(value=value), 0, NOW_MS, bulk=bulk)
+        assert synced_by_a_round(storage) == journals(storage)
+        assert all(log.flushed_offset == log.log_end_offset for log in logs)
+    storage.crash()
+    assert all(values(storage.open(partition=number)) == [b"new folder", b"second"] for number in range(70))
+    assert storage.dirs.open("t", 0, bytes(16), SMALL).log_end_offset == 0, "the topic id is restored"
+
+
+@pytest.mark.parametrize("count", [1, 70])
+def test_a_replay_survives_the_next_power_cut(storage, count):
+    for number in range(count):
+        write(storage, storage.open(partition=number), b"v")
+    storage.memory.crash()
+    replay(storage.disk, "data", journal_files(storage.disk.listdir("data")))
+    assert not journals(storage)
+    storage.crash()
+    assert values(storage.open()) == [b"v"]
+
+
+def test_a_large_append_is_written_once_and_takes_the_new_folder_along(storage):
+    log = storage.open()
+    write(storage, log, b"small", LARGE, b"after")
+    assert LARGE not in storage.disk.read(journals(storage)[0])
+    storage.crash()
+    assert values(storage.open()) == [b"small", LARGE, b"after"]
+
+
+def test_a_log_that_relaxes_its_flushes_does_not_use_the_journal(storage):
+    append(storage.open(LogConfig(flush_messages=2)), 2)
+    assert SEGMENT in synced_by_a_round(storage) and not journals(storage)
+
+
+def test_the_journal_begins_small_and_a_clean_stop_leaves_complete_logs_without_it(storage):
+    assert not journals(storage)
+    write(storage, storage.open(), *[b"v"] * 30)
+    assert storage.disk.stat(journals(storage)[0]).size <= 8192
+    storage.dirs.close()
+    assert not journals(storage)
+    storage.crash()
+    assert values(storage.open()) == [b"v"] * 30
+
+
+@pytest.mark.parametrize("steps", range(12))
+def test_a_checkpoint_removes_the_file_only_when_the_logs_are_synced(storage, steps):
+    write(storage, storage.open(), b"a", b"b")
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    for _ in range(steps):
+        storage.work(1)
+        storage.flush()
+    assert steps < 11 or not journals(storage)
+    storage.crash()
+    assert values(storage.open()) == [b"a", b"b"]
+
+
+def test_appends_sync_their_segments_while_a_checkpoint_hangs():
+    storage = Storage(journal_bytes=200)
+    log = storage.open()
+    write(storage, log, *[b"v"] * 6)
+    append(log, value=b"v")
+    assert synced_by_a_round(storage) == [SEGMENT] and len(journals(storage)) == 2
+    storage.work(), storage.flush(), storage.work()
+    append(log, value=b"v")
+    assert SEGMENT not in synced_by_a_round(storage)
+    storage.crash()
+    assert values(storage.open()) == [b"v"] * 8
+
+
+@pytest.mark.parametrize("end", ["kill", "crash"])
+@pytest.mark.parametrize("newer", [[], [b"new"], [LARGE], [LARGE, b"new"], [b"new", b"new"]])
+@pytest.mark.parametrize("kept", [0, 1])
+def test_a_replay_does_not_undo_a_truncation(storage, kept, newer, end):
+    log = storage.open()
+    write(storage, log, b"one", b"old", b"old")
+    assert log.truncate_to(kept) == ErrorCode.NONE
+    storage.flush()
+    write(storage, log, *newer)
+    getattr(storage, end)()
+    assert values(storage.open()) == [b"one"][:kept] + newer
+
+
+def test_no_entry_lies_over_records_whose_truncation_is_not_synced(storage):
+    log = storage.open()
+    write(storage, log, b"one", b"old", b"old")
+    log.truncate_to(1)
+    append(log, value=b"new")
+    storage.dirs.dirs[0].flusher.before_round()
+    storage.disk.sync_file(journals(storage)[0])  # all that a round may have done when the power goes
+    storage.crash()
+    assert values(storage.open()) == [b"one", b"old", b"old"]
+
+
+def test_a_revocation_outlives_the_file_that_is_being_checkpointed(storage):
+    log = storage.open()
+    write(storage, log, b"one", b"old")
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    log.truncate_to(1)
+    storage.dirs.dirs[0].journal.checkpoint()
+    write(storage, log, LARGE)
+    storage.crash()
+    assert values(storage.open()) == [b"one", LARGE]
+
+
+@pytest.mark.parametrize("is_flushed", [False, True])
+def test_a_deleted_log_stays_deleted(storage, is_flushed):
+    write(storage, storage.open(), b"old")
+    storage.dirs.delete("t", 0)
+    if is_flushed:
+        storage.flush()
+    storage.crash() if is_flushed else storage.kill()
+    assert not storage.dirs.dirs[0].names
+
+
+@pytest.mark.parametrize("topic_id", [bytes(range(16)), bytes(16)], ids=["same topic", "new topic"])
+@pytest.mark.parametrize("first", [b"new", LARGE], ids=["small", "large"])
+def test_a_log_that_takes_the_name_of_a_deleted_one_gets_only_its_own_records(storage, topic_id, first):
+    write(storage, storage.open(), LARGE, b"old", b"old")
+    storage.dirs.delete("t", 0)
+    append(storage.dirs.open("t", 0, topic_id, SMALL), value=first)
+    storage.dirs.dirs[0].flusher.before_round()
+    storage.disk.sync_file(journals(storage)[0])
+    storage.crash()
+    assert values(storage.dirs.open("t", 0, topic_id, SMALL)) == ([] if first is LARGE else [first])
+
+
+def test_a_log_whose_deletion_a_power_cut_has_undone_is_not_taken_by_a_new_topic(storage):
+    write(storage, storage.open(), b"old")
+    for path in ("data", "data/t-0"):
+        storage.disk.sync_dir(path)
+    storage.disk.sync_file(SEGMENT)  # as the system may have, but not the topic id
+    storage.dirs.delete("t", 0)
+    storage.disk.sync_file(journals(storage)[0])
+    storage.crash()
+    assert values(storage.dirs.open("t", 0, bytes(16), SMALL)) == []
+
+
+def test_segments_that_retention_has_deleted_stay_deleted(storage):
+    log = storage.open()
+    write(storage, log, *[b"v"] * 20)
+    log.advance_log_start_offset(18)
+    storage.dirs.run_maintenance(NOW_MS + 1)
+    write(storage, log, b"last")
+    storage.crash()
+    assert not storage.disk.exists(SEGMENT)
+    assert values(storage.open()) == [b"v", b"v", b"last"]
+
+
+def test_a_compacted_segment_is_not_overwritten(storage):
+    log = storage.open(COMPACT)
+    for number in range(12):
+        produce(log, [(b"key", b"%d" % number)])
+    seal(storage, log)
+    assert compact(log)
+    compacted = storage.disk.read(SEGMENT)
+    storage.crash()
+    assert storage.disk.read(SEGMENT) == compacted
+    assert storage.open(COMPACT).log_end_offset == 12
+
+
+def test_a_moved_log_does_not_come_back_to_its_old_directory():
+    storage = Storage(paths=("a", "b"), journal_bytes=1 << 20)
+    log = storage.open()
+    write(storage, log, b"before")
+    future = storage.dirs.begin_move(log, storage.dirs.dirs[1], "0" * 32)
+    future.step(1 << 20), future.submit(), storage.flush()
+    moved = storage.dirs.finish_move(future, NOW_MS)
+    append(moved, value=b"after")
+    storage.dirs.dirs[1].flusher.step()
+    storage.crash()
+    assert [log_dir.names for log_dir in storage.dirs.dirs] == [set(), {"t-0"}]
+    assert values(storage.open()) == [b"before", b"after"]
+
+
+def test_a_torn_round_ends_the_journal():
+    ends = set()
+    for seed in range(30):
+        storage = Storage(journal_bytes=1 << 20)
+        log = storage.open(LogConfig())
+        write(storage, log, b"acknowledged")
+        for _ in range(9):
+            append(log, value=b"v" * 100)
+            log.log_dir.flusher.before_round()
+        storage.crash(Random(seed))
+        assert not storage.failures and values(storage.open())[0] == b"acknowledged"
+        ends.add(storage.open().log_end_offset)
+    assert {1, 10} < ends
+
+
+@pytest.mark.parametrize("last", ["append", "truncation"])
+def test_a_corrupt_frame_takes_the_directory_offline_and_changes_nothing(storage, last):
+    log = storage.open()
+    write(storage, log, b"first", b"second")
+    log.truncate_to(1) if last == "truncation" else write(storage, log, b"third")
+    (path,) = journals(storage)
+    content, segment = storage.disk.read(path), storage.disk.read(SEGMENT)
+    storage.memory.flip_bit(path, content.rindex(b"t-0" if last == "truncation" else b"second"))
+    storage.kill()
+    assert "is corrupt" in str(storage.failures[0][1]) and storage.open().is_offline
+    assert journals(storage) == [path] and storage.disk.read(SEGMENT) == segment
+
+
+@pytest.mark.parametrize("operation", ["pwrite", "sync"])
+def test_nothing_is_acknowledged_when_the_journal_fails(storage, operation):
+    log = storage.open()
+    write(storage, log, b"one")
+    fail_on(storage, operation, "journal")
+    append(log)
+    storage.flush()
+    assert log.is_offline and log.flushed_offset == 1
+
+
+def test_after_a_failed_checkpoint_the_next_process_writes_the_records_again(storage):
+    log = storage.open()
+    write(storage, log, b"one", b"two")
+    heal = fail_on(storage, "sync", SEGMENT)
+    storage.dirs.run_maintenance(MINUTE_LATER)  # the recovery point is behind the records now
+    storage.work(), storage.flush(), storage.work()
+    assert log.is_offline
+    heal()
+    storage.restart()
+    storage.crash()
+    assert values(storage.open()) == [b"one", b"two"]
+
+
+@pytest.mark.parametrize("operation", ["create", "append", "pwrite"])
+def test_without_room_for_the_journal_records_are_acknowledged_and_truncated_all_the_same(storage, operation):
+    log = storage.open(LogConfig())
+    write(storage, log, b"first")
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    heal = fail_on(storage, operation, "journal", is_full=True)
+    assert log.truncate_to(0) == ErrorCode.NONE
+    write(storage, log, *[b"v" * 100] * 30)
+    assert not journals(storage) and not storage.failures
+    heal()
+    storage.dirs.run_maintenance(MINUTE_LATER + 60_000)
+    write(storage, log, b"last")
+    assert journals(storage)
+    storage.crash()
+    assert values(storage.open()) == [b"v" * 100] * 30 + [b"last"]
+
+
+@pytest.mark.parametrize("kind", ["ring", "thread"])
+async def test_real_flushers_write_the_journal_before_they_report(tmp_path, kind):
+    loop, flushed = asyncio.get_running_loop(), asyncio.Queue()
+
+    def start():
+        flusher = ring_or_thread(loop) if kind == "ring" else ThreadFlusher
+        dirs = LogDirs(OsDisk(), [str(tmp_path)], loop.call_soon_threadsafe, flusher=flusher)
+        dirs.start(NOW_MS)
+        return dirs, dirs.open("t", 0, bytes(16), SMALL)
+
+    first, log = start()
+    first.enable_journals(Random(0).randbytes)
+    log.flush_listener = flushed.put_nowait
+    for value in (b"one", b"two"):
+        append(log, value=value)
+        await asyncio.wait_for(flushed.get(), 30)
+    first.release_locks()
+    first.dirs[0].disk.remove_tree(log.path)  # nothing of it was synced
+    second, restored = start()
+    assert values(restored) == [b"one", b"two"]
+    log.unload(), first.dirs[0].flusher.close(), second.close()
