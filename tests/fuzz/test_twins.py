@@ -72,7 +72,8 @@ def test_a_planted_fault_is_found_and_can_be_replayed(tmp_path, capfd, finding):
     text = (tmp_path / name).read_text()
     assert text.count(old) == 1
     (tmp_path / name).write_text(text.replace(old, new))
-    assert fuzz(tmp_path, sources, only="scan_run read_run encode_entries", runs=1000) == 1
+    only = None if "METH_VARARGS" in old + new else "scan_run read_run encode_entries"
+    assert fuzz(tmp_path, sources, only=only, runs=1000) == 1
     assert finding in capfd.readouterr().err
     for replay in tmp_path.glob("twins-seed-1.txt"):
         assert fuzz(tmp_path, sources, replay=replay) == 1

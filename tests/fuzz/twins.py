@@ -25,7 +25,7 @@ from random import Random
 from odradek.common.native import TWINS
 
 CPU_S_MAX = 10
-_SHARED_OBJECTS = (None, True, False, (), b"", "", -1, 0, 1)
+_shared_objects = [None, True, False, (), b"", "", -1, 0, 1]
 _returned = Counter()
 
 
@@ -116,15 +116,21 @@ def _public(owner):
     return {name for name in vars(owner) if not name.startswith("_") and not name.isupper()}
 
 
-def _generators(core):
+def _generators():
     found = {}
     for path in sorted(Path(__file__).parent.glob("calls_*.py")):
         members = vars(import_module(f"tests.fuzz.{path.stem}"))
         found |= {name[5:]: member for name, member in members.items() if name.startswith("call_")}
-    names = _public(core)
-    assert not (wrong := (names | TWINS.keys()) - found.keys()), f"no calls_*.py has a generator for {wrong}"
-    assert not (wrong := names ^ TWINS.keys()), f"only in C or only in Python: {wrong}"
     return found
+
+
+def _all_names(core, generators):
+    names = _public(core)
+    assert not (wrong := (names | TWINS.keys()) - generators.keys()), (
+        f"no calls_*.py has a generator for {wrong}"
+    )
+    assert not (wrong := names ^ TWINS.keys()), f"only in C or only in Python: {wrong}"
+    return list(generators)
 
 
 def _usage_meter():
@@ -137,7 +143,7 @@ def _usage_meter():
     def measure(counts):
         gc.collect()  # also empties the free lists
         counts[0] = allocated()
-        for index, shared in enumerate(_SHARED_OBJECTS, 1):
+        for index, shared in enumerate(_shared_objects, 1):
             counts[index] = sys.getrefcount(shared)
 
     return measure
@@ -145,7 +151,7 @@ def _usage_meter():
 
 def _try(generator, both, seed, measure):
     """Run one input. Caches grow only at first, so what changes each time that it is repeated has leaked."""
-    before, after = (array("q", [0]) * (1 + len(_SHARED_OBJECTS)) for _ in range(2))
+    before, after = (array("q", [0]) * (1 + len(_shared_objects)) for _ in range(2))
     for _ in range(5):
         signal.setitimer(signal.ITIMER_PROF, CPU_S_MAX)  # ends the process, also in a loop of C
         measure(before)
@@ -154,7 +160,7 @@ def _try(generator, both, seed, measure):
         measure(after)
         if before == after:
             return
-    names = ["memory", *(f"references to {shared!r}" for shared in _SHARED_OBJECTS)]
+    names = ["memory", *(f"references to {shared!r}" for shared in _shared_objects)]
     changes = {name: new - old for name, old, new in zip(names, before, after) if new != old}
     raise AssertionError(f"each repetition leaks or loses: {changes}")
 
@@ -162,9 +168,10 @@ def _try(generator, both, seed, measure):
 def main(library, last_input, only, seed, first, runs):
     """Try the inputs `first` to `first + runs` of each twin. Each is noted before it runs: a sanitizer aborts."""
     core = module_from_spec(spec_from_file_location("_native", library))
-    generators, measure = _generators(core), _usage_meter()
+    generators, measure = _generators(), _usage_meter()
+    _shared_objects.extend(member for member in vars(core).values() if isinstance(member, type))
     note = os.open(last_input, os.O_WRONLY | os.O_CREAT)
-    for name in only.split() or generators:
+    for name in only.split() or _all_names(core, generators):
         compiled = getattr(core, name)
         both = Both(compiled, TWINS[name], name)
         for index in range(int(first), int(first) + int(runs)):

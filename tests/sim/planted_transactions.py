@@ -180,10 +180,14 @@ def consumers_get_empty_batches(patch):
 
 
 def compaction_keeps_the_first_record_of_a_key(patch):
-    def add(self, keys, marks):
-        for key, mark in zip(keys, marks, strict=True):
-            self.marks.append(DROP if key in self._shards[0] else mark)
-            self._shards[0][key] = 0
+    original = KeyMap.add
+
+    def add(self, keys, marks, first):
+        for index, key in enumerate(keys, first):
+            self.drop_replaced([key], marks, index)
+            if marks[index] != DROP:
+                original(self, [key], marks, index)
+        return original(self, [], marks, first)
 
     patch.setattr(KeyMap, "add", add)
 

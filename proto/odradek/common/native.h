@@ -13,6 +13,7 @@
 #include <string.h>
 
 /* Each file adds its functions and classes to the module. Returns -1 with an exception. */
+int add_compaction(PyObject *module);
 int add_records(PyObject *module);
 int add_plain_batches(PyObject *module);
 int add_produce_frames(PyObject *module);

@@ -37,7 +37,7 @@ from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, CorruptSegmentE
 
 _READ_BYTES: Final = 64 * 1024
 _WARMED_BYTES: Final = 4 << 20
-_BATCH_RECORDS: Final = 8
+_BATCH_RECORDS: Final = STEP_RECORDS // 8
 """The overhead of one batch, as a number of records, in the count that decides when to yield to the event loop."""
 _MERGED_MAX: Final = 16
 """The most segments merged into one, because their files are renamed without yielding to the event loop."""
@@ -101,30 +101,29 @@ class Compaction:
         yield None  # the log may have changed since the plan was made
         while True:
             segments = [segment for segment in local.segments if segment.base_offset < end]
-            first_dirty = max(local.cleaned.first_dirty, segments[0].base_offset)
+            dirty = range(max(local.cleaned.first_dirty, segments[0].base_offset), end)
             cleaner = BatchCleaner(
-                self._log, first_dirty, self.now_ms, self._buffer_bytes, may_purge=self._plan.may_purge
+                self._log, dirty, self.now_ms, self._buffer_bytes, may_purge=self._plan.may_purge
             )
-            for segment in segments:
-                if segment.next_offset > cleaner.mapped_end and not cleaner.keys.is_full:
-                    yield from self._map_keys(cleaner, segment)
+            yield from self._map_keys(cleaner, segments)
             left = deque(segment for segment in segments if segment.base_offset < cleaner.mapped_end)
             while left:
                 yield from self._replace_some(cleaner, left)
-            yield from cleaner.keys.release()
+            yield from cleaner.release()
             if cleaner.mapped_end >= end:
                 return
 
-    def _map_keys(self, cleaner: BatchCleaner, segment: Segment) -> MaintenanceSteps:
-        for batches in self._read(segment):
-            if not isinstance(batches, list):
-                yield batches
-                continue
-            for header, batch in batches:
-                if header.base_offset + header.last_offset_delta >= cleaner.mapped_end:
-                    yield from cleaner.add_keys(header, batch)
-            if cleaner.keys.is_full:
-                return
+    def _map_keys(self, cleaner: BatchCleaner, segments: list[Segment]) -> MaintenanceSteps:
+        for segment in segments:
+            for batches in self._read(segment) if segment.next_offset > cleaner.mapped_end else ():
+                if not isinstance(batches, list):
+                    yield batches
+                    continue
+                for header, batch in batches:
+                    if header.base_offset + header.last_offset_delta >= cleaner.mapped_end:
+                        if not cleaner.has_room(header):
+                            return
+                        yield from cleaner.add_keys(header, batch)
 
     def _clean(self, cleaner: BatchCleaner, segment: Segment, output: CleanedSegment) -> MaintenanceSteps:
         for batches in self._read(segment):

@@ -1,7 +1,6 @@
 """The per-record work of compaction: reading keys, finding the latest record of each key, and copying records.
 
-Each record has a one-byte *mark*: drop, value or tombstone. Its offset is never decoded. There is no I/O.
-`tests/bench/compaction.py` measures this module.
+Each record has a one-byte *mark*: drop, value or tombstone. There is no I/O. What is marked `twin` is also in `loop.c`.
 """
 
 from __future__ import annotations
@@ -9,144 +8,103 @@ from __future__ import annotations
 from hashlib import sha384
 from typing import Final
 
-from odradek.common.slices import Steps
-from odradek.proto.kafka.records import RecordError, append_varint, read_varint
+from odradek.common.native import COMPILED, twin
+from odradek.proto.kafka.records import append_varint, read_record, read_varint, wrap
+from odradek.proto.kafka.schema import Buffer
 
 DROP: Final = 0
 VALUE: Final = 1
 TOMBSTONE: Final = 2
 
-KEY_BYTES: Final = 176
-"""The most memory that one key takes in the key map: the key, its record's index, and its share of the dict."""
+KEY_BYTES: Final = 72 if COMPILED else 176
+"""The most memory that one key takes in the key map: the key, its record's index, and its share of the table."""
 _DIGEST_BYTES: Final = 48
-"""A key of this length or more is replaced by its SHA-384, which no shorter key can equal."""
 _SHARDS: Final = 256
-"""The number of dicts in the key map. A single dict would stop the event loop for 20 ms when it grows."""
-_VALUES: Final = bytes([VALUE])
-_SHORT_KEYS: Final = [byte >> 1 if byte < 2 * _DIGEST_BYTES and not byte & 1 else 0 for byte in range(256)]
-"""The length of a key by its first varint byte; 0 for a key that is empty, null or long."""
-_TWO_BYTES: Final = [(high << 6) - 62 for high in range(128)]
-"""A table for two-byte varints: a record's size is the entry for the second byte plus half of the first."""
+"""The number of dicts in the twin's key map. A single dict would stop the event loop for 20 ms when it grows."""
 
 
-def read_keys(data: bytes, pos: int, count: int, keys: list[bytes | None], marks: bytearray) -> int:
-    """Decode `count` records at `pos`, and return their end position. Raises RecordError.
+def digest(key: bytes) -> bytes:
+    """Return what stands for a key of `_DIGEST_BYTES` or more: its SHA-384, which no shorter key can equal."""
+    return sha384(key).digest()
 
-    Each record's key is appended to `keys`, and its kind (DROP, VALUE or TOMBSTONE) to `marks`.
+
+@twin
+def read_keys(data: Buffer, pos: int, count: int, /) -> tuple[list[bytes | None], bytes, int]:
+    """Check `count` records at `pos`. Return their keys, their marks, and the position after them. Raises RecordError.
+
+    A long key is replaced by its `digest`. A record without a key has the mark DROP.
     """
-    marks += _VALUES * count
-    try:
-        for _ in range(count):
-            size = data[pos]
-            if size < 128:
-                at = pos + 3
-                pos += 1 + (size >> 1)
-            elif (high := data[pos + 1]) < 128:
-                at = pos + 4
-                pos += _TWO_BYTES[high] + (size >> 1)
-            else:
-                size, pos = read_varint(data, pos, len(data))
-                at, pos = pos + 2, pos + max(size, 0)
-            while data[at - 1] > 127:  # the timestamp delta
-                at += 1
-            while data[at] > 127:  # the offset delta
-                at += 1
-            at += 2
-            size = _SHORT_KEYS[data[at - 1]]
-            if size:
-                key: bytes | None = data[at : (at := at + size)]
-            else:
-                size, at = read_varint(data, at - 1, len(data))
-                if size < 0:
-                    key, marks[len(keys)] = None, DROP
-                else:
-                    key = data[at : (at := at + size)]
-                    key = key if size < _DIGEST_BYTES else sha384(key).digest()
-            if data[at] == 1 and key is not None:
-                marks[len(keys)] = TOMBSTONE
-            keys.append(key)
-    except IndexError:
-        raise RecordError("the records end before the last one") from None
-    return pos
+    keys, marks = [], bytearray()
+    for _ in range(count):
+        _, _, key, value, _, pos = read_record(data, pos)
+        keys.append(key if key is None or len(key) < _DIGEST_BYTES else digest(key))
+        marks.append(DROP if key is None else TOMBSTONE if value is None else VALUE)
+    return keys, bytes(marks), pos
 
 
+@twin
 class KeyMap:
-    """The cleaner's map from each key to its latest record, like Kafka's OffsetMap. It also notes replaced records."""
+    """The cleaner's map from each key to the index of its latest record, like Kafka's OffsetMap.
 
-    __slots__ = ("_buffer_bytes", "_count_at", "_shards", "marks")
+    Keys come from `read_keys`, and are compared whole. They are placed by Python's hash of bytes, whose secret differs
+    in each process, so a producer cannot choose keys that collide. C has a table of `buckets` chains that never grows.
+    """
 
-    def __init__(self, buffer_bytes: int) -> None:
-        self._buffer_bytes = buffer_bytes
-        self._shards: list[dict[bytes | None, int]] = [{} for _ in range(_SHARDS)]
-        self._count_at = 1
-        self.marks = bytearray()
+    def __init__(self, buckets: int, /) -> None:
+        self._shards: list[dict[bytes, int]] = [{} for _ in range(_SHARDS)]
+        self._size = 0
 
-    def add(self, keys: list[bytes | None], marks: bytearray) -> None:
-        """Add the keys of the next dirty records, and mark any earlier record with the same key to be dropped."""
-        shards, all_marks, mask = self._shards, self.marks, _SHARDS - 1
-        first = len(all_marks)
-        all_marks += marks
-        for number, key in enumerate(keys, first):
-            shard = shards[hash(key) & mask]
-            if (earlier := shard.setdefault(key, number)) is not number:
-                all_marks[earlier] = DROP
-                shard[key] = number
+    def add(self, keys: list[bytes | None], marks: bytearray, first: int, /) -> int:
+        """Add the keys of the records `first` and so on, and set the marks of the records that they replace to DROP.
 
-    @property
-    def is_full(self) -> bool:
-        """Whether the map has used up its buffer. An empty map is never full."""
-        records = len(self.marks)
-        if records >= self._count_at:
-            free_bytes = self._buffer_bytes - records - KEY_BYTES * sum(map(len, self._shards))
-            self._count_at = records + free_bytes // (KEY_BYTES + 1)
-        return records >= self._count_at
-
-    def drop_replaced(self, keys: list[bytes | None], marks: bytearray, first: int) -> None:
-        """Set `marks` to DROP, from index `first` on, for already compacted records whose key is in this map."""
-        shards, mask = self._shards, _SHARDS - 1
+        Returns the number of keys in the map."""
         for index, key in enumerate(keys, first):
-            if key in shards[hash(key) & mask]:
+            if key is not None:
+                shard = self._shards[hash(key) % _SHARDS]
+                if key in shard:
+                    marks[shard[key]] = DROP
+                else:
+                    self._size += 1
+                shard[key] = index
+        return self._size
+
+    def drop_replaced(self, keys: list[bytes | None], marks: bytearray, first: int, /) -> None:
+        """Set `marks` to DROP, from index `first` on, for already compacted records whose key is in this map."""
+        for index, key in enumerate(keys, first):
+            if key in self._shards[hash(key) % _SHARDS]:
                 marks[index] = DROP
 
-    def release(self) -> Steps[None]:
-        """Empty the map piece by piece, yielding to the event loop, because freeing a million keys takes 50 ms."""
-        for shard in filter(None, self._shards):
-            is_large = len(shard) > 100
-            shard.clear()
-            if is_large:
-                yield
+    def release(self, count: int, /) -> int:
+        """Free `count` keys, and return how many are left. Afterwards the map is of no use."""
+        self._size = max(0, self._size - count)
+        while sum(map(len, self._shards)) > self._size:
+            self._shards.pop()
+        return self._size
 
 
-def copy_records(
-    data: bytes, pos: int, marks: bytearray, shift_ms: int, out: bytearray, deltas: list[int]
-) -> int:
-    """Append the records that are not dropped to `out`, and return where the records end.
+@twin
+def copy_records(data: Buffer, pos: int, marks: Buffer, shift_ms: int, /) -> tuple[bytes, int, int]:
+    """Copy the records at `pos` that `marks` does not drop, and add `shift_ms` to their timestamp deltas.
 
-    They must be well-formed. `shift_ms` is added to their timestamp deltas, and the old ones are appended to `deltas`.
+    Returns the copies, the greatest of their old deltas, and the position after the records. Raises RecordError, but
+    checks only the length and the timestamp of a record.
     """
+    out, newest = bytearray(), -(2**63)
     for mark in marks:
-        start, size = pos, data[pos]
-        if size < 128:
-            body = pos + 1
-            pos = body + (size >> 1)
-        elif (high := data[pos + 1]) < 128:
-            body = pos + 2
-            pos += _TWO_BYTES[high] + (size >> 1)
-        else:
-            size, body = read_varint(data, pos, len(data))
-            pos = body + size
-        if mark:
-            delta = data[body + 1]
-            if delta < 128:
-                delta, rest = (delta >> 1) ^ -(delta & 1), body + 2
-            else:
-                delta, rest = read_varint(data, body + 1, pos, 64)
-            deltas.append(delta)
-            if shift_ms:
-                head = bytearray(data[body : body + 1])
-                append_varint(head, (delta + shift_ms + 2**63) % 2**64 - 2**63)
-                append_varint(out, len(head) + pos - rest)
-                out += head
-                start = rest
-            out += data[start:pos]
-    return pos
+        start = pos
+        size, body = read_varint(data, start, len(data))
+        pos = body + size
+        if not body <= pos <= len(data):
+            read_record(data, start)  # raises
+        if mark == DROP:
+            continue
+        delta, rest = read_varint(data, body + 1, pos, 64)
+        newest = max(newest, delta)
+        if shift_ms:
+            head = bytearray(data[body : body + 1])
+            append_varint(head, wrap(delta + shift_ms))
+            append_varint(out, len(head) + pos - rest)
+            out += head
+            start = rest
+        out += data[start:pos]
+    return bytes(out), newest, pos

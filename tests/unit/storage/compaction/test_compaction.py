@@ -1,5 +1,6 @@
 """What compaction keeps and removes, when it runs, and what goes on beside it."""
 
+import tracemalloc
 from dataclasses import replace
 
 import pytest
@@ -18,12 +19,14 @@ from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append,
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
     Record,
     assemble,
     build_batch,
     parse_header,
 )
-from odradek.storage.compaction.loop import KEY_BYTES, KeyMap
+from odradek.storage.compaction.batch_cleaner import STEP_RECORDS
+from odradek.storage.compaction.loop import KEY_BYTES, KeyMap, digest
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.log.timestamps import search_newest, search_timestamp
 from odradek.storage.validation.batch_validator import Validated
@@ -90,14 +93,46 @@ def test_overwritten_batches_and_their_segments_shrink_to_nearly_nothing(storage
     assert len(log.load().segments) == 2 and storage.memory.used_bytes < 600
 
 
-def test_more_keys_than_the_buffer_holds_take_several_passes(storage, monkeypatch):
+@pytest.mark.parametrize("count", [1, 7])
+def test_more_keys_than_the_buffer_holds_take_several_passes(storage, monkeypatch, count):
     log, sizes, release = storage.open(ROOMY), [], KeyMap.release
-    monkeypatch.setattr(KeyMap, "release", lambda keys: sizes.append(len(keys.marks)) or release(keys))
-    _overwrite(log, 400, keys=200)
+    monkeypatch.setattr(KeyMap, "release", lambda keys, n: sizes.append(release(keys, 0)) or release(keys, n))
+    for first in range(0, 420, count):
+        produce(log, [(b"%d" % (number % 210), b"v") for number in range(first, first + count)])
     seal(storage, log)
     compact(log, buffer_bytes=50 * KEY_BYTES)
-    assert [record.offset for record in read_committed(log)] == list(range(200, 400))
-    assert len(sizes) > 5 and max(sizes) < 60
+    assert [record.offset for record in read_committed(log)] == list(range(210, 420))
+    assert 40 < max(sizes) <= 50
+
+
+def test_a_batch_of_many_steps_is_compacted_even_if_it_exceeds_the_buffer(storage):
+    log, count = storage.open(ROOMY), 2 * STEP_RECORDS + 5
+    for stride in 1, 3:  # the second time, the large batch is in the clean part
+        numbers = [*range(0, count, stride), count - 2]
+        produce(log, [(b"%d" % number, None if number % 7 else b"v") for number in numbers])
+        seal(storage, log)
+        latest = sorted({record.key: record for record in read_committed(log)}.values())
+        assert compact(log, buffer_bytes=1) and read_committed(log) == latest
+
+
+def test_the_key_map_takes_no_more_than_its_bytes_for_each_key():
+    count = 3 * 4096
+    marks = bytearray(count)
+    tracemalloc.start()
+    try:
+        keys = KeyMap(count)
+        assert keys.add([b"%048d" % number for number in range(count)], marks, 0) == count
+        assert 48 * count < tracemalloc.get_traced_memory()[0] < KEY_BYTES * count + 4096
+        assert keys.release(count) == 0 and tracemalloc.get_traced_memory()[0] < 20_000
+    finally:
+        tracemalloc.stop()
+
+
+def test_a_key_does_not_replace_the_one_whose_digest_it_is(storage, log):
+    keys = [b"k" * 100, digest(b"k" * 100), b"k" * 47, b"k" * 48, b"", b"\0"]
+    produce(log, [(key, b"v") for key in keys])
+    seal(storage, log)
+    assert compact(log) and [key for key, _ in _pairs(log)] == keys
 
 
 def test_a_tombstone_goes_after_its_delete_horizon_if_no_replica_is_absent(storage, log):
@@ -174,6 +209,19 @@ def test_records_of_the_time_before_the_policy_go_without_a_key_and_stay_if_malf
     compact(log)
     assert [h.record_count for h in headers(log)] == [0, 1, 1]
     assert log.read(2, 1, 3) == malformed
+
+
+def test_tombstones_stay_after_a_malformed_batch_that_may_have_their_keys(storage, caplog):
+    log = storage.open(ROOMY)
+    produce(log, [(b"early", None)])
+    sound = keyed([(b"a", b"1"), (b"b", b"1")])
+    malformed = assemble(parse_header(sound), sound[HEADER_SIZE:-1] + b"\2")  # a header that is not there
+    log.append_as_leader(malformed, 0, NOW_MS, checked=Validated(malformed, -1))
+    produce(log, [(b"a", None)])
+    seal(storage, log)
+    assert compact(log) and compact(log, LATER_MS) and not compact(log, 2 * LATER_MS)
+    assert [h.record_count for h in headers(log)] == [0, 2, 1]
+    assert "keeps the malformed batch at offset 1" in caplog.text
 
 
 def test_a_search_by_time_finds_only_records_that_are_left(storage, log):
