@@ -15,13 +15,14 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import suppress
 from itertools import count
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError
 
 from odradek.node.net.peer import PeerConnection
+from odradek.node.net.relay_socket import RelaySocket
 from odradek.proto.v1.raft_pb2 import AskRequest, AskResponse, ExchangeRequest
 from odradek.raft.transport.connection import (
     ANSWER,
@@ -52,58 +53,6 @@ _OUTCOMES: Final = {
     _Code.FAILED_PRECONDITION: NOT_DONE,
     _Code.INVALID_ARGUMENT: NOT_DONE,
 }
-
-
-class _RelaySocket(asyncio.BufferedProtocol):
-    """One of two sockets between which a relay copies bytes. It buffers its input until it is paired with the other."""
-
-    def __init__(
-        self, buffer: memoryview, on_early: Callable[[_RelaySocket], None] = lambda end: None
-    ) -> None:
-        self._buffer = buffer
-        self._on_early = on_early
-        self.early = b""
-        self.other: _RelaySocket | None = None
-        self.transport: asyncio.Transport
-        self.on_lost: Callable[[], object] = lambda: None
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        other, self.other = self.other, None
-        if other is not None:
-            other.transport.abort()
-        self.on_lost()
-
-    def get_buffer(self, sizehint: int) -> memoryview:
-        return self._buffer
-
-    def buffer_updated(self, nbytes: int) -> None:
-        if self.other is None:
-            self.early += self._buffer[:nbytes]
-            self._on_early(self)
-        elif not self.other.transport.is_closing():
-            self.other.transport.write(bytes(self._buffer[:nbytes]))
-
-    def pause_writing(self) -> None:
-        if self.other is not None and not self.other.transport.is_closing():
-            self.other.transport.pause_reading()
-
-    def resume_writing(self) -> None:
-        if self.other is not None and not self.other.transport.is_closing():
-            self.other.transport.resume_reading()
-
-    def join(self, other: _RelaySocket) -> None:
-        if self.transport.is_closing() or other.transport.is_closing():
-            self.transport.abort()
-            other.transport.abort()
-            return
-        self.other, other.other = other, self
-        for source, target in ((self, other), (other, self)):
-            source.transport.resume_reading()
-            target.transport.write(source.early)
-            source.early = b""
 
 
 class _OutgoingCall(Connection):
@@ -282,10 +231,10 @@ class GrpcPeers:
 
     async def open(self, socket: PeerConnection) -> Connection:
         """Take over a socket that this node has opened, on which the other node expects gRPC. Raises OSError."""
-        outer, secret = _RelaySocket(self._buffer), f"{secrets.token_hex(16)}.invalid:1"
+        outer, secret = RelaySocket(self._buffer), f"{secrets.token_hex(16)}.invalid:1"
         socket.hand_over(outer)
 
-        def on_request(inner: _RelaySocket) -> None:
+        def on_request(inner: RelaySocket) -> None:
             if not inner.early.endswith(b"\r\n\r\n") and len(inner.early) < _PROXY_REQUEST_BYTES_MAX:
                 return
             if not inner.early.startswith(f"CONNECT {secret} ".encode()) or outer.other is not None:
@@ -297,9 +246,7 @@ class GrpcPeers:
             inner.join(outer)
 
         try:
-            proxy = await self._loop.create_server(
-                lambda: _RelaySocket(self._buffer, on_request), LOOPBACK, 0
-            )
+            proxy = await self._loop.create_server(lambda: RelaySocket(self._buffer, on_request), LOOPBACK, 0)
         except BaseException:
             outer.transport.abort()
             raise
@@ -322,11 +269,11 @@ class GrpcPeers:
         # The gRPC server sends at once, which the peer may not expect before it has sent something itself.
         has_sent = asyncio.Event()
 
-        def on_early(_: _RelaySocket) -> None:
+        def on_early(_: RelaySocket) -> None:
             transport.pause_reading()
             has_sent.set()
 
-        outer, inner = _RelaySocket(self._buffer, on_early), _RelaySocket(self._buffer)
+        outer, inner = RelaySocket(self._buffer, on_early), RelaySocket(self._buffer)
         outer.early = first_bytes
         transport.set_protocol(outer)
         outer.connection_made(transport)

@@ -16,7 +16,7 @@ from weakref import WeakSet
 
 from odradek.node.config.listeners import GRPC_LISTENER, format_address
 from odradek.node.net.own_host import EVERYWHERE
-from odradek.node.quorum.raft_relay import RelaySocket
+from odradek.node.net.relay_socket import RelaySocket
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.security.tls.transport import TlsTransport
 
