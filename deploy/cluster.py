@@ -1,23 +1,24 @@
-"""`make cluster`: several nodes on this machine, each from its properties file, that live and end together.
+"""`make cluster`: runs several nodes on this machine, each from its properties file, until Ctrl-C or SIGTERM.
 
-Decides: what is printed, and that Ctrl-C (or SIGTERM) ends all nodes. Does not decide: anything about a node, which
-its file says. A node that ends before all serve ends the rest; later the others go on, as they should.
+A node that ends before all serve ends the rest. Later the others go on, and it is not started again, so that a failover
+can be watched.
 """
 
 from __future__ import annotations
 
 import argparse
-import signal
-import subprocess
+import os
 import sys
-import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
+from odradek.node import cli
+from odradek.node.runtime.reports import Listening, Refused
+from odradek.node.runtime.supervisor import Exited, StopRequestedError, Supervisor
+
 ROOT = Path(__file__).resolve().parents[1]
-PROGRAM = Path(sys.executable).parent / "odradek"
-ANNOUNCED = " is listening on "
-STOP_TIMEOUT_S = 20
+PROGRAM = str(Path(sys.executable).parent / "odradek")
 
 
 def say(text: str) -> None:
@@ -25,99 +26,43 @@ def say(text: str) -> None:
     sys.stdout.flush()
 
 
-class Node:
-    """One process; its output is shown with its name in front."""
-
-    def __init__(self, file: Path, data: Path | None, on_change: threading.Semaphore) -> None:
-        self.name = file.stem
-        self.address = ""
-        self.over = False
-        self.again = [str(PROGRAM), "start", "--config", str(file)]
-        if data is not None:
-            self.again += ["--data", str(data / self.name)]
-        self._on_change = on_change
-        self.process = subprocess.Popen(
-            self.again,
-            cwd=ROOT,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            errors="replace",
-            start_new_session=True,  # Ctrl-C in the terminal is for this program alone
-        )
-        threading.Thread(target=self._copy_output, daemon=True).start()
-
-    def _copy_output(self) -> None:
-        assert self.process.stdout is not None
-        for line in self.process.stdout:
-            if ANNOUNCED in line:
-                self.address = line.partition(ANNOUNCED)[2].split(",")[0].strip()
-                self._on_change.release()
-            elif not line.startswith(("Try it", "  ")):
-                say(f"{self.name} | {line.rstrip()}")
-        self.process.wait()
-        self.over = True
-        self._on_change.release()
-
-
-def show(nodes: Sequence[Node]) -> None:
-    """The addresses, and what to try."""
-    servers = ",".join(node.address for node in nodes)
+def show(nodes: Mapping[str, Sequence[str]], addresses: Mapping[str, str], pids: Mapping[str, int]) -> None:
+    """Print the addresses, and commands to try."""
+    servers = ",".join(addresses[name] for name in nodes)
     say(f"\n{len(nodes)} nodes are one cluster:")
-    for node in nodes:
-        say(f"  {node.name}  {node.address}  pid {node.process.pid}")
-    victim = nodes[-1]
-    again = " ".join(
-        str(Path(part).relative_to(ROOT)) if str(ROOT) in part else part for part in victim.again
-    )
-    program = again.split()[0]
+    for name in nodes:
+        say(f"  {name}  {addresses[name]}  pid {pids[name]}")
+    victim = list(nodes)[-1]
+    again = [part.removeprefix(f"{ROOT}/") for part in (PROGRAM, *nodes[victim])]
     say(
         "Try it:\n"
-        f"  echo hello | {program} produce greetings; {program} consume greetings -e\n"
-        f"  {program} cluster partitions  # leaders, replicas, in-sync replicas\n"
+        f"  echo hello | {again[0]} produce greetings; {again[0]} consume greetings -e\n"
+        f"  {again[0]} cluster partitions  # leaders, replicas, in-sync replicas\n"
         f"  echo hello | kcat -P -b {servers} -t greetings; kcat -C -e -b {servers} -t greetings\n"
-        f"  kill -9 {victim.process.pid}  # the others take over\n"
-        f"  {again}  # starts it again\n"
+        f"  kill -9 {pids[victim]}  # the others take over\n"
+        f"  {' '.join(again)}  # starts it again\n"
         "Ctrl-C stops all nodes.\n"
     )
 
 
-def live(nodes: Sequence[Node], changes: threading.Semaphore) -> int:
-    """Wait until all serve, then until all have ended; the exit code."""
-    while not all(node.address for node in nodes):
-        changes.acquire()
-        ended = [node for node in nodes if node.over]
-        if ended:
-            say(f"{ended[0].name} ended with status {ended[0].process.returncode}: stopping the others")
-            return 1
-    show(nodes)
-    told: set[str] = set()
-    while len(told) < len(nodes):
-        changes.acquire()
-        for node in nodes:
-            if node.over and node.name not in told:
-                told.add(node.name)
-                say(f"{node.name} ended with status {node.process.returncode}")
-    return 1
-
-
-def end(nodes: Sequence[Node]) -> None:
-    """SIGTERM to all, SIGKILL to those that do not end in time or when interrupted again."""
-    for node in nodes:
-        if node.process.poll() is None:
-            node.process.terminate()
-    try:
-        for node in nodes:
-            node.process.wait(STOP_TIMEOUT_S)
-    except (subprocess.TimeoutExpired, KeyboardInterrupt):
-        for node in nodes:
-            node.process.kill()
-            node.process.wait()
-
-
-def interrupt(*_: object) -> None:
-    raise KeyboardInterrupt
+def live(supervisor: Supervisor, nodes: Mapping[str, Sequence[str]]) -> None:
+    """Start a node for each list of arguments. Returns when all have ended, or one before all serve."""
+    addresses: dict[str, str] = {}
+    for name, arguments in nodes.items():
+        supervisor.start(name, partial(cli.main, arguments))
+    while supervisor.pids:
+        match supervisor.next_event():
+            case name, Listening([address, *_]):
+                addresses[name] = address
+                if len(addresses) == len(nodes):
+                    show(nodes, addresses, supervisor.pids)
+            case name, Refused(reason):
+                say(f"{name}: {reason}")
+            case name, Exited(status) if len(addresses) < len(nodes):
+                say(f"{name} ended with status {status}: stopping the others")
+                return
+            case name, Exited(status):
+                say(f"{name} ended with status {status}")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -127,20 +72,23 @@ def main(argv: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--data", type=Path, metavar="DIR", help="data in DIR/<name>, instead of log.dirs")
     options = parser.parse_args(argv)
+    nodes: dict[str, list[str]] = {}
     files = options.files or sorted((ROOT / "deploy" / "cluster").glob("*.properties"))
-    data = options.data.absolute() if options.data else None
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, interrupt)
-    changes = threading.Semaphore(0)
-    nodes: list[Node] = []
-    try:
-        nodes.extend(Node(file.absolute(), data, changes) for file in files)
-        return live(nodes, changes)
-    except KeyboardInterrupt:
-        return 0
-    finally:
-        end(nodes)
-        say("all nodes have stopped")
+    are_names_unique = len({file.stem for file in files}) == len(files)
+    for number, file in enumerate(files, start=1):
+        name = file.stem if are_names_unique else f"node{number}"
+        data = ["--data", str(options.data.absolute() / name)] if options.data else []
+        nodes[name] = ["start", "--config", str(file.absolute()), *data]
+    os.chdir(ROOT)
+    code = 1
+    with Supervisor() as supervisor:
+        try:
+            live(supervisor, nodes)
+        except StopRequestedError:
+            code = 0
+        supervisor.stop(nodes)
+    say("all nodes have stopped")
+    return code
 
 
 if __name__ == "__main__":

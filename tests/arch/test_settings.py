@@ -36,6 +36,7 @@ _READ_BY_NODE_CONFIG = {
     "odradek.grpc.listener",
     "odradek.grpc.advertised.listener",
     "odradek.http.listener",
+    "odradek.processes.port.step",
 }
 #: Settings that are a property of NodeConfig.
 _PROPERTIES = {

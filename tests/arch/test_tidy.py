@@ -246,7 +246,7 @@ def test_nothing_swallows_everything() -> None:
 #: Modules that open a file for reading themselves, with what they read.
 OPEN_FILES = {
     "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
-    "node/odradek/node/runtime/machine_memory.py": "files of the kernel",
+    "node/odradek/node/runtime/machine_limits.py": "files of the kernel",
     "node/odradek/node/security/tls/stores.py": "stores, which may be binary; PEM goes to text_files.decode",
 }
 

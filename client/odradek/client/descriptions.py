@@ -163,6 +163,8 @@ class ClusterNode(NamedTuple):
     leader_count: int
     replica_count: int
     listeners: tuple[Listener, ...] = ()
+    #: The other nodes that are processes of the same `odradek start --processes`.
+    same_host_ids: tuple[int, ...] = ()
 
 
 class Cluster(NamedTuple):

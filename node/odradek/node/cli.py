@@ -16,7 +16,9 @@ from odradek.client.cli.main import CommandParser, mount
 
 if TYPE_CHECKING:
     from odradek.node.config import LoadedConfig, NodeConfig
+    from odradek.node.runtime.reports import Listening
     from odradek.node.runtime.signals import StopSignals
+    from odradek.node.runtime.supervisor import Parent
 
 _EVERYWHERE: Final = ("", "0.0.0.0", "[::]", "::")
 EXIT_CLEAN: Final = 0
@@ -26,6 +28,7 @@ EXIT_USAGE: Final = 2
 _START_EXAMPLES: Final = """\
 examples:
   odradek start                                 one node on 127.0.0.1:9092, data in ./data
+  odradek start --processes auto                a broker for each core
   odradek start --config server.properties      a configuration of Apache Kafka 4 (KRaft)
   odradek start --listen 0.0.0.0:9092 --data /var/lib/odradek --set num.partitions=3
 
@@ -54,11 +57,12 @@ class RunnableServer(Protocol):
         """Wait until the node fails fatally, and return the error."""
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command; the return value is the exit code."""
+def main(arguments: Sequence[str] | None = None, parent: Parent | None = None) -> int:
+    """Run the command; the return value is the exit code. A node reports its start to `parent`, if it has one."""
     # By default gRPC prints a line for every connection that ends. It reads this variable at import.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     options = _parser().parse_args(arguments)
+    options.parent = parent
     if not __debug__:
         sys.stderr.write("odradek does not run under python -O, which removes its assertions\n")
         return EXIT_USAGE
@@ -89,6 +93,11 @@ def _parser() -> CommandParser:
     )
     start.add_argument(
         "--grpc", metavar="HOST:PORT", help="address for gRPC, in place of odradek.grpc.listener"
+    )
+    start.add_argument(
+        "--processes",
+        metavar="N|auto",
+        help="run N brokers on this host, or one for each core, in place of odradek.processes; default: 1",
     )
     start.add_argument(
         "--force-voters",
@@ -143,7 +152,8 @@ def _start(options: argparse.Namespace) -> int:
     from odradek.node.runtime.output import STDERR, NonBlockingOutput, open_missing_streams
 
     open_missing_streams()
-    configure_logging(options.log_level, NonBlockingOutput(STDERR))
+    parent: Parent | None = options.parent
+    configure_logging(options.log_level, NonBlockingOutput(STDERR), parent.name if parent else "")
     try:
         loaded = load_config(
             file=options.config,
@@ -152,27 +162,92 @@ def _start(options: argparse.Namespace) -> int:
             data=options.data,
             listen=options.listen,
             grpc=options.grpc,
+            processes=options.processes,
         )
     except ConfigError as error:
-        sys.stderr.write(f"odradek: {error}\n")
-        return EXIT_USAGE
+        return _refuse(str(error), parent)
     _log_notes(loaded)
     open_node = partial(
         _open_broker, force_voters=options.force_voters, lost_directories=options.lost_directory
     )
-    return run_node(loaded.config, open_node, loaded.explain)
+    if loaded.config.value("odradek.processes") != "1":
+        from odradek.node.config.processes import process_configs, process_count
+        from odradek.node.runtime.machine_limits import allowed_bytes, allowed_cpus
+
+        try:
+            if (count := process_count(loaded.config, allowed_cpus(), allowed_bytes())) > 1:
+                return _run_processes(process_configs(loaded.config, count), options)
+        except ConfigError as error:
+            return _refuse(loaded.explain(str(error)), parent)
+    return run_node(loaded.config, open_node, loaded.explain, parent)
 
 
-def _open_broker(
-    config: NodeConfig, *, force_voters: bool, lost_directories: Sequence[str]
-) -> RunnableServer:
+def _open_broker(config: NodeConfig, **options: Any) -> RunnableServer:
     from odradek.node.server.server import Server
 
-    return Server(config, force_voters=force_voters, lost_directories=lost_directories)
+    return Server(config, **options)
+
+
+def _run_processes(configs: Sequence[NodeConfig], options: argparse.Namespace) -> int:
+    """Run a node for each configuration in a child process, and return the exit code. Raises ConfigError."""
+    from odradek.node.runtime.log import configure_logging
+    from odradek.node.runtime.output import STDERR, NonBlockingOutput
+    from odradek.node.runtime.reports import Registered
+    from odradek.node.server.processes import HostProcesses
+    from odradek.node.server.server import Server  # before the fork, so that all processes share it
+
+    def run(config: NodeConfig, is_restart: bool, parent: Parent) -> int:
+        configure_logging(options.log_level, NonBlockingOutput(STDERR), parent.name)
+        # What the operator has confirmed holds for this start, not for whatever is lost later.
+        open_node = partial(
+            Server,
+            force_voters=options.force_voters and config is configs[0] and not is_restart,
+            lost_directories=() if is_restart else options.lost_directory,
+            on_registered=partial(parent.send, Registered()),
+        )
+        return run_node(config, open_node, parent=parent)
+
+    def announce(serving: Sequence[Listening]) -> None:
+        ports = [one.addresses[0].rpartition(":")[2] for one in serving]
+        _announce(configs[0], *serving[0], options.parent, ports)
+
+    return EXIT_CLEAN if HostProcesses(configs, run, announce).run() else EXIT_FAILED
+
+
+def _announce(
+    config: NodeConfig,
+    addresses: Sequence[str],
+    grpc: str | None,
+    parent: Parent | None,
+    ports: Sequence[str] = (),
+) -> None:
+    """Tell the supervisor, or else the user, that clients can connect."""
+    from odradek.node.runtime.output import STDOUT, NonBlockingOutput
+
+    if parent is None:
+        NonBlockingOutput(STDOUT).write(announcement(config, addresses, grpc, ports))
+    else:
+        from odradek.node.runtime.reports import Listening
+
+        parent.send(Listening(addresses, grpc))
+
+
+def _refuse(reason: str, parent: Parent | None) -> int:
+    """Tell the supervisor, or else the user, why the node does not start. Returns the exit code."""
+    if parent is None:
+        sys.stderr.write(f"odradek: {reason}\n")
+    else:
+        from odradek.node.runtime.reports import Refused
+
+        parent.send(Refused(reason))
+    return EXIT_USAGE
 
 
 def run_node(
-    config: NodeConfig, open_node: Callable[[NodeConfig], RunnableServer], explain: Callable[[str], str] = str
+    config: NodeConfig,
+    open_node: Callable[[NodeConfig], RunnableServer],
+    explain: Callable[[str], str] = str,
+    parent: Parent | None = None,
 ) -> int:
     """Run a node on a new event loop until a signal or a failure, and return the exit code.
 
@@ -183,7 +258,7 @@ def run_node(
 
     raise_limit()
     with asyncio.Runner(loop_factory=_loop_factory()) as runner:
-        return runner.run(_live(config, open_node, explain))
+        return runner.run(_live(config, open_node, explain, parent))
 
 
 def _loop_factory() -> Callable[[], Any] | None:
@@ -197,7 +272,10 @@ def _loop_factory() -> Callable[[], Any] | None:
 
 
 async def _live(
-    config: NodeConfig, open_node: Callable[[NodeConfig], RunnableServer], explain: Callable[[str], str]
+    config: NodeConfig,
+    open_node: Callable[[NodeConfig], RunnableServer],
+    explain: Callable[[str], str],
+    parent: Parent | None,
 ) -> int:
     """Start a node, print its addresses, wait for a signal or a failure, and stop it. Returns the exit code."""
     import asyncio
@@ -206,13 +284,12 @@ async def _live(
     from odradek.node.config import ConfigError
     from odradek.node.runtime.garbage import GarbageCollector
     from odradek.node.runtime.long_turns import LongTurns
-    from odradek.node.runtime.output import STDOUT, NonBlockingOutput
     from odradek.node.runtime.signals import StopSignals
     from odradek.storage.disk.port import DiskError
 
     log = logging.getLogger("odradek.node")
     loop = asyncio.get_running_loop()
-    with StopSignals(loop) as signals, GarbageCollector(loop) as collector:
+    with StopSignals(loop, is_supervised=parent is not None) as signals, GarbageCollector(loop) as collector:
         waiting = [asyncio.ensure_future(_asked(signals))]
         try:
             node = open_node(config)
@@ -223,7 +300,7 @@ async def _live(
             if started.done():
                 started.result()
                 collector.on_started()
-                NonBlockingOutput(STDOUT).write(announcement(config, node.addresses, node.grpc_address))
+                _announce(config, node.addresses, node.grpc_address, parent)
             with LongTurns(loop):
                 done, _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             code, text = next(iter(done)).result()
@@ -234,8 +311,7 @@ async def _live(
                 started.cancel()
                 await asyncio.wait([started])
         except ConfigError as error:
-            sys.stderr.write(f"odradek: {explain(str(error))}\n")
-            return EXIT_USAGE
+            return _refuse(explain(str(error)), parent)
         except DiskError as error:
             log.error("the node failed: %s", error)
             return EXIT_FAILED
@@ -251,7 +327,8 @@ async def _live(
 
 async def _asked(signals: StopSignals) -> tuple[int, str]:
     number = await signals.wait()
-    return EXIT_CLEAN, f"{number.name} received; a second signal ends the process at once"
+    hint = "; a second signal ends the process at once" if signals.killing else ""
+    return EXIT_CLEAN, f"{number.name} received{hint}"
 
 
 async def _failure(node: RunnableServer) -> tuple[int, str]:
@@ -269,8 +346,11 @@ def _program() -> str:
     return min(os.path.relpath(path), path, key=len)
 
 
-def announcement(config: NodeConfig, addresses: Sequence[str], grpc: str | None = None) -> str:
-    """Build the text that is printed when clients can connect: the addresses, and commands to try."""
+def announcement(
+    config: NodeConfig, addresses: Sequence[str], grpc: str | None = None, ports: Sequence[str] = ()
+) -> str:
+    """Build the text that is printed when clients can connect: the addresses, and commands to try. With several
+    processes, `ports` has the first port of each."""
     from odradek.common.native import WHY_NOT_COMPILED
 
     core = f"pure Python, slower: {WHY_NOT_COMPILED}" if WHY_NOT_COMPILED else "compiled core"
@@ -278,10 +358,12 @@ def announcement(config: NodeConfig, addresses: Sequence[str], grpc: str | None 
     host, _, port = where.rpartition(":")
     # A client cannot connect to a wildcard address.
     server = f"localhost:{port}" if host in _EVERYWHERE else where
+    listed = ", ".join(ports if len(ports) < 5 else [*ports[:2], "...", ports[-1]])
     first = (
         f"odradek {version()} ({core}): node {config.node_id} is listening on {', '.join(addresses)}"
         f"{f', for gRPC on {grpc}' if grpc else ''},"
-        f" data in {', '.join(os.path.abspath(directory) for directory in config.log_dirs)}\n"
+        f" data in {', '.join(os.path.abspath(directory) for directory in config.log_dirs)}"
+        f"{f', with {len(ports)} processes on the ports {listed}' if ports else ''}\n"
     )
     if not config.is_broker:
         return first

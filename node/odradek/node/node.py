@@ -223,6 +223,7 @@ class Node:
                 on_leader_unreachable=self.on_broker_lost,
                 directory_ids=lambda: self.directory_ids,
                 report_directory=self._directory_reports.report,
+                host_of=lambda broker_id: self.image.host_of(broker_id),
             ),
         )
         for log_dir in self.log_dirs.dirs:
@@ -300,6 +301,11 @@ class Node:
 
     def broker(self, broker_id: int) -> BrokerImage | None:
         return self.image.brokers.get(broker_id)
+
+    def absent_processes(self) -> list[int]:
+        """On the first process of a host, the node ids of the others that are not registered, fenced or stopping."""
+        others = self.config.process_ids[1:] if self.config.host_id == self.node_id else ()
+        return [one for one in others if (broker := self.broker(one)) is None or not broker.is_active]
 
     def broker_epoch(self) -> int:
         if self.lifecycle is not None:

@@ -49,20 +49,22 @@ class GetClusterResponse(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., controller_id: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping]]] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., leaderless_partition_count: _Optional[int] = ..., under_replicated_partition_count: _Optional[int] = ..., under_min_in_sync_partition_count: _Optional[int] = ..., answered_by: _Optional[int] = ..., version: _Optional[str] = ..., time_ms: _Optional[int] = ...) -> None: ...
 
 class ClusterNode(_message.Message):
-    __slots__ = ("node_id", "alive", "rack", "listeners", "leader_count", "replica_count")
+    __slots__ = ("node_id", "alive", "rack", "listeners", "leader_count", "replica_count", "same_host_ids")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ALIVE_FIELD_NUMBER: _ClassVar[int]
     RACK_FIELD_NUMBER: _ClassVar[int]
     LISTENERS_FIELD_NUMBER: _ClassVar[int]
     LEADER_COUNT_FIELD_NUMBER: _ClassVar[int]
     REPLICA_COUNT_FIELD_NUMBER: _ClassVar[int]
+    SAME_HOST_IDS_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     alive: bool
     rack: str
     listeners: _containers.RepeatedCompositeFieldContainer[Listener]
     leader_count: int
     replica_count: int
-    def __init__(self, node_id: _Optional[int] = ..., alive: _Optional[bool] = ..., rack: _Optional[str] = ..., listeners: _Optional[_Iterable[_Union[Listener, _Mapping]]] = ..., leader_count: _Optional[int] = ..., replica_count: _Optional[int] = ...) -> None: ...
+    same_host_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, node_id: _Optional[int] = ..., alive: _Optional[bool] = ..., rack: _Optional[str] = ..., listeners: _Optional[_Iterable[_Union[Listener, _Mapping]]] = ..., leader_count: _Optional[int] = ..., replica_count: _Optional[int] = ..., same_host_ids: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Listener(_message.Message):
     __slots__ = ("name", "host", "port")

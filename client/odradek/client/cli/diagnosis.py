@@ -60,6 +60,7 @@ class NodeFact:
 
     node_id: int
     alive: bool
+    same_host_ids: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -353,8 +354,8 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _replication(facts: Facts) -> Iterator[DoctorFinding]:
-    """Find topics with too few replicas to survive the loss of a node. A single broker is not checked."""
-    if len(facts.nodes) < 2:
+    """Find topics with too few replicas to survive the loss of a node. A single host is not checked."""
+    if len({min((node.node_id, *node.same_host_ids)) for node in facts.nodes}) < 2:
         return
     single = sorted({one.topic for one in facts.partitions if len(one.replicas) == 1})
     tight = sorted({one.topic for one in facts.partitions if 1 < len(one.replicas) <= (one.min_in_sync or 1)})

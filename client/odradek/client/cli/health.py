@@ -48,7 +48,12 @@ async def health(options: argparse.Namespace) -> int:
     lagging, leaderless = lagging_voters(groups, down), [one.name for one in groups if not one.current]
     counts = cluster_counts(cluster)
     troubles = [down, lagging, leaderless, *(counts[name] for name in counts if name.endswith("_partitions"))]
-    impacts = {node: impact_of(node, down, groups, partitions or ()) for node in nodes}
+    same_host = {node.node_id: node.same_host_ids for node in cluster.nodes}
+
+    def impact(node: int) -> StopImpact:
+        return impact_of(node, down, groups, partitions or (), same_host.get(node, ()))
+
+    impacts = {node: impact(node) for node in nodes}
     may_stop = [node for node in nodes if node not in down and not any(impacts[node])]
     data: dict[str, Any] = {
         "healthy": cluster.controller_id >= 0 and not any(troubles),
@@ -68,7 +73,7 @@ async def health(options: argparse.Namespace) -> int:
         raise exits.CommandError(
             f"there is no node {options.without}: the nodes are {known}", exits.NOT_FOUND
         )
-    return _show_impact(options, data, impact_of(options.without, down, groups, partitions or ()))
+    return _show_impact(options, data, impact(options.without))
 
 
 def _show_impact(options: argparse.Namespace, data: dict[str, Any], impact: StopImpact) -> int:

@@ -27,16 +27,22 @@ class StopImpact(NamedTuple):
 
 
 def impact_of(
-    node: int, down: Collection[int], groups: Iterable[RaftGroupFact], partitions: Iterable[PartitionFact]
+    node: int,
+    down: Collection[int],
+    groups: Iterable[RaftGroupFact],
+    partitions: Iterable[PartitionFact],
+    same_host: Collection[int] = (),
 ) -> StopImpact:
     """Find the Raft groups that lose their majority if `node` stops, and its partitions that go offline or below
-    min.insync.replicas. Replicas and voters that are still catching up do not count as available."""
-    gone = {node, *down}
+    min.insync.replicas. Replicas and voters that are still catching up do not count as available. The other processes
+    of its host, `same_host`, stop with it."""
+    stopped = {node, *same_host}
+    gone = {*stopped, *down}
     impact = StopImpact(
         [one.name for one in groups if 2 * len(set(one.current) - gone) <= len(one.voters)], [], []
     )
     for one in partitions:
-        if node in one.replicas:
+        if not stopped.isdisjoint(one.replicas):
             left = len(set(one.in_sync_replicas) - gone)
             if not left or one.leader_id < 0:
                 impact.offline_partitions.append(one.name)

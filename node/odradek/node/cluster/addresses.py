@@ -2,6 +2,7 @@
 
 Another broker has the address that it registered for the client's listener. This node has that of its
 `advertised.listeners`, or else the one that the client dialled, which works with port forwards and wildcard listeners.
+The other processes of this node's host get the same host name, each with its own port.
 """
 
 from __future__ import annotations
@@ -65,10 +66,12 @@ class BrokerAddresses:
         return BrokerAddress(broker_id, address[0], address[1], broker.rack, broker.fenced)
 
     def _address(self, context: RequestContext, broker: BrokerImage) -> tuple[str, int] | None:
-        if broker.broker_id != self._node_id:
-            endpoint = broker.endpoints.get(context.listener)
-            return None if endpoint is None else (endpoint.host, endpoint.port)
         advertised = self._advertised.get(context.listener)
-        if advertised is None:
-            return context.local_host, context.local_port
-        return advertised.host or context.local_host, advertised.port or context.local_port
+        host = (advertised and advertised.host) or context.local_host
+        if broker.broker_id == self._node_id:
+            return host, (advertised and advertised.port) or context.local_port
+        if (endpoint := broker.endpoints.get(context.listener)) is None:
+            return None
+        return host if broker.host_id == self._image().host_of(
+            self._node_id
+        ) else endpoint.host, endpoint.port

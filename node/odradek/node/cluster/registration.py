@@ -32,4 +32,5 @@ def registration_request(
         previous_broker_epoch=broker.epoch,
         shortened_topics=list(shortened_topics),
         coordinator_settings=list(broker.coordinator_settings),
+        first_process_id=broker.first_process_id,
     )

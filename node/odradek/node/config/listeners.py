@@ -17,6 +17,10 @@ SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 GRPC_LISTENER: Final = "GRPC"
 HTTP_LISTENER: Final = "HTTP"
 NON_KAFKA_LISTENERS: Final = (GRPC_LISTENER, HTTP_LISTENER)
+PRIVATE_BROKER_LISTENER: Final = "ODRADEK_BROKERS"
+PRIVATE_CONTROLLER_LISTENER: Final = "ODRADEK_CONTROLLER"
+PRIVATE_LISTENERS: Final = (PRIVATE_BROKER_LISTENER, PRIVATE_CONTROLLER_LISTENER)
+"""The listeners between the processes of a node without `process.roles` (`config/processes`). No client uses them."""
 
 # These patterns are not precompiled, because a standalone node does not need all of them.
 _IPV6: Final = r"\[[0-9a-fA-F:.]*(?:%[\w.-]+)?\]"

@@ -50,12 +50,13 @@ def load_config(
     data: str | None = None,
     listen: str | None = None,
     grpc: str | None = None,
+    processes: str | None = None,
 ) -> LoadedConfig:
     """Builds the `NodeConfig` of a node that starts. Raises `ConfigError` with a sentence for the operator.
 
     `file` is the path of a server.properties, and `assignments` are name=value, of which the last for a name wins.
-    `data` replaces log.dirs, `listen` (host:port) the client listeners, and `grpc` odradek.grpc.listener. A node
-    without process.roles serves gRPC by default, on the host of its first client listener."""
+    `data` replaces log.dirs, `listen` (host:port) the client listeners, `grpc` odradek.grpc.listener, and `processes`
+    odradek.processes. A node without process.roles serves gRPC by default, on the host of its first client listener."""
     notes: list[StartupNote] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
@@ -76,9 +77,8 @@ def load_config(
         if listen is not None:
             _refuse_both("--listen", "listeners", assigned)
             given["listeners"] = GivenSetting(_listeners(listen, given), "--listen")
-        if grpc is not None:
-            _refuse_both("--grpc", _GRPC_SETTING, assigned)
-            given[_GRPC_SETTING] = GivenSetting(grpc, "--grpc")
+        given |= _of_option("--grpc", _GRPC_SETTING, grpc, assigned)
+        given |= _of_option("--processes", "odradek.processes", processes, assigned)
         for name, one in given.items():
             _check_text(name, one)
         settings = {name: one.text for name, one in given.items()}
@@ -195,6 +195,15 @@ def _default_grpc_address(clients: Sequence[ListenerConfig]) -> str:
         return ""
     # If the client listener takes any free port, so does gRPC, so that nodes in tests do not collide.
     return format_address(clients[0].host or "0.0.0.0", GRPC_PORT if clients[0].port else 0)
+
+
+def _of_option(
+    option: str, name: str, text: str | None, assigned: Mapping[str, str]
+) -> dict[str, GivenSetting]:
+    if text is None:
+        return {}
+    _refuse_both(option, name, assigned)
+    return {name: GivenSetting(text, option)}
 
 
 def _refuse_both(option: str, name: str, given: Mapping[str, str]) -> None:

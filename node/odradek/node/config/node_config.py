@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from enum import IntEnum
 from functools import cached_property
 from types import MappingProxyType
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
 from odradek.node.config.definitions import (
     LISTENER_PREFIX,
@@ -21,6 +21,7 @@ from odradek.node.config.definitions import (
 )
 from odradek.node.config.jvm import TRUST_STORE
 from odradek.node.config.listeners import (
+    PRIVATE_LISTENERS,
     ListenerConfig,
     Voter,
     parse_address,
@@ -39,6 +40,9 @@ from odradek.storage.log_config import (
     parse_topic_configs,
     topic_definitions,
 )
+
+if TYPE_CHECKING:
+    from socket import socket
 
 T = TypeVar("T")
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
@@ -91,6 +95,14 @@ class SetValue(NamedTuple):
 
     def __repr__(self) -> str:
         return f"SetValue({self.name}, {self.source.name})"  # the text may be a password
+
+
+class ProcessOfHost(NamedTuple):
+    """What a process of `--processes` gets from its supervisor: the node ids of all processes of the host, and the
+    bound sockets of its private listeners, by listener name."""
+
+    ids: tuple[int, ...]
+    sockets: Mapping[str, socket]
 
 
 class _Setting(Generic[T]):
@@ -185,12 +197,13 @@ class NodeConfig:
         per_broker: Mapping[str, str] = _NOTHING,
         jvm: Mapping[str, str] = _NOTHING,
         alternative_passwords: Mapping[str, str] = _NOTHING,
+        process: ProcessOfHost | None = None,
     ) -> None:
         """Parses and validates the settings, and ignores unknown ones. Raises `ConfigError`.
 
         The dynamic `per_broker` overrides `cluster_wide`, which overrides `static`. `jvm` has Java system properties.
         `alternative_passwords` maps a key store password with backslashes to its literal or unescaped variant."""
-        self.jvm, self.alternative_passwords = jvm, alternative_passwords
+        self.jvm, self.alternative_passwords, self.process = jvm, alternative_passwords, process
         self._layers = (
             (ConfigSource.DYNAMIC_BROKER_CONFIG, per_broker),
             (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, cluster_wide),
@@ -228,6 +241,9 @@ class NodeConfig:
                 "node.id is missing: with process.roles, every node needs a number of its own, such as node.id=1"
             )
         self.node_id = node_id
+        self.process_ids = (node_id,) if self.process is None else self.process.ids
+        """The node ids of the processes that run together on this host."""
+        self.host_id = self.process_ids[0]
         self.cluster_id: str | None = self._text("odradek.cluster.id")
         self.rack: str | None = self._text("broker.rack")
         self.replica_selector_class: str | None = self._text("replica.selector.class")
@@ -375,6 +391,17 @@ class NodeConfig:
             per_broker=per_broker,
             jvm=self.jvm,
             alternative_passwords=self.alternative_passwords,
+            process=self.process,
+        )
+
+    def static_settings(self) -> dict[str, str]:
+        """Returns the static settings, with the defaults of a standalone node."""
+        return {**self._layers[2][1], **self._standalone_defaults}
+
+    def for_process(self, static: Mapping[str, str], process: ProcessOfHost) -> NodeConfig:
+        """Returns the configuration of one of this node's processes, with its settings. Raises `ConfigError`."""
+        return NodeConfig(
+            static, jvm=self.jvm, alternative_passwords=self.alternative_passwords, process=process
         )
 
     def _directories(self, name: str) -> tuple[str, ...]:
@@ -402,7 +429,8 @@ class ListenerSecurity:
         self.names = [name]
         """The listener's name, followed by that of the listener whose settings it inherits, if any."""
         if name not in config.security_map:
-            others = (config.security_of(one.name) for one in config.client_listeners or config.listeners)
+            names = (one.name for one in config.client_listeners or config.listeners)
+            others = (config.security_of(name) for name in names if name not in PRIVATE_LISTENERS)
             self.names.append(max(others, key=ListenerSecurity._rank).name)
         self.protocol = config.security_map[self.names[-1]]
         self.uses_tls = self.protocol in ("SSL", "SASL_SSL")

@@ -151,7 +151,8 @@ def register_broker(
     """Register a broker. A new broker epoch is not in the response: it will be the index of the log entry.
 
     A repeated registration of the same incarnation keeps its epoch and state. With `is_alone`, the broker is the only
-    node of its cluster: it is unfenced at once, and its partitions stay as they are."""
+    node of its cluster: it is unfenced at once, and its partitions stay as they are, unless it gave up their leadership
+    while the cluster had other nodes."""
     refused = registration_error(image, registration)
     if refused is not None:
         return ControllerResult([], refused)
@@ -175,6 +176,8 @@ def register_broker(
             records += yield from _leave_isrs(image, fresh, rules_of, heard, registration.shortened)
         if registration.shortened:
             records += yield from _leave_shortened(image, fresh, rules_of, registration.shortened)
+    elif known is not None and not known.is_active:
+        records += yield from _elect_where_leaderless(image, fresh, rules_of)
     return ControllerResult(records, RegistrationOutcome())
 
 

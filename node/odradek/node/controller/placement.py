@@ -3,7 +3,7 @@
 Every broker holds and leads the same number of a topic's partitions, give or take one, as far as the racks allow. Ties
 go to the broker with less load in the whole cluster, so that many small topics spread too. Replicas are in as many
 racks as possible. A broker that is fenced or shutting down is chosen only when there are too few active ones, and never
-as the preferred leader.
+as the preferred leader. Two replicas of a partition are never on brokers that are processes of one host.
 
 Brokers without a rack share one rack. Partitions with equal replica lists share one tuple, to save memory.
 Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
@@ -11,7 +11,7 @@ Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from random import Random
 from typing import Final
@@ -28,6 +28,7 @@ _STEPS_MIN: Final = 100
 _STEPS_MAX: Final = 500
 """Bounds on how many partitions of a new topic are placed one by one; the remaining ones repeat that pattern. The
 minimum gives varied replica lists, and the maximum ends the search where unequal racks allow no even spread."""
+_ONE_ON_EACH_HOST: Final = "the processes of one host hold at most one replica of a partition"
 
 
 class BrokerLoad:
@@ -56,10 +57,10 @@ def place_replicas(
     """Return the replicas of `count` new partitions, the preferred leader first. Raises `PlacementError`. `topic` is
     the load of the existing partitions of a growing topic, `cluster` that of all topics."""
     known = list(brokers)
-    if replication_factor > len(known):
-        raise PlacementError(
-            f"replication factor {replication_factor} is larger than the number of brokers, {len(known)}"
-        )
+    hosts = len({broker.host_id for broker in known})
+    if replication_factor > hosts:
+        limit = f"brokers, {hosts}" if hosts == len(known) else f"hosts, {hosts}: {_ONE_ON_EACH_HOST}"
+        raise PlacementError(f"replication factor {replication_factor} is larger than the number of {limit}")
     if not any(broker.is_active for broker in known):
         raise PlacementError("no broker is available to lead new partitions: all are fenced")
     if len(known) == 1:
@@ -73,6 +74,15 @@ def place_replicas(
         if is_long and (dealer.is_even or len(placements) >= _STEPS_MAX):
             break  # a large new topic repeats the balanced pattern
     return (placements * (count // len(placements) + 1))[:count]
+
+
+def shared_host(brokers: Mapping[int, BrokerImage], replicas: Iterable[int]) -> str | None:
+    """Say which two of these registered brokers are processes of one host, or return None if no two are."""
+    seen: dict[int, int] = {}
+    for replica in replicas:
+        if (other := seen.setdefault(brokers[replica].host_id, replica)) != replica:
+            return f"names brokers {other} and {replica}: {_ONE_ON_EACH_HOST}"
+    return None
 
 
 class _ReplicaPlacer:
@@ -90,7 +100,10 @@ class _ReplicaPlacer:
         self._sizes = {rack: racks.count(rack) for rack in racks}
         self._of_racks: dict[str | None, int] = defaultdict(int)
         self._cluster_of_racks: dict[str | None, int] = defaultdict(int)
+        self._processes = Counter(broker.host_id for broker in brokers)
+        self._of_hosts: dict[int, int] = defaultdict(int)
         for broker in brokers:
+            self._of_hosts[broker.host_id] += topic.replicas[broker.broker_id]
             self._of_racks[broker.rack] += topic.replicas[broker.broker_id]
             self._cluster_of_racks[broker.rack] += cluster.replicas[broker.broker_id]
         self._made: dict[tuple[int, ...], tuple[int, ...]] = {}
@@ -108,9 +121,10 @@ class _ReplicaPlacer:
         rest = self._random.sample(self._brokers, len(self._brokers))  # ties are broken at random
         while len(chosen) < replication_factor:
             broker = min(rest, key=lambda one: self._order(one, chosen))
-            rest.remove(broker)
+            rest = [one for one in rest if one.host_id != broker.host_id]
             chosen.append(broker)
             self._of_racks[broker.rack] += 1
+            self._of_hosts[broker.host_id] += 1
         leader = min(
             (one for one in chosen if one.is_active),
             key=lambda one: (
@@ -128,7 +142,7 @@ class _ReplicaPlacer:
         return self._made.setdefault(ids, ids)
 
     def _order(self, broker: BrokerImage, chosen: list[BrokerImage]) -> tuple[float, ...]:
-        """Return the sort key that prefers active brokers, then unused racks, then less loaded racks and brokers."""
+        """Return the sort key: active brokers first, then unused racks, then less loaded racks, hosts and brokers."""
         rack, number = broker.rack, broker.broker_id
         size = self._sizes.get(rack, 1)
         led, led_in_cluster = self._led(broker)
@@ -139,6 +153,7 @@ class _ReplicaPlacer:
             sum(one.rack == rack for one in chosen),
             self._of_racks[rack] / size,
             self._cluster_of_racks[rack] / size,
+            self._of_hosts[broker.host_id] / self._processes[broker.host_id],
             self._topic.replicas[number],
             self._cluster.replicas[number],
             sign * led,

@@ -28,6 +28,7 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
+from odradek.node.controller.placement import shared_host
 from odradek.node.controller.refusal import RefusedError
 from odradek.node.metadata.image import MetadataImage, PartitionImage
 from odradek.node.metadata.partition_changes import Ids, PartitionChanges
@@ -143,6 +144,8 @@ def _check_wanted(
         wrong = f"the list of replicas has a broker twice: {list(wanted)}"
     elif unknown:
         wrong = f"the list of replicas names broker {unknown[0]}, which is not registered"
+    elif shared := shared_host(image.brokers, wanted):
+        wrong = f"the list of replicas {shared}"
     if wrong is not None:
         raise RefusedError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, wrong)
     factor = len(_original(partition))

@@ -15,7 +15,7 @@ from random import Random
 from typing import Final
 
 from odradek.common.slices import Steps, collect
-from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas
+from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas, shared_host
 from odradek.node.controller.refusal import RefusedError
 from odradek.node.metadata.image import (
     MetadataImage,
@@ -343,6 +343,8 @@ def _check_replicas(image: MetadataImage, index: int, replicas: Sequence[int], e
         wrong = f"has {len(replicas)} replicas where the others have {expected}"
     elif not any(image.brokers[broker].is_active for broker in replicas):
         wrong = f"has only fenced brokers: {list(replicas)}"
+    else:
+        wrong = shared_host(image.brokers, replicas)
     if wrong is not None:
         raise RefusedError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"the assignment of partition {index} {wrong}"

@@ -146,6 +146,7 @@ def claim_directories(
     cluster_id: str | None = None,
     unused: Sequence[str] = (),
     is_alone: bool = True,
+    is_nested: bool = False,
     random_bytes: Callable[[int], bytes] = os.urandom,
 ) -> NodeIdentity:
     """Check and format the data directories (`identify`) while holding their locks, and return the node's identity.
@@ -173,6 +174,7 @@ def claim_directories(
             cluster_id=cluster_id,
             unused=unused,
             is_alone=is_alone,
+            is_nested=is_nested,
             new_uuid=lambda: random_uuid(random_bytes),
         )
     finally:
@@ -210,13 +212,15 @@ def identify(
     cluster_id: str | None = None,
     unused: Sequence[str] = (),
     is_alone: bool = True,
+    is_nested: bool = False,
     new_uuid: Callable[[], bytes] = random_uuid,
 ) -> NodeIdentity:
     """Check that the directories belong to this node, find its metadata, and give ids to directories without one.
 
     A new node puts its metadata in `metadata_dir`, or else the first directory. `cluster_id` is the configured id, if
     any. `unused` are the directories of `log.dir` that `log.dirs` overrides. `is_alone` means that no other controller
-    could restore lost metadata. The caller holds the directories' locks. Raises `ConfigError`."""
+    could restore lost metadata. `is_nested` means that the directories lie in those of the host's first process. The
+    caller holds the directories' locks. Raises `ConfigError`."""
     found: dict[str, _Content] = {}
     failed: dict[str, str] = {}
     planned = metadata_dir or directories[0]
@@ -246,7 +250,7 @@ def identify(
                     " the directory in log.dirs, or remove log.dir"
                 )
         for directory in found:
-            if directory not in metas:
+            if directory not in metas and not is_nested:
                 _refuse_wrong_place(disk, directory, found)
         log.info("this is a new node: %s had no data", ", ".join(map(os.path.abspath, found)))
     elif holder not in (None, planned):

@@ -73,6 +73,13 @@ class BrokerImage:
     unwritable: tuple[bytes, ...] = ()
     coordinator_settings: tuple[str, ...] = ()
     """The group and transaction settings of a broker-only node, as name=value (`coordinator/config`)."""
+    first_process_id: int = -1
+    """For a further process of `--processes`, the node id of the first one on its host; otherwise -1."""
+
+    @property
+    def host_id(self) -> int:
+        """The same number for all brokers that run as processes of one host: the node id of the first."""
+        return self.broker_id if self.first_process_id < 0 else self.first_process_id
 
     @property
     def is_active(self) -> bool:
@@ -179,6 +186,11 @@ class MetadataImage:
     def config(self, resource_type: int, name: str) -> Configs:
         """The dynamic configuration of one resource; empty where there is none."""
         return self.configs.get((resource_type, name), NO_CONFIGS)
+
+    def host_of(self, broker_id: int) -> int:
+        """The `host_id` of a broker. One that is not registered counts as a host of its own."""
+        broker = self.brokers.get(broker_id)
+        return broker_id if broker is None else broker.host_id
 
     @property
     def live_brokers(self) -> list[BrokerImage]:

@@ -89,6 +89,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
     lease_ms: int = int32("0+", tag=0)
     unwritable: list[bytes] = array(uuid, "0+", tag=1)
     coordinator_settings: list[str] = array(string, "0+", tag=2)
+    first_process_id: int = int32("0+", default=-1, tag=3)
 
     @classmethod
     def of(cls, broker: BrokerImage) -> Self:
@@ -112,6 +113,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             lease_ms=broker.lease_ms,
             unwritable=list(broker.unwritable),
             coordinator_settings=list(broker.coordinator_settings),
+            first_process_id=broker.first_process_id,
         )
 
     def image(self, index: int) -> BrokerImage:
@@ -131,6 +133,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             lease_ms=self.lease_ms,
             unwritable=tuple(self.unwritable),
             coordinator_settings=tuple(self.coordinator_settings),
+            first_process_id=self.first_process_id,
         )
 
 

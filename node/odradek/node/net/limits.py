@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.runtime.machine_memory import allowed_bytes
+from odradek.node.runtime.machine_limits import allowed_bytes
 from odradek.node.runtime.memory_limit import MemoryLimit
 
 UNLIMITED = 2**31 - 1
@@ -35,9 +35,11 @@ class ConnectionLimits:
 
 
 def memory_limit(config: NodeConfig) -> MemoryLimit:
+    """Build this process's share of `queued.max.request.bytes`, which is for all processes of the host together."""
     configured = config.queued_max_request_bytes
     stall_ms = cast(int, config.value("odradek.connections.max.stall.ms"))
-    return MemoryLimit(configured if configured > 0 else allowed_bytes() // 4, stall_ms / 1000)
+    of_host = configured if configured > 0 else allowed_bytes() // 4
+    return MemoryLimit(of_host // len(config.process_ids), stall_ms / 1000)
 
 
 def connection_limits(config: NodeConfig, listener: str = "") -> ConnectionLimits:

@@ -138,6 +138,8 @@ class SocketListener:
         self.limits = limits
         self.open_session = open_session
         self.receive_buffer = memoryview(bytearray(_RECEIVE_BUFFER_BYTES))
+        self.inherited: socket.socket | None = None
+        """A socket that the supervisor has bound for this listener."""
         self.host = ""
         self.port = 0
         # Counters for /metrics, since the start.
@@ -161,10 +163,12 @@ class SocketListener:
     async def bind(self, host: str, port: int, backlog: int = 4096) -> None:
         """Bind the socket (an empty host means all interfaces) without accepting connections yet. Raises OSError."""
         loop = asyncio.get_running_loop()
+        where: dict[str, Any] = (
+            {"sock": self.inherited} if self.inherited else {"host": host or None, "port": port}
+        )
         self._server = await loop.create_server(
             lambda: self.wrap(KafkaConnection(self)),
-            host or None,
-            port,
+            **where,
             backlog=backlog,
             reuse_address=True,
             start_serving=False,

@@ -17,7 +17,8 @@ EVERYWHERE: Final = bootstrap.EVERYWHERE
 
 def own_host(config: NodeConfig) -> str:
     """Return the host to advertise by default: the machine's name in a cluster, or else localhost."""
-    has_peers = len(config.quorum_voters) > 1 or (config.quorum_bootstrap_servers and not config.is_alone)
+    is_only_voter = config.is_alone and config.is_controller
+    has_peers = len(config.quorum_voters) > 1 or (config.quorum_bootstrap_servers and not is_only_voter)
     return _name_of_this_machine() if has_peers else "localhost"
 
 

@@ -43,3 +43,5 @@ class ReplicationPorts:
     report_directory: Callable[..., None]
     """Tells the controller a replica's log directory: `(topic id, partition, directory id, is_damaged=False)`. With
     `is_damaged`, the controller treats the replica as lost only if another one is electable."""
+    host_of: Callable[[int], int] = int
+    """Maps a broker to its host, which it may share with other processes. By default each has its own."""

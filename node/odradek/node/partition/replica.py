@@ -20,7 +20,7 @@ partition epoch never go back. Source: Kafka's Partition; KIP-101, KIP-497, KIP-
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.isr import (
@@ -48,6 +48,7 @@ class Replica:
         "epoch_start_offset",
         "followers",
         "has_enough_replicas",
+        "host_of",
         "is_electable",
         "is_leader",
         "isr",
@@ -61,9 +62,16 @@ class Replica:
     )
 
     def __init__(
-        self, node_id: int, offsets: PartitionOffsets, high_watermark: int = 0, min_insync_replicas: int = 1
+        self,
+        node_id: int,
+        offsets: PartitionOffsets,
+        high_watermark: int = 0,
+        min_insync_replicas: int = 1,
+        host_of: Callable[[int], int] = int,
     ) -> None:
-        """Create a replica that is neither leader nor follower yet, at the checkpointed `high_watermark`."""
+        """Create a replica that is neither leader nor follower yet, at the checkpointed `high_watermark`. `host_of`
+        maps a broker to its host; by default each has its own."""
+        self.host_of = host_of
         self.node_id = node_id
         self.min_insync_replicas = min_insync_replicas
         self.is_leader = False
@@ -339,8 +347,11 @@ class Replica:
             for broker_id, follower in self.followers.items()
             if follower.is_joining or self.is_maximal_member(broker_id)
         ]
-        wanted = min(self.min_insync_replicas, len(self.followers) + 1)
-        self.has_enough_replicas = len(self.isr) >= wanted and not self._has_eligible_others
+        # Count hosts, because a replica that moves between two processes of a host is in the ISR twice for a while.
+        wanted = min(self.min_insync_replicas, len({*map(self.host_of, (self.node_id, *self.followers))}))
+        self.has_enough_replicas = (
+            len({*map(self.host_of, self.isr)}) >= wanted and not self._has_eligible_others
+        )
 
     def advance(self) -> bool:
         """On a leader, raise the high watermark to the offset that all in-sync replicas have. True if it moved."""

@@ -178,7 +178,9 @@ class Replicas:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if partition_image.replicas == (self.node_id,) and log.damaged_offset >= 0:
             log.give_up_lost_start()
-        replica = Replica(self.node_id, log.offsets, log.high_watermark, log.config.min_insync_replicas)
+        replica = Replica(
+            self.node_id, log.offsets, log.high_watermark, log.config.min_insync_replicas, self._ports.host_of
+        )
         if log.offsets.first_unstable is not None:
             log.update_first_unstable()
         partition = LocalPartition(

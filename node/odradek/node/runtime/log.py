@@ -17,22 +17,27 @@ _PREFIX: Final = "odradek."
 
 
 class LineFormatter(logging.Formatter):
-    """Formats a log record as one line: `2026-01-31T12:00:00.123Z INFO    node.server.server: text`."""
+    """Formats a log record as one line: `2026-01-31T12:00:00.123Z INFO    node.server.server: text`.
+    `process` stands in brackets before the module, where several processes write to one stream."""
+
+    def __init__(self, process: str = "") -> None:
+        super().__init__()
+        self._process = process and f"[{process}] "
 
     def format(self, record: logging.LogRecord) -> str:
         stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
         source = record.name.removeprefix(_PREFIX)
         text = record.getMessage().replace("\r", "\\r").replace("\n", "\\n")
-        line = f"{stamp}.{int(record.msecs):03d}Z {record.levelname:<7} {source}: {text}"
+        line = f"{stamp}.{int(record.msecs):03d}Z {record.levelname:<7} {self._process}{source}: {text}"
         if record.exc_info and not record.exc_text:
             record.exc_text = self.formatException(record.exc_info)
         return f"{line}\n{_indented(record.exc_text)}" if record.exc_text else line
 
 
-def configure_logging(level: str, stream: TextIO | NonBlockingOutput) -> None:
+def configure_logging(level: str, stream: TextIO | NonBlockingOutput, process: str = "") -> None:
     """Log everything of `level` (one of LEVELS) and above to `stream`, in place of the existing handlers."""
     handler = logging.StreamHandler(stream)
-    handler.setFormatter(LineFormatter())
+    handler.setFormatter(LineFormatter(process))
     root = logging.getLogger()
     for old in root.handlers[:]:
         root.removeHandler(old)

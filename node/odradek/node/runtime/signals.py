@@ -1,7 +1,8 @@
 """Handles the signals that stop a node: the first starts a clean shutdown, and the second kills the process.
 
 The first signal restores the default action, so the second works even if the event loop hangs. SIGHUP never kills,
-because a closing terminal may send it several times. If `nohup` has SIGHUP ignored, it stays ignored.
+because a closing terminal may send it several times. If `nohup` has SIGHUP ignored, it stays ignored. No signal
+kills a node that has a supervisor, because systemd sends SIGTERM to both, and the supervisor then sends its own.
 """
 
 from __future__ import annotations
@@ -16,7 +17,9 @@ STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 class StopSignals:
     """Catches SIGTERM, SIGINT and SIGHUP while it is entered, and restores the old handlers afterwards."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, *, is_supervised: bool = False) -> None:
+        self.killing = () if is_supervised else STOP_SIGNALS
+        """The signals that kill the process once it is stopping."""
         self._loop = loop
         self._received: asyncio.Future[signal.Signals] = loop.create_future()
         self._before = {number: signal.getsignal(number) for number in STOP_SIGNALS}
@@ -41,7 +44,7 @@ class StopSignals:
         return await asyncio.shield(self._received)
 
     def _on_signal(self, number: signal.Signals) -> None:
-        for each in STOP_SIGNALS:
+        for each in self.killing:
             self._loop.remove_signal_handler(each)
             signal.signal(each, signal.SIG_DFL)
         if not self._received.done():

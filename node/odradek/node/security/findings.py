@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.node.config import ListenerSecurity, NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
-from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, NON_KAFKA_LISTENERS
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, NON_KAFKA_LISTENERS, PRIVATE_LISTENERS
 from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:
@@ -40,7 +40,9 @@ def findings(
     config: NodeConfig, certificates: Mapping[str, TlsContexts], now_ms: int
 ) -> Iterator[SecurityFinding]:
     """Yields all security problems of a node. `certificates` are by listener name."""
-    addresses = {one.name: (one.host, one.port) for one in config.listeners}
+    addresses = {
+        one.name: (one.host, one.port) for one in config.listeners if one.name not in PRIVATE_LISTENERS
+    }
     own = {
         GRPC_LISTENER: config.grpc_listener if config.is_broker else None,
         HTTP_LISTENER: config.http_listener,

@@ -36,6 +36,7 @@ from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
 from odradek.storage.disk.port import Disk, make_directory
 
 FOUNDING_RETRY_S: Final = 0.02
+_PROCESSES_WAIT_S: Final = 5
 
 log = logging.getLogger(__name__)
 
@@ -88,6 +89,7 @@ async def register_broker(
     config, topics = node.config, node.image.topics_by_id
     if not config.is_controller:
         _refuse_new_controllers(node)
+        _refuse_id_of_another_host(node, identity)
         identity = _with_folder_for_notes(disk, identity)
     look_for_missing_logs(disk, identity, node.log_dirs, topics.values(), node.node_id, lost_directories)
     broker = BrokerImage(
@@ -98,6 +100,7 @@ async def register_broker(
         rack=config.rack,
         directories=tuple(identity.directory_ids.values()),
         coordinator_settings=settings_to_register(config),
+        first_process_id=-1 if config.host_id == node.node_id else config.host_id,
     )
     shortened = topics_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
 
@@ -145,9 +148,42 @@ async def give_up_broker_role(node: Node) -> None:
         log.warning(
             "this node was a broker and is unregistered: its replicas stay offline until they are reassigned"
         )
-        request = UnregisterBrokerRequest(broker_id=node.node_id)
-        await node.router.send(node.router.own, request, after(TIMEOUT_MS / 1000))
-        await node.current()
+        await _unregister(node, node.node_id)
+
+
+async def _unregister(node: Node, broker_id: int) -> None:
+    request = UnregisterBrokerRequest(broker_id=broker_id)
+    await node.router.send(node.router.own, request, after(TIMEOUT_MS / 1000))
+    await node.current()
+
+
+async def drop_former_processes(node: Node) -> None:
+    """Unregister the processes that this host had and no longer runs. Raises ConfigError if they have replicas."""
+    ids = sorted(one.broker_id for one in node.image.brokers.values() if one.first_process_id == node.node_id)
+    former = [one for one in ids if one not in node.config.process_ids]
+    used = [one for one in former if any(one in replicas for replicas, _, _ in node.image.layouts)]
+    if used:
+        raise ConfigError(
+            f"this node ran with {len(ids) + 1} processes, and those that would be left out have partitions (node"
+            f" {', '.join(map(str, used))}): start it with --processes {len(ids) + 1}. To run fewer, then move these"
+            " partitions with `odradek cluster reassign`, and restart"
+        )
+    for broker_id in former:
+        while broker_id in node.image.brokers:
+            log.info("node %d is unregistered: its process is not started, and has no partitions", broker_id)
+            await _unregister(node, broker_id)
+
+
+async def wait_for_processes(node: Node) -> None:
+    """Wait a few seconds at most until the host's other processes serve. Otherwise a client that has been waiting for
+    the port would create its topics on the first process alone."""
+    if node.absent_processes():
+        serving = asyncio.Event()
+        node.controller.subscribe(
+            lambda *_: None if serving.is_set() or node.absent_processes() else serving.set()
+        )
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(serving.wait(), _PROCESSES_WAIT_S)
 
 
 def warn_of_stranded_partitions(image: MetadataImage, former: frozenset[int]) -> None:
@@ -179,6 +215,19 @@ def _with_folder_for_notes(disk: Disk, identity: NodeIdentity) -> NodeIdentity:
     holder = next(holders, identity.metadata_dir)
     make_directory(disk, f"{holder}/{METADATA_FOLDER}")
     return identity._replace(metadata_dir=holder)
+
+
+def _refuse_id_of_another_host(node: Node, identity: NodeIdentity) -> None:
+    """Raise ConfigError if the id that this process has derived belongs to another broker, even one that is down."""
+    known, host_id = node.broker(node.node_id), node.config.host_id
+    if known is None or host_id in (node.node_id, known.host_id):
+        return
+    # The directories decide, because a controller of an earlier release does not store the host.
+    if set(known.directories).isdisjoint(identity.directory_ids.values()):
+        raise ConfigError(
+            f"another broker is registered as node {node.node_id}: run fewer processes here, or move its partitions"
+            " and remove it with `odradek cluster unregister`"
+        )
 
 
 def _refuse_new_controllers(node: Node) -> None:

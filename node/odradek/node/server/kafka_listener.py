@@ -32,6 +32,8 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Socket
         listener = SocketListener(
             name, limits, open_session, node.memory, node.quotas.admit, node.connections
         )
+    if node.config.process is not None:
+        listener.inherited = node.config.process.sockets.get(name)
     if security.uses_tls:
         node.certificates.of(name)
         listener.wrap = partial(tls.serve, node.certificates, name)

@@ -36,9 +36,11 @@ from odradek.node.server.dynamic_quorum import DynamicQuorum
 from odradek.node.server.grpc_listener import bind_grpc_listener, grpc_endpoints
 from odradek.node.server.joining import (
     advertised_endpoints,
+    drop_former_processes,
     find_cluster,
     give_up_broker_role,
     register_broker,
+    wait_for_processes,
     warn_of_stranded_partitions,
 )
 from odradek.node.server.kafka_listener import kafka_listener
@@ -78,9 +80,11 @@ class Server:
         *,
         force_voters: bool = False,
         lost_directories: Collection[str] = (),
+        on_registered: Callable[[], None] = lambda: None,
     ) -> None:
         """Construct the node, without starting it. `force_voters` makes it the only voter, after the others are lost.
-        `lost_directories`: ids of log directories whose partitions may start empty if they have no other replica."""
+        `lost_directories`: ids of log directories whose partitions may start empty if they have no other replica.
+        `on_registered` is called when the broker has registered, before it accepts connections."""
         if force_voters and not config.is_controller:
             raise ConfigError("--force-voters is for a node with the role controller")
         self._loop = asyncio.get_running_loop()
@@ -100,6 +104,7 @@ class Server:
         self._is_joined = False
         self._identity: NodeIdentity | None = None
         self._lost_directories = lost_directories
+        self._on_registered = on_registered
         self._log_dirs = LogDirs(
             self._disk,
             config.log_dirs,
@@ -177,6 +182,7 @@ class Server:
         node.authenticator.users.on_current()
         identity = self._identity = await find_cluster(node, self._disk, identity)
         await node.authenticator.users.recover(node.router, node.access.audit, node.current)
+        await drop_former_processes(node)
         if config.is_broker:
             await self._join_as_broker(identity)
         else:
@@ -197,6 +203,7 @@ class Server:
             cluster_id=config.cluster_id,
             unused=config.unused_log_dirs,
             is_alone=self._quorum is not None and (self._quorum.is_alone or self._is_forced),
+            is_nested=config.host_id != config.node_id,
             random_bytes=self._ports.random.randbytes,
         )
         self._node.directory_ids = identity.directory_ids
@@ -247,6 +254,8 @@ class Server:
         if self._grpc is not None:
             endpoints |= grpc_endpoints(self._config, self._grpc)
         await register_broker(self._node, self._disk, identity, endpoints, self._lost_directories)
+        self._on_registered()
+        await wait_for_processes(self._node)
         await self._accept()
         if (lifecycle := self._node.lifecycle) is not None:
             lifecycle.begin()
@@ -332,7 +341,7 @@ class Server:
     def addresses(self) -> list[str]:
         """The addresses of the client listeners, or of the controller listeners on a node that is only a controller."""
         controllers = [] if self._controller_listeners is None else self._controller_listeners.listeners
-        return [listener.address for listener in self._listeners or controllers]
+        return [listener.address for listener in self._listeners or controllers if listener.inherited is None]
 
     @property
     def grpc_address(self) -> str | None:

@@ -208,3 +208,9 @@ def test_a_topic_that_cannot_lose_a_node(replicas, min_in_sync, problem):
 def test_a_setting_that_the_user_may_not_see_is_told():
     found = _only(_with(partitions=(PartitionFact("orders", 0, 1, (1, 2), (1, 2), min_in_sync=None),)))
     assert (found.severity, found.subject) == ("note", "orders") and "DescribeConfigs" in found.advice
+
+
+def test_one_host_is_not_advised_to_have_more_replicas():
+    nodes = (NodeFact(1, True, (1001,)), NodeFact(1001, True, (1,)))
+    partitions = (PartitionFact("thin", 0, 1, (1,), (1,), 1),)
+    assert not diagnose(_with(nodes=nodes, partitions=partitions))

@@ -34,3 +34,8 @@ def test_the_partitions_that_need_a_node():
     assert impact_of(4, [7], [WELL], partitions) == StopImpact(
         [], ["single/0"], ["catching-up/0", "not-fenced-yet/0"]
     )
+
+
+def test_the_processes_of_a_host_stop_together():
+    partitions = [PartitionFact("single", 0, 1004, (1004,), (1004,), 1)]
+    assert impact_of(4, [], [WELL], partitions, same_host=[1004]) == StopImpact([], ["single/0"], [])

@@ -290,3 +290,12 @@ def test_the_failover_of_a_broker_is_one_small_entry():
     assert len(encode_records(world.entries[-1])) < 10_000
     assert sum(partition.leader == 1 for partition in world.image.topics_by_name["t"].partitions) == 0
     assert len({id(partition) for partition in world.image.topics_by_name["t"].partitions}) == 6
+
+
+def test_a_node_that_is_alone_again_leads_what_it_gave_up_at_its_stop():
+    world = ImageWorld((1,))
+    world.create("t", (1,))
+    world.heartbeat(1, want_shut_down=True)
+    assert world.image.partition("t", 0).leader == -1
+    world.register(broker(1, incarnation=1), is_alone=True)
+    assert world.image.partition("t", 0).leader == 1

@@ -1,4 +1,5 @@
 from collections import Counter
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -81,3 +82,41 @@ def test_a_broker_that_is_new_gets_its_share_of_new_partitions(make_broker, rand
     brokers = [make_broker(number) for number in (1, 2, 3)]
     topic = BrokerLoad({1: 6, 2: 6}, {1: 6, 2: 6})
     assert finish(place_replicas(brokers, 6, 1, random, topic)) == [(3,)] * 6
+
+
+def processes(make_broker, sizes, racks, fenced=()):
+    """Host h has `sizes[h]` brokers, with the ids h, h + 10 and so on."""
+    return [
+        replace(
+            make_broker(host + 10 * number, racks[host], fenced=host in fenced),
+            first_process_id=host if number else -1,
+        )
+        for host, size in enumerate(sizes)
+        for number in range(size)
+    ]
+
+
+@pytest.mark.parametrize("racks", [[None] * 3, "abc", "aab"])
+@pytest.mark.parametrize(("sizes", "fenced"), [((4, 4, 4), ()), ((8, 1, 2), ()), ((3, 3, 3), (1,))])
+@pytest.mark.parametrize("factor", [2, 3])
+def test_no_host_has_two_replicas(make_broker, random, racks, sizes, fenced, factor):
+    brokers = processes(make_broker, sizes, racks, fenced)
+    placements = finish(place_replicas(brokers, 24, factor, random))
+    assert {len({one % 10 for one in placement}) for placement in placements} == {factor}
+    if not fenced:
+        zones = {len({racks[one % 10] for one in placement}) for placement in placements}
+        assert zones == {min(factor, len(set(racks)))}
+
+
+@pytest.mark.parametrize("racks", [[None] * 3, "abc"])
+@pytest.mark.parametrize("factor", [1, 2, 3])
+def test_all_processes_get_a_share(make_broker, random, racks, factor):
+    brokers = processes(make_broker, (4, 4, 4), racks)
+    placements = finish(place_replicas(brokers, 24, factor, random))
+    assert spread(Counter(placement[0] for placement in placements), brokers) == 0
+    assert spread(Counter(one for placement in placements for one in placement), brokers) <= 1
+
+
+def test_processes_do_not_raise_the_largest_replication_factor(make_broker, random):
+    with pytest.raises(PlacementError, match="larger than the number of hosts, 2"):
+        finish(place_replicas(processes(make_broker, (4, 4), "ab"), 1, 3, random))

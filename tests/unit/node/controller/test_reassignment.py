@@ -1,10 +1,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import pytest
-from tests.support.in_process.image_world import ImageWorld
+from tests.support.in_process.image_world import ImageWorld, broker
 
 from odradek.common.slices import finish
 from odradek.node.controller.reassignment import OngoingReassignment, alter_reassignments, list_reassignments
@@ -127,3 +128,10 @@ def test_what_is_under_way_is_listed(world):
     of_u = OngoingReassignment("u", 1, (2, 1), (2,), (1,))
     assert finish(list_reassignments(world.image, None)) == [of_t, of_u]
     assert finish(list_reassignments(world.image, [("u", [0, 1, 9]), ("v", [0])])) == [of_u]
+
+
+def test_a_replica_moves_to_another_process_of_its_host_but_not_beside_it(world):
+    world.register(replace(broker(6), first_process_id=1))
+    error, message = move(world, 1, 2, 6)
+    assert error is ErrorCode.INVALID_REPLICA_ASSIGNMENT and "brokers 1 and 6" in message
+    assert move(world, 6, 2, 3) == (ErrorCode.NONE, None)

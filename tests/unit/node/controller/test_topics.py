@@ -1,4 +1,5 @@
 from collections import Counter
+from dataclasses import replace
 from random import Random
 
 import pytest
@@ -189,3 +190,8 @@ def test_topic_ids_are_random_uuids_that_do_not_look_like_options():
     made = {topics.new_topic_id(random) for _ in range(2000)}
     assert len(made) == 2000
     assert all(one[6] >> 4 == 4 and one[8] >> 6 == 2 and one[0] >> 2 != 62 for one in made)
+
+
+def test_a_manual_assignment_cannot_name_two_processes_of_one_host(make_image, make_broker):
+    image = make_image(make_broker(1), replace(make_broker(2), first_process_id=1))
+    assert error_of(image, NewTopic("t", assignments=[(0, [1, 2])])) is ErrorCode.INVALID_REPLICA_ASSIGNMENT

@@ -366,3 +366,13 @@ def test_a_smaller_isr_is_trusted_only_with_the_image_that_tells_who_became_elig
     partition_image = Place(isr=(1,), replicas=(1, 2, 3), partition_epoch=1, eligible_leader_replicas=(2,))
     replica.become_leader(partition_image, 152)
     assert replica.high_watermark == 0
+
+
+@pytest.mark.parametrize(
+    ("replicas", "isr", "is_enough"),
+    [((11, 2, 3, 1), (1, 11), False), ((11, 2, 3, 1), (1, 2), True), ((11, 1), (1,), True)],
+)
+def test_min_insync_replicas_counts_hosts_while_a_replica_moves_inside_one(replicas, isr, is_enough):
+    replica = Replica(1, PartitionOffsets(), 0, 2, lambda broker_id: broker_id % 10)
+    replica.become_leader(Place(isr=isr, replicas=replicas), 0)
+    assert replica.has_enough_replicas == is_enough

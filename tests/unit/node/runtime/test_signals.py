@@ -44,3 +44,10 @@ async def test_nohup_keeps_the_node_from_its_terminal():
         assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     finally:
         signal.signal(signal.SIGHUP, before)
+
+
+async def test_a_second_signal_does_not_kill_a_node_that_has_a_supervisor():
+    with StopSignals(asyncio.get_running_loop(), is_supervised=True) as signals:
+        os.kill(os.getpid(), signal.SIGTERM)
+        await asyncio.wait_for(signals.wait(), 10)
+        assert signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL

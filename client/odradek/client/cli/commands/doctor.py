@@ -182,7 +182,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
     return Facts(
         server=servers.partition(",")[0],
         controller_id=cluster.controller_id,
-        nodes=tuple(NodeFact(node.node_id, node.alive) for node in cluster.nodes),
+        nodes=tuple(NodeFact(node.node_id, node.alive, node.same_host_ids) for node in cluster.nodes),
         listeners=listeners,
         partitions=partitions,
         voters=voters,

@@ -16,6 +16,7 @@ from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, error_of, refused
 from odradek.node.api.grpc.topic_service import is_allowed
 from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
+from odradek.node.config.listeners import PRIVATE_BROKER_LISTENER
 from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import NO_LEADER
 from odradek.node.requests.api import Operation, Resource
@@ -31,6 +32,7 @@ from odradek.raft.core.status import CAUGHT_UP_MS
 from odradek.v1 import cluster_service_pb2 as pb
 
 _VOTER_TIMEOUT_S: Final = 2.0
+_NOT_FOR_CLIENTS: Final = (GRPC_NODES_LISTENER, PRIVATE_BROKER_LISTENER)
 _ELECTION_S: Final = 4.0
 """How long a GetQuorum call with `ask_voters` waits for an active controller."""
 
@@ -72,11 +74,15 @@ def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
         version=_version(),
         time_ms=node.wall_ms(),
     )
+    hosts: dict[int, list[int]] = {}
+    for node_id in sorted(image.brokers):
+        hosts.setdefault(image.host_of(node_id), []).append(node_id)
     for node_id, broker in sorted(image.brokers.items()):
         one = answer.nodes.add(node_id=node_id, alive=not broker.fenced, rack=broker.rack)
         one.leader_count, one.replica_count = leaders[node_id], replicas[node_id]
+        one.same_host_ids.extend(other for other in hosts[broker.host_id] if other != node_id)
         for name, endpoint in sorted(broker.endpoints.items()):
-            if name != GRPC_NODES_LISTENER and (sees_all or name == call.context.listener):
+            if name not in _NOT_FOR_CLIENTS and (sees_all or name == call.context.listener):
                 one.listeners.add(name=name, host=endpoint.host, port=endpoint.port)
     return answer
 

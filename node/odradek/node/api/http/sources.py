@@ -5,6 +5,7 @@ They are read on the event loop, also before the node has joined its cluster and
 A node is ready when it has joined its cluster, was not fenced at the last heartbeat, and the controller has confirmed a
 heartbeat within a session: the same conditions allow it to acknowledge records. A node that waits for a quorum is
 alive, because a restart would not help. A node that is only a controller is ready while it knows the active one.
+The first process of `--processes` is ready only while all others are too, so that one check covers the host.
 """
 
 from __future__ import annotations
@@ -49,4 +50,6 @@ class Sources:
                 problems.append("the quorum has no active controller")
         elif not self.node.lease.is_held():
             problems.append("no active controller has confirmed a heartbeat within broker.session.timeout.ms")
+        elif absent := self.node.absent_processes():
+            problems.append(f"a process of this host does not serve: node {', '.join(map(str, absent))}")
         return problems

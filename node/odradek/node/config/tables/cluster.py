@@ -101,6 +101,10 @@ ROWS = (
         doc="Address for metrics and health checks over HTTP, as host:port. Empty means none."),
     Row("odradek.http.metrics.partitions", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether /metrics has series for every partition. Without them the response stays small."),
+    Row("odradek.processes", "STRING", "1", "", SUPPORTED,
+        doc="Number of broker processes that `odradek start` runs on this host, or auto for one on each core."),
+    Row("odradek.processes.port.step", "INT", "10", "1..10000", SUPPORTED,
+        doc="How much higher the ports of each process are than those of the one before it."),
     Row("odradek.storage.open.files.max", "INT", "1024", ">=16", SUPPORTED,
         doc="Most partition files kept open at once, limited to a quarter of ulimit -n. Other files are opened when"
         " they are used."),

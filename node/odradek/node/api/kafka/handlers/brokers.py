@@ -145,6 +145,7 @@ def _registration(request: BrokerRegistrationRequest) -> Registration:
         rack=request.rack,
         directories=tuple(request.log_dirs),
         coordinator_settings=tuple(request.coordinator_settings),
+        first_process_id=request.first_process_id,
     )
     features = {
         feature.name: (feature.min_supported_version, feature.max_supported_version)

@@ -98,3 +98,13 @@ async def test_an_upgrade_needs_every_node_even_one_that_is_down(kafka):
         response = await update(kafka, 1)
         assert error(response) == ("INVALID_UPDATE_VERSION" if reason else "NONE")
         assert reason in (response.error_message or "") and (ELR in kafka.node.image.features) == (not reason)
+
+
+async def test_the_other_processes_of_this_host_are_at_the_host_that_the_client_dialled(kafka):
+    await kafka.register(2)
+    await kafka.register(1001, first_process_id=1)
+    brokers = (await kafka.ask("DESCRIBE_CLUSTER")).brokers
+    assert pick(brokers[1:], "host port") == [
+        ("127.0.0.1", kafka.closed_port),
+        ("dialled", kafka.closed_port),
+    ]

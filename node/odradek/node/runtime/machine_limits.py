@@ -1,10 +1,12 @@
-"""Finds how much memory this process may use: the machine's, or the lowest limit of its cgroup and their ancestors.
+"""Finds the memory and the CPUs that this process may use: the machine's, or the lowest limit of its cgroup and their
+ancestors.
 
 Source: cgroups(7), proc_pid_mountinfo(5).
 """
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,16 +15,27 @@ _LIMIT_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")  # the las
 
 
 def allowed_bytes(process: Path = Path("/proc/self")) -> int:
-    limits = [_text(group / name).strip() for group in _cgroups(process) for name in _LIMIT_FILES]
+    limits = [_text(group / name).strip() for group in _cgroups(process, "memory") for name in _LIMIT_FILES]
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return min([physical, *(int(limit) for limit in limits if limit.isdecimal())])
 
 
-def _cgroups(process: Path) -> Iterator[Path]:
+def allowed_cpus(process: Path = Path("/proc/self")) -> int:
+    """Count the CPUs of this process's affinity, but no more than its CPU quota, rounded up."""
+    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    for group in _cgroups(process, "cpu"):
+        of_v1 = _text(group / "cpu.cfs_quota_us") + _text(group / "cpu.cfs_period_us")
+        match (_text(group / "cpu.max") or of_v1).split():
+            case quota, period if quota.isdecimal():  # "max" or -1 without a quota
+                cpus = min(cpus, math.ceil(int(quota) / int(period)))
+    return cpus
+
+
+def _cgroups(process: Path, controller: str) -> Iterator[Path]:
     own = {}  # by the type of the file system
     for line in _text(process / "cgroup").splitlines():
         _, controllers, path = line.split(":", 2)
-        if not controllers or "memory" in controllers.split(","):
+        if not controllers or controller in controllers.split(","):
             own["cgroup" if controllers else "cgroup2"] = Path(path)
     for line in _text(process / "mountinfo").splitlines():
         mount, _, source = line.partition(" - ")

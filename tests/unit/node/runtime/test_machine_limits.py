@@ -1,6 +1,6 @@
 import pytest
 
-from odradek.node.runtime.machine_memory import allowed_bytes
+from odradek.node.runtime.machine_limits import allowed_bytes, allowed_cpus
 
 
 @pytest.mark.parametrize(
@@ -21,3 +21,23 @@ def test_the_lowest_limit_of_the_cgroup_and_its_ancestors_counts(tmp_path, cgrou
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{limit}\n")
     assert allowed_bytes(tmp_path) == 500
+
+
+@pytest.mark.parametrize(
+    ("kind", "files", "cpus"),
+    [
+        ("cgroup2", {"a/cpu.max": "max 100000"}, 8),
+        ("cgroup2", {"a/cpu.max": "max 100000", "cpu.max": "250000 100000"}, 3),
+        ("cgroup2", {"a/cpu.max": "1600000 100000"}, 8),
+        ("cgroup", {"a/cpu.cfs_quota_us": -1, "a/cpu.cfs_period_us": 100000}, 8),
+        ("cgroup", {"a/cpu.cfs_quota_us": 50000, "a/cpu.cfs_period_us": 100000}, 1),
+    ],
+)
+def test_the_affinity_and_the_quota_limit_the_cpus(tmp_path, monkeypatch, kind, files, cpus):
+    monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(8)), raising=False)
+    (tmp_path / "cgroup").write_text("0::/a" if kind == "cgroup2" else "3:cpu,cpuacct:/a\n2:cpuset:/b")
+    (tmp_path / "mountinfo").write_text(f"40 36 0:36 / {tmp_path} rw shared:9 - {kind} none rw\n")
+    (tmp_path / "a").mkdir()
+    for name, text in files.items():
+        (tmp_path / name).write_text(f"{text}\n")
+    assert allowed_cpus(tmp_path) == cpus

@@ -1,0 +1,215 @@
+"""`odradek start --processes` on one host and on three, with real clients."""
+
+import os
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+from confluent_kafka import KafkaException
+from tests.support.clients import confluent, wire
+from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topic, until
+from tests.support.processes.presets import on_kafka
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
+from tests.support.security.pki import Authority
+
+pytestmark = [pytest.mark.timeout(300), pytest.mark.skipif(on_kafka(), reason="it starts Odradek")]
+
+STEP = 16
+"""The ports of one pytest worker are this far apart."""
+TWO = {"odradek.processes": "2", "odradek.processes.port.step": str(STEP)}
+
+
+def start(server, *options):
+    """Start a node, and wait for its start line."""
+    server.log.write_text("")
+    server.spawn(*options)
+    until(lambda: "Try it" in server.log_tail() or server.process.poll() is not None, 90, server.log_tail)
+    assert server.process.poll() is None, server.log_tail()
+
+
+def refusal(server, *options):
+    server.spawn(*options)
+    assert server.wait(90) == 2
+    return server.log_tail().splitlines()[-1]
+
+
+def kill(server, node_id, number=signal.SIGKILL):
+    pid = re.findall(rf"node {node_id} serves as process (\d+)", server.log.read_text())[-1]
+    os.kill(int(pid), number)
+
+
+def odradek(grpc, *arguments):
+    command = [str(Path(sys.executable).parent / "odradek"), *arguments, "-s", grpc]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=90)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def get(port, path):
+    with closing(HTTPConnection(HOST, port, timeout=30)) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().read().decode()
+
+
+def replicas(server, topic):
+    with server.connect() as connection:
+        return [tuple(one.replicas) for one in wire.cluster_view(connection, [topic]).topics[topic]]
+
+
+def write_through(disturb, server, partitions, **settings):
+    """Write to all partitions of "t" in a row, with `disturb` halfway. Returns the values, all acknowledged."""
+    values, errors = [b"%d" % number for number in range(600)], []
+    client = confluent.producer(server, enable_idempotence=True, **settings)
+    for number, value in enumerate(values):
+        client.produce(
+            "t", value, partition=number % partitions, on_delivery=lambda error, _: errors.append(error)
+        )
+        client.poll(0.002)
+        if number == len(values) // 2:
+            disturb()
+    assert client.flush(90) == 0 and not any(errors)
+    return values
+
+
+def read(server, count, **settings):
+    client = confluent.consumer(server, "readers", **settings)
+    try:
+        client.subscribe(["t"])
+        return sorted((one.value() for one in confluent.poll(client, count, 90)), key=int)
+    finally:
+        client.close()
+
+
+def test_one_address_leads_a_client_to_all_processes(tmp_path):
+    with Server(Odradek(), tmp_path, TWO) as server:
+        server.start()
+        with server.connect() as connection:
+            make_topic(connection, "t", 2, replication=1)
+            assert wire.create_topics(connection, {"u": 1}, replication=2)["u"][0] == 38
+        assert sorted(replicas(server, "t")) == [(1,), (1001,)]
+        assert [confluent.send(server, "t", [b"0"], partition) for partition in (0, 1)] == [[0], [0]]
+        assert server.stop() == 0
+        assert (
+            f"with 2 processes on the ports {server.port}, {server.port + STEP}\n" in server.log.read_text()
+        )
+
+
+@pytest.mark.long
+def test_a_folder_goes_from_one_process_to_two_and_back(tmp_path):
+    grpc, http = f"{HOST}:{free_port()}", free_port()
+    settings = {"odradek.processes.port.step": str(STEP), "odradek.grpc.listener": grpc}
+    with Server(Odradek(), tmp_path, settings | {"odradek.http.listener": f"{HOST}:{http}"}) as server:
+        start(server)
+        confluent.send(server, "old", [b"kept"])
+        assert server.stop() == 0
+        with socket.create_server((HOST, server.port + STEP)):
+            assert f"cannot listen on {HOST}:{server.port + STEP}" in refusal(server, "--processes", "2")
+
+        start(server, "--processes", "2")
+        odradek(grpc, "topic", "create", "t", "-p", "4")
+        for port in (http, http + STEP):
+            assert get(port, "/healthz/ready") == "ok\n" and "# TYPE" in get(port, "/metrics")
+        kill(server, 1001, signal.SIGSTOP)
+        until(lambda: "does not serve: node 1001" in get(http, "/healthz/ready"), 30, server.log_tail)
+        kill(server, 1001, signal.SIGCONT)
+        values = write_through(lambda: kill(server, 1001), server, 4)
+        values += write_through(lambda: kill(server, 1), server, 4)
+        server.kill()
+        assert "start it with --processes 2" in refusal(server)
+
+        shutil.move(tmp_path / "data" / "node1001", tmp_path / "away")
+        assert "has the only replica of t-" in refusal(server, "--processes", "2")
+        shutil.rmtree(tmp_path / "data" / "node1001")
+        shutil.move(tmp_path / "away", tmp_path / "data" / "node1001")
+
+        start(server, "--processes", "2")
+        assert read(server, len(values)) == sorted(values, key=int)
+        odradek(grpc, "cluster", "reassign", "--wait", *(f"t/{partition}:1" for partition in range(4)))
+        assert server.stop() == 0
+        start(server)
+        assert odradek(grpc, "consume", "old", "-e") == "kept\n"
+        assert sorted(odradek(grpc, "consume", "t", "-e").encode().split()) == sorted(values)
+        assert "1001" not in odradek(grpc, "cluster", "brokers").split()
+
+
+@pytest.mark.long
+def test_a_secured_node_needs_no_settings_for_its_processes(tmp_path):
+    authority, port, grpc = Authority(tmp_path / "pki"), free_port(), f"{HOST}:{free_port()}"
+    settings = TWO | authority.node_properties() | {
+        "listeners": f"SASL_SSL://{HOST}:{port}",
+        "log.dirs": str(tmp_path / "data"),
+        "odradek.grpc.listener": grpc,
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "odradek.scram.users": "SCRAM-SHA-512=[name=admin,password=secret],SCRAM-SHA-512=[name=eve,password=secret]",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:admin",
+    }  # fmt: skip
+    (tmp_path / "password").write_text("secret")
+    admin = "--tls-ca", authority.file, "--username", "admin", "--password-file", str(tmp_path / "password")
+    login = {
+        "security_protocol": "SASL_SSL",
+        "ssl_ca_location": authority.file,
+        "sasl_mechanism": "SCRAM-SHA-512",
+    }
+    login |= {"sasl_password": "secret"}
+    with Server(OdradekFromFile(), tmp_path, settings, port) as server:
+        start(server)
+        odradek(grpc, "topic", "create", "t", "-p", "2", *admin)
+        odradek(grpc, "acl", "add", "eve", "--consumer", "--topic", "t", "--group", "readers", *admin)
+        values = write_through(lambda: kill(server, 1), server, 2, sasl_username="admin", **login)
+        assert read(server, len(values), sasl_username="eve", **login) == values
+        assert len(odradek(grpc, "consume", "t", "-e", *admin).split()) == len(values)
+        for partition in (0, 1):
+            with pytest.raises(KafkaException, match="TOPIC_AUTHORIZATION_FAILED"):
+                confluent.send(server, "t", [b"no"], partition, sasl_username="eve", **login)
+        for node in (1, 1001):
+            listeners = odradek(grpc, "config", "get", f"node:{node}", "listeners", *admin)
+            private = re.findall(r"ODRADEK_\w+://127.0.0.1:(\d+)", listeners)
+            assert len(private) == (2 if node == 1 else 1)
+            for one in private:
+                with wire.Connection(HOST, int(one), 10) as connection, pytest.raises((wire.Closed, OSError)):
+                    wire.metadata(connection, [])
+
+
+@pytest.mark.long
+def test_three_hosts_in_two_zones_survive_the_loss_of_one(tmp_path):
+    settings = TWO | {"default.replication.factor": "3", "min.insync.replicas": "2"}
+    zones = {node: {"broker.rack": zone} for node, zone in enumerate("aab", start=1)}
+    with Cluster(OdradekFromFile(), tmp_path, properties=settings, own=zones) as cluster:
+        cluster.start()
+        until(lambda: len(cluster.view().brokers) == 6, 60, cluster.log_tails)
+        admin = confluent.admin(cluster)
+        admin.create_topics([confluent.api.NewTopic("t", 6)])["t"].result()
+        admin.create_partitions([confluent.api.NewPartitions("t", 12)])["t"].result()
+        cluster.await_in_sync({"t": 12}, 3)
+        placed = replicas(cluster.nodes[1], "t")
+        assert all(sorted(one % 1000 for one in partition) == [1, 2, 3] for partition in placed)
+        assert {one for partition in placed for one in partition} == {1, 2, 3, 1001, 1002, 1003}
+        values = write_through(lambda: cluster.kill(3), cluster, 12)
+        assert read(cluster, len(values)) == values
+        cluster.start([3])
+        cluster.await_in_sync({"t": 12}, 3)
+        assert cluster.nodes[1].stop() == 0
+
+
+@pytest.mark.long
+def test_a_process_does_not_take_the_id_of_a_broker_that_is_down(tmp_path):
+    with Cluster(
+        OdradekFromFile(), tmp_path, nodes=1, properties={"odradek.processes.port.step": str(STEP)}
+    ) as cluster:
+        first, port = cluster.nodes[1], free_port()
+        address = f"PLAINTEXT://{HOST}:{port}"
+        own = {"node.id": "1001", "process.roles": "broker", "log.dirs": str(tmp_path / "other" / "data")}
+        own |= {"listeners": address, "advertised.listeners": address}
+        start(first)
+        with Server(OdradekFromFile(), tmp_path / "other", first.properties | own, port) as other:
+            start(other)
+        assert first.stop() == 0
+        assert "another broker is registered as node 1001" in refusal(first, "--processes", "2")
