@@ -33,9 +33,10 @@ from odradek.node.security.authorization.access import Access
 from odradek.node.transactions.markers import MarkerSender
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import NO_PRODUCER, TxnState
-from odradek.proto.kafka import record_batch
+from odradek.proto import transcoding
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
+from odradek.proto.kafka.records import read_record
 from odradek.storage.compaction.loop import KeyMap
 from odradek.storage.disk.os_disk import OsFile
 from odradek.storage.disk.port import DiskError
@@ -157,19 +158,18 @@ def refused_after_it_was_written(patch: Patches) -> None:
 
 def values_mangled_by_the_grpc_api(patch: Patches) -> None:
     """Every third batch that a node makes of a Publish has a wrong byte in its first value; its CRC is right."""
-    build = record_batch.new_batch_steps
+    encode = transcoding.encode_published
     count = 0
 
-    def mangled(entries: Sequence[Any], **rest: Any) -> Any:
+    def mangled(*arguments: Any) -> tuple[bytes, int]:
         nonlocal count
         count += 1
-        if not count % 3 and entries[0][2]:
-            timestamp, key, value, headers = entries[0]
-            wrong = bytes((*value[:-1], value[-1] ^ 1))
-            entries = [(timestamp, key, wrong, headers), *entries[1:]]
-        return build(entries, **rest)
+        area, newest = encode(*arguments)
+        if not count % 3 and (value := read_record(area, 0)[3]):
+            area = area.replace(value, bytes((*value[:-1], value[-1] ^ 1)), 1)
+        return area, newest
 
-    everywhere(patch, "new_batch_steps", build, mangled)
+    patch.setattr(transcoding, "encode_published", mangled)
 
 
 def batches_in_the_wrong_order_now_and_then(patch: Patches) -> None:

@@ -118,11 +118,12 @@ class _FaultyStream:
         return request
 
     async def write(self, response: Any) -> None:
-        if _has_records(response):
-            plan = self._faults.plan(response)
+        message = ConsumeResponse.FromString(response) if type(response) is bytes else response
+        if _has_records(message):
+            plan = self._faults.plan(message)
             await self._faults.before(plan)
             await self._faults.after(plan)
-        elif response.HasField("transacted"):
+        elif message.HasField("transacted"):
             await self._faults.after(self.plans.pop(0))
         await self._plain.write(response)
 

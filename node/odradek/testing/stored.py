@@ -12,9 +12,10 @@ from typing import Any, Final
 
 from odradek.client.errors import OdradekError, UnknownTopicError, from_reason
 from odradek.client.records import ConsumerRecord
-from odradek.node.gateway.consume.reading import RecordReader
+from odradek.node.gateway.consume.reading import check_crc, marked_batches
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import iter_records
 from odradek.proto.kafka.schema import Message
 
 Ask = Callable[[ApiKey, Message, int], Awaitable[Any]]
@@ -40,14 +41,14 @@ async def stored_records(ask: Ask, topic: str, *, committed: bool) -> list[Consu
             fetched = await _fetch(ask, topic, partition, position, committed)
             batches = bytes(fetched.records or b"")
             aborted = [(one.first_offset, one.producer_id) for one in fetched.aborted_transactions or ()]
-            for taken, behind in RecordReader().read(partition, batches, position, aborted=aborted):
-                position = behind
+            for at, header, is_hidden in marked_batches(batches, aborted):
+                check_crc(batches, at, header)
                 records += [
-                    ConsumerRecord(
-                        topic, partition, one.offset, one.timestamp, one.key, one.value, tuple(one.headers)
-                    )
-                    for one in taken
+                    ConsumerRecord(topic, partition, *one[:4], tuple(one.headers))
+                    for one in (() if is_hidden else iter_records(batches, at))
+                    if one.offset >= position
                 ]
+                position = max(position, header.last_offset + 1)
             if not batches:
                 break
     return records

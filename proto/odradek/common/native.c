@@ -101,6 +101,7 @@ PyMODINIT_FUNC PyInit__native(void) {
     bool failed = !module || PyModule_AddStringConstant(module, "SOURCES", SOURCES) < 0;
     failed = failed || add_records(module) < 0 || add_compaction(module) < 0;
     failed = failed || add_plain_batches(module) < 0 || add_produce_frames(module) < 0;
+    failed = failed || add_partitioner(module) < 0 || add_transcoding(module) < 0;
     if (failed) Py_CLEAR(module);
     return module;
 }

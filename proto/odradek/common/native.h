@@ -17,6 +17,8 @@ int add_compaction(PyObject *module);
 int add_records(PyObject *module);
 int add_plain_batches(PyObject *module);
 int add_produce_frames(PyObject *module);
+int add_partitioner(PyObject *module);
+int add_transcoding(PyObject *module);
 
 /* Returns an attribute of a Python module, which `*cache` keeps for good. NULL with an exception. */
 PyObject *imported(PyObject **cache, const char *module, const char *name);
@@ -94,6 +96,9 @@ void put_zigzag(Output *out, int64_t value);
 void insert_unsigned(Output *out, Py_ssize_t start, uint64_t value);
 /* Frees the output, and returns its content as bytes. NULL if an exception is set. */
 PyObject *finish_output(Output *out);
+
+/* Kafka's murmur2 of a key that is not null (proto/kafka/partitioner.c). */
+uint32_t hash_key(Bytes key);
 
 /* ---- Records (proto/kafka/records.c) */
 

@@ -122,7 +122,9 @@ class Client:
         return request
 
     async def write(self, response):
-        self.responses.append(response)
+        self.responses.append(
+            pb.ConsumeResponse.FromString(response) if type(response) is bytes else response
+        )
         await self.reading.wait()
 
     async def send(self, **fields):

@@ -252,11 +252,12 @@ class Consumer(Generic[V, K]):
             )
         if stream.failure is not None:
             raise stream.failure
-        record = self._state.take() if self._calling is None else None
-        if record is None:
+        taken = self._state.take() if self._calling is None else None
+        if not taken:
             self._send_due(wants_more=True)
             return None
         stream.wake()
+        record = taken[0]
         return (
             deserialized(record, self._of_key, self._of_value) if self._of_key or self._of_value else record
         )
@@ -271,8 +272,8 @@ class Consumer(Generic[V, K]):
                     records.append(deserialized(record, self._of_key, self._of_value))
                     state.take()
         else:
-            while len(records) < most and (record := state.take()) is not None:
-                records.append(record)
+            while len(records) < most and (more := state.take(most - len(records))):
+                records += more
         self._send_due()
         return records
 

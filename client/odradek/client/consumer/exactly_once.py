@@ -49,11 +49,11 @@ class ExactlyOnceState(ConsumerState):
     def peek(self) -> ConsumerRecord | None:
         return None if self._is_claiming else super().peek()
 
-    def take(self) -> ConsumerRecord | None:
-        record = None if self._is_claiming else super().take()
-        if record is not None:
-            self._firsts.setdefault(record.topic_partition, record.offset)
-        return record
+    def take(self, most: int = 1) -> list[ConsumerRecord]:
+        records = [] if self._is_claiming else super().take(most)
+        if records:
+            self._firsts.setdefault(records[0].topic_partition, records[0].offset)
+        return records
 
     def is_finished(self, *, wants_more: bool) -> bool:
         return not self._is_claiming and not self._handed

@@ -8,13 +8,12 @@ which is read again from its position when it is resumed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
+from odradek.proto.transcoding import decode_consumed
 
 if TYPE_CHECKING:
-    from odradek.v1.record_pb2 import ConsumedRecord
     from odradek.v1.record_service_pb2 import PartitionRecords, Skipped
 
 
@@ -81,9 +80,7 @@ class _Chunk:
 
     __slots__ = ("next", "progress", "records", "size_bytes", "skips_to")
 
-    def __init__(
-        self, progress: TopicPartitionState, records: Sequence[ConsumedRecord], size_bytes: int
-    ) -> None:
+    def __init__(self, progress: TopicPartitionState, records: list[ConsumerRecord], size_bytes: int) -> None:
         self.progress = progress
         self.records = records
         self.size_bytes = size_bytes
@@ -108,7 +105,7 @@ class FetchBuffer:
     def add(self, progress: TopicPartitionState, arrived: PartitionRecords) -> int:
         """Buffer the arrived records, except stale ones and duplicates. Returns how many were dropped."""
         progress.high_watermark = arrived.high_watermark
-        records: Sequence[ConsumedRecord] = arrived.records
+        records = decode_consumed(arrived, ConsumerRecord, *progress.tp)
         count = len(records)
         if count == 0:
             return 0
@@ -168,47 +165,20 @@ class FetchBuffer:
 
     def peek(self) -> ConsumerRecord | None:
         """Return the next buffered record without removing it."""
-        if not self._chunks:
-            return None
-        chunk = self._chunks[0]
-        return to_record(chunk.progress.tp, chunk.records[chunk.next])
+        return self._chunks[0].records[self._chunks[0].next] if self._chunks else None
 
-    def take(self) -> tuple[TopicPartitionState, ConsumerRecord] | None:
-        """Remove and return the next record, and advance the position of its partition."""
+    def take(self, most: int) -> tuple[TopicPartitionState, list[ConsumerRecord]] | None:
+        """Remove and return up to `most` of the next records, all of one partition, and advance its position."""
         if not self._chunks:
             return None
         chunk = self._chunks[0]
         progress = chunk.progress
-        raw = chunk.records[chunk.next]
-        chunk.next += 1
-        self._count -= 1
-        record = to_record(progress.tp, raw)
-        progress.position = record.offset + 1
+        records = chunk.records[chunk.next : chunk.next + most]
+        chunk.next += len(records)
+        self._count -= len(records)
+        progress.position = records[-1].offset + 1
         if chunk.next == len(chunk.records):
             self.size_bytes -= self._chunks.popleft().size_bytes
             if chunk.skips_to != UNKNOWN:
                 progress.skip_to(chunk.skips_to)
-        return progress, record
-
-
-def to_record(tp: TopicPartition, raw: ConsumedRecord) -> ConsumerRecord:
-    """Convert a record of the gRPC API to a `ConsumerRecord`."""
-    key: bytes | None = raw.key
-    value: bytes | None = raw.value
-    # HasField is needed only to tell an empty key or value from a null one.
-    if not key and not raw.HasField("key"):
-        key = None
-    if not value and not raw.HasField("value"):
-        value = None
-    headers = raw.headers
-    return ConsumerRecord(
-        tp.topic,
-        tp.partition,
-        raw.offset,
-        raw.timestamp_ms,
-        key,
-        value,
-        tuple((header.key, header.value if header.HasField("value") else None) for header in headers)
-        if headers
-        else (),
-    )
+        return progress, records

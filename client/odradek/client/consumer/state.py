@@ -87,15 +87,15 @@ class ConsumerState:
         """Return the next record without removing it; None if none is buffered, or during a rebalance."""
         return None if self._is_revoking else self._buffer.peek()
 
-    def take(self) -> ConsumerRecord | None:
-        """Remove and return the next record; None if none is buffered, or during a rebalance."""
-        taken = None if self._is_revoking else self._buffer.take()
+    def take(self, most: int = 1) -> list[ConsumerRecord]:
+        """Remove and return up to `most` records of one partition; none if none is buffered, or during a rebalance."""
+        taken = None if self._is_revoking else self._buffer.take(most)
         if taken is None:
-            return None
-        progress, record = taken
-        self._handed[progress] = record.offset + 1
-        self._credit_due += 1
-        return record
+            return []
+        progress, records = taken
+        self._handed[progress] = records[-1].offset + 1
+        self._credit_due += len(records)
+        return records
 
     def put_back(self, records: Sequence[ConsumerRecord[Any, Any]]) -> None:
         """Rewind to the first of `records`, which were taken last but did not reach the program."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from hashlib import blake2b
 from random import Random
@@ -34,28 +34,16 @@ from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
-from odradek.proto.kafka.partitioner import CACHED_KEY_SIZE, partition_for
-from odradek.proto.kafka.record_batch import (
-    HEADER_SIZE,
-    MAX_SEQUENCE,
-    TRANSACTIONAL,
-    Entry,
-    assemble,
-    new_batch_steps,
-    parse_header,
-)
+from odradek.proto.kafka.record_batch import MAX_SEQUENCE, TRANSACTIONAL, assemble_steps, new_header
+from odradek.proto.transcoding import NO_PARTITION, PublishedRecords, plan_published
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producers.producer_entry import BATCHES_RETAINED
 
 BATCH_BYTES_MAX: Final = 1024 * 1024
 BATCH_SLACK_BYTES: Final = 1024
 """The part of a batch's size limit that is kept for its header. Record sizes are overestimated anyway."""
-RECORD_OVERHEAD_BYTES: Final = 21
-HEADER_OVERHEAD_BYTES: Final = 10
-RECORDS_PER_STEP: Final = 64
-"""Records handled before yielding to the event loop. Yielding after each small record would cost throughput."""
 SHORT_BYTES: Final = 4096
-"""A single record up to this size is handled in one go, without the overhead of yielding to the event loop."""
+"""A request of one record up to this size is handled in one go, without the overhead of yielding to the loop."""
 RETRY_PAUSE_S: Final = 0.1
 GRACE_S: Final = 2.0
 """How long past the deadline to wait for the leader's response, which may say that nothing was written."""
@@ -81,9 +69,7 @@ class PublishCommand(NamedTuple):
     """A validated request to publish records to one topic."""
 
     topic: str
-    records: Sequence[Entry]
-    partitions: Mapping[int, int]
-    """The explicit partitions, by record index. For the other records, the key decides."""
+    records: PublishedRecords
     producer_name: str
     sequence: int
     """The number of the first record, for a producer with a name."""
@@ -107,8 +93,6 @@ class _PartitionWrite:
     partition: int
     batches: list[list[int]]
     """For each batch, the indexes of its records in the request."""
-    size: int
-    """The estimated size of the last batch."""
     was_uncertain: bool = False
     failure: PublishError | None = None
 
@@ -165,7 +149,7 @@ class PublishService:
         topic = self._controller.image.topic(command.topic) or await self._create(
             context, command.topic, deadline
         )
-        is_short = len(command.records) == 1 and size_of(command.records[0]) <= SHORT_BYTES
+        is_short = command.records.record_count == 1 and len(command.records.data) <= SHORT_BYTES
         planning = self._plan(command, len(topic.partitions))
         chosen, writes = finish(planning) if is_short else await run(planning)
         name = command.producer_name
@@ -210,26 +194,6 @@ class PublishService:
             await self._pause(left_s)
         return topic
 
-    def _choose(self, command: PublishCommand, count: int) -> Steps[list[int]]:
-        chosen: list[int] = []
-        without_key = -1
-        asked = command.partitions
-        for index, (_, key, _, _) in enumerate(command.records):
-            if index in asked:
-                if asked[index] >= count:
-                    fault = f"topic {command.topic} has no partition {asked[index]}, only 0 to {count - 1}"
-                    raise PublishError(ErrorCode.INVALID_REQUEST, f"record {index}: {fault}")
-                chosen.append(asked[index])
-            elif key is not None:
-                chosen.append(partition_for(key, count))
-            else:
-                if without_key < 0:
-                    without_key = self._without_key(command, count)
-                chosen.append(without_key)
-            if not index % RECORDS_PER_STEP or (key and len(key) > CACHED_KEY_SIZE):
-                yield
-        return chosen
-
     def _without_key(self, command: PublishCommand, count: int) -> int:
         """Choose one partition for all records of a request that have no key. A repeated request gets the same."""
         if not command.producer_name:
@@ -240,20 +204,20 @@ class PublishService:
     def _plan(self, command: PublishCommand, count: int) -> Steps[tuple[list[int], list[_PartitionWrite]]]:
         """Return the partition of each record, and the batches of each partition."""
         limit = min(self._log_config(command.topic).max_message_bytes, BATCH_BYTES_MAX) - BATCH_SLACK_BYTES
-        chosen = yield from self._choose(command, count)
-        writes: dict[int, _PartitionWrite] = {}
-        for index, size in enumerate(map(size_of, command.records)):
-            write = writes.get(chosen[index])
-            if write is None:
-                writes[chosen[index]] = _PartitionWrite(chosen[index], [[index]], size)
-            elif write.size + size > limit:
-                write.batches.append([index])
-                write.size = size
-            else:
-                write.batches[-1].append(index)
-                write.size += size
-            if not index % RECORDS_PER_STEP:
+        records = command.records
+        try:
+            chosen, batches = plan_published(records.rows, count, self._without_key(command, count), limit)
+        except IndexError:
+            for index in range(records.record_count):
+                if count <= (asked := records.row(index).partition) != NO_PARTITION:
+                    fault = f"topic {command.topic} has no partition {asked}, only 0 to {count - 1}"
+                    raise PublishError(ErrorCode.INVALID_REQUEST, f"record {index}: {fault}") from None
                 yield
+            raise
+        writes: dict[int, _PartitionWrite] = {}
+        for partition, indexes in batches:
+            writes.setdefault(partition, _PartitionWrite(partition, [])).batches.append(indexes)
+            yield
         for partition, write in writes.items():
             if command.producer_name and len(write.batches) > BATCHES_RETAINED:
                 raise PublishError(
@@ -268,7 +232,7 @@ class PublishService:
     async def _write(self, job: _PublishJob, writes: list[_PartitionWrite]) -> None:
         """Produce until every write has succeeded or failed. All must end before the producer name is lent again."""
         while writes:
-            if len(writes) > 1 and len(parts := await run(self._divide(job.command.topic, writes))) > 1:
+            if len(writes) > 1 and len(parts := await run(self._divide(job.command, writes))) > 1:
                 await asyncio.gather(*(self._write(job, part) for part in parts))
                 return
             building = _request(job, writes)
@@ -284,16 +248,18 @@ class PublishService:
             if writes and all(answers[write.partition].error_code for write in writes):
                 await self._pause(job.deadline - after(0))
 
-    def _divide(self, topic: str, writes: list[_PartitionWrite]) -> Steps[list[list[_PartitionWrite]]]:
+    def _divide(
+        self, command: PublishCommand, writes: list[_PartitionWrite]
+    ) -> Steps[list[list[_PartitionWrite]]]:
         """Group the writes into Produce requests. Each goes to one leader, and is no larger than a full batch."""
         image = self._controller.image
         parts: list[list[_PartitionWrite]] = []
         last: dict[int | None, tuple[list[_PartitionWrite], int]] = {}
         for write in writes:
-            partition_image = image.partition(topic, write.partition)
+            partition_image = image.partition(command.topic, write.partition)
             leader = None if partition_image is None else partition_image.leader
             part, size = last.get(leader, ([], 0))
-            more = write.size if len(write.batches) == 1 else BATCH_BYTES_MAX
+            more = command.records.size_of(write.batches[0]) if len(write.batches) == 1 else BATCH_BYTES_MAX
             if not part or len(part) == PARTITIONS_MAX or size + more > BATCH_BYTES_MAX:
                 part, size = [], 0
                 parts.append(part)
@@ -309,20 +275,14 @@ def _request(job: _PublishJob, writes: list[_PartitionWrite]) -> Steps[ProduceRe
     transaction = job.command.transaction
     for write in writes:
         indexes = write.batches[0]
-        producer_id, epoch, sequence = (-1, -1, -1) if job.identity is None else job.identity.at(indexes[0])
+        producer, attributes = (-1, -1, -1) if job.identity is None else job.identity.at(indexes[0]), 0
         if transaction is not None:
-            producer_id, epoch = transaction.producer
             sequence = transaction.sequences.get((topic.name, write.partition), 0)
-        batch = yield from new_batch_steps(
-            [records[index] for index in indexes],
-            producer_id=producer_id,
-            producer_epoch=epoch,
-            base_sequence=sequence,
+            producer, attributes = (*transaction.producer, sequence), TRANSACTIONAL
+        area, base_ms, newest_ms = yield from records.encode(indexes)
+        batch = yield from assemble_steps(
+            new_header(len(indexes), attributes, base_ms, newest_ms, producer), area
         )
-        if transaction is not None:
-            batch = assemble(
-                parse_header(batch)._replace(attributes=TRANSACTIONAL), memoryview(batch)[HEADER_SIZE:]
-            )
         topic.partition_data.append(ProduceRequest.PartitionProduceData(index=write.partition, records=batch))
         yield
     timeout_ms = min(max(1, int((job.deadline - after(0)) * 1000)), _INT32_MAX)
@@ -363,16 +323,7 @@ def _failed(failure: PublishError, command: PublishCommand, written: int) -> Pub
     if written and error.retriable and not command.producer_name:
         return PublishError(
             ErrorCode.REQUEST_TIMED_OUT,
-            f"{written} of {len(command.records)} records were written, and the others failed with {error.name}. With a"
-            " producer name, a request can be repeated safely",
+            f"{written} of {command.records.record_count} records were written, and the others failed with"
+            f" {error.name}. With a producer name, a request can be repeated safely",
         )
     return failure
-
-
-def size_of(record: Entry) -> int:
-    """Return an upper bound of the bytes that a record takes in a batch."""
-    _, key, value, headers = record
-    size = RECORD_OVERHEAD_BYTES + (len(key) if key else 0) + (len(value) if value else 0)
-    for name, content in headers:
-        size += HEADER_OVERHEAD_BYTES + len(name) * 4 + (len(content) if content else 0)
-    return size

@@ -11,10 +11,12 @@ from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import Final, TypeAlias
 
+from odradek.common.native import twin
+
 Partitioner: TypeAlias = Callable[[bytes, int], int]
 """A function from a key and the number of partitions to a partition."""
 
-CACHED_KEY_SIZE: Final = 64
+_CACHED_KEY_SIZE: Final = 64
 """Keys with more bytes than this are hashed each time, so that the cache of hashes stays small."""
 _SEED: Final = 0x9747B28C
 _M: Final = 0x5BD1E995
@@ -26,7 +28,8 @@ def _words(count: int) -> struct.Struct:
     return struct.Struct(f"<{count}I")
 
 
-def murmur2(data: bytes) -> int:
+@twin
+def murmur2(data: bytes, /) -> int:
     """The 32 bits of Kafka's murmur2, as a number from 0 to 2**32 - 1."""
     length = len(data)
     h = _SEED ^ length
@@ -53,6 +56,6 @@ def _hash_short(key: bytes) -> int:
 
 def partition_for(key: bytes, partition_count: int) -> int:
     """The partition of a key (an empty key is one), from 0 to `partition_count` - 1."""
-    if len(key) <= CACHED_KEY_SIZE:
+    if len(key) <= _CACHED_KEY_SIZE:
         return _hash_short(key) % partition_count
     return (murmur2(key) & 0x7FFFFFFF) % partition_count

@@ -16,25 +16,22 @@ import google_crc32c
 
 from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.compression import (
-    INPUT_CHUNK,
     CompressionError,
     compress,
-    compressed_pieces,
     decompress,
     decompress_steps,
     pieces,
 )
+from odradek.proto.kafka.records import Entry as Entry
+from odradek.proto.kafka.records import Header as Header
+from odradek.proto.kafka.records import Record as Record
 from odradek.proto.kafka.records import (
-    RUN_RECORDS,
     RecordError,
     encode_entries,
     encode_records,
     read_records,
     read_runs,
 )
-from odradek.proto.kafka.records import Entry as Entry
-from odradek.proto.kafka.records import Header as Header
-from odradek.proto.kafka.records import Record as Record
 from odradek.proto.kafka.schema import Buffer
 
 HEADER_SIZE: Final = 61
@@ -344,34 +341,8 @@ def build_new_batch(
     """A batch as a producer makes it, with offsets from 0 on. Faster than `build_batch`."""
     base = _base_timestamp(entries)
     area, newest = encode_entries(entries, base, 0)
-    header = _new_header(len(entries), codec, base, newest, (producer_id, producer_epoch, base_sequence))
+    header = new_header(len(entries), codec, base, newest, (producer_id, producer_epoch, base_sequence))
     return assemble(header, compress(codec, area) if codec else area)
-
-
-def new_batch_steps(
-    entries: Sequence[Entry],
-    *,
-    codec: int = 0,
-    producer_id: int = NO_PRODUCER_ID,
-    producer_epoch: int = NO_PRODUCER_EPOCH,
-    base_sequence: int = NO_SEQUENCE,
-) -> Steps[bytearray]:
-    """Build a batch as a producer sends it, with offsets from 0 on, as a generator that yields to the event loop."""
-    area = bytearray()
-    base = newest = _base_timestamp(entries)
-    for first in range(0, len(entries), RUN_RECORDS):
-        run, newest_of_run = encode_entries(entries[first : first + RUN_RECORDS], base, first)
-        newest = max(newest, newest_of_run)
-        if not first and len(run) <= INPUT_CHUNK:
-            area += run
-            continue
-        for piece in pieces(run):
-            area += piece
-            yield
-    header = _new_header(len(entries), codec, base, newest, (producer_id, producer_epoch, base_sequence))
-    if len(area) <= INPUT_CHUNK:
-        return assemble(header, compress(codec, area) if codec else area)
-    return (yield from assemble_steps(header, compressed_pieces(codec, area)))
 
 
 def _base_timestamp(entries: Sequence[Entry]) -> int:
@@ -383,10 +354,11 @@ def _base_timestamp(entries: Sequence[Entry]) -> int:
     return first
 
 
-def _new_header(
-    count: int, codec: int, base_ms: int, max_ms: int, producer: tuple[int, int, int]
+def new_header(
+    count: int, attributes: int, base_ms: int, max_ms: int, producer: tuple[int, int, int]
 ) -> BatchHeader:
-    return BatchHeader(0, 0, -1, MAGIC, 0, codec, count - 1, base_ms, max_ms, *producer, count)
+    """Return the header of a producer's batch, without length and CRC. `producer` is its id, epoch and sequence."""
+    return BatchHeader(0, 0, -1, MAGIC, 0, attributes, count - 1, base_ms, max_ms, *producer, count)
 
 
 def assemble(header: BatchHeader, area: Buffer) -> bytearray:

@@ -1,7 +1,7 @@
 from tests.unit.client.responses import assigned, records
 
 from odradek.client.consumer.config import ConsumerConfig
-from odradek.client.consumer.partition import UNKNOWN, FetchBuffer, TopicPartitionState, to_record
+from odradek.client.consumer.partition import UNKNOWN, FetchBuffer, TopicPartitionState
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
 from odradek.v1 import record_pb2
@@ -16,8 +16,8 @@ def arrived(*offsets, partition=0):
 
 def taken(buffer):
     found = []
-    while (one := buffer.take()) is not None:
-        found.append(one[1].offset)
+    while (one := buffer.take(2)) is not None:
+        found += [record.offset for record in one[1]]
     return found
 
 
@@ -47,7 +47,9 @@ def test_absent_is_not_empty():
     raw = record_pb2.ConsumedRecord(offset=4, timestamp_ms=-1, key=b"")
     raw.headers.add(key="a", value=b"")
     raw.headers.add(key="b")
-    assert to_record(TP, raw) == ConsumerRecord("t", 0, 4, -1, b"", None, (("a", b""), ("b", None)))
+    buffer = FetchBuffer()
+    buffer.add(TopicPartitionState(TP, 0), pb.PartitionRecords(records=[raw]))
+    assert buffer.peek() == ConsumerRecord("t", 0, 4, -1, b"", None, (("a", b""), ("b", None)))
 
 
 def test_a_place_that_is_gone_is_replaced_by_the_nodes_word():
@@ -58,5 +60,5 @@ def test_a_place_that_is_gone_is_replaced_by_the_nodes_word():
     state.on_response(records(0, [7, 8]))
     state.on_response(pb.ConsumeResponse(reset=pb.Reset(topic="t", partition=0, offset=50)))
     state.on_response(records(0, [50]))
-    found = [state.take() for _ in range(3)]
-    assert [record.offset for record in found if record is not None] == [7, 8, 50], "what waits comes first"
+    found = [record for _ in range(3) for record in state.take()]
+    assert [record.offset for record in found] == [7, 8, 50], "what waits comes first"

@@ -24,8 +24,8 @@ def alone(*responses, **settings):
 
 def take(state, most=1000):
     found = []
-    while len(found) < most and (record := state.take()) is not None:
-        found.append(record.offset)
+    while len(found) < most and (taken := state.take(most - len(found))):
+        found += [record.offset for record in taken]
     return found
 
 
@@ -89,9 +89,8 @@ def test_a_record_in_the_callers_hands_is_not_acknowledged():
 
 def test_acknowledging_does_not_go_back():
     state = member(assigned((0, 0)), records(0, range(3)), auto_commit=False)
-    found = [state.take() for _ in range(3)]
+    found = [record for _ in range(3) for record in state.take()]
     for record in reversed(found):
-        assert record is not None
         state.acknowledge(record, 0)
     assert told(state, ACKNOWLEDGE_DELAY_MS) == ["acknowledge 0:2"]
 
@@ -128,8 +127,7 @@ def test_a_commit_of_nothing_in_particular():
 
 def test_who_acknowledges_one_by_one_commits_no_more_than_that():
     state = member(assigned((0, 0)), records(0, range(3)), auto_commit=False)
-    first = state.take()
-    assert first is not None
+    (first,) = state.take()
     take(state)
     state.acknowledge(first, 0)
     state.commit(None, Told())
@@ -174,10 +172,10 @@ def test_what_follows_a_seek_comes_from_there():
     state.on_response(records(0, range(3)))
     assert take(state, 1) == [0]
     state.seek(T0, Position.at(50), promise)
-    assert state.take() is None
+    assert state.take() == []
     assert told(state) == ["seek #1 0:50"]
     state.on_response(records(0, range(3, 6)))
-    assert state.take() is None, "it was under way"
+    assert state.take() == [], "it was under way"
     state.on_response(seeked(1, 0, 50))
     assert promise.result == 50
     state.on_response(records(0, range(50, 52)))
@@ -204,7 +202,7 @@ def test_the_newer_of_two_seeks_counts():
     state.seek(T0, Position.at(70), second)
     state.on_response(seeked(1, 0, 50))
     state.on_response(records(0, range(50, 52)))
-    assert state.take() is None
+    assert state.take() == []
     state.on_response(seeked(2, 0, 70))
     state.on_response(records(0, range(70, 71)))
     assert take(state) == [70]
@@ -220,7 +218,7 @@ def test_a_seek_survives_the_stream():
     state.on_response(assigned((0, 0), generation=1))
     assert told(state) == ["seek #1 0:50"]
     state.on_response(records(0, range(3)))
-    assert state.take() is None
+    assert state.take() == []
     state.on_response(seeked(1, 0, 50))
     assert promise.result == 50
 

@@ -140,9 +140,9 @@ async def test_closing_says_the_last_and_waits_for_the_node():
         one = Keeping(node.address, group_id="g")
         end = await streams.opened()
         await end.say(assigned((0, 0)), records(0, [0]))
-        while (record := one.state.take()) is None:
+        while not (taken := one.state.take()):
             await one.changed()
-        one.state.acknowledge(record, consumer_stream.steady_ms())
+        one.state.acknowledge(taken[0], consumer_stream.steady_ms())
         closing = asyncio.create_task(one.keeper.close())
         assert (await end.hears("acknowledge")).acknowledge.records[0].offset == 0
         assert await end.heard() is None, "half-closed"

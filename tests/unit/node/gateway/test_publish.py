@@ -6,16 +6,13 @@ from itertools import count
 from random import Random
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from tests.support.in_process.stream_node import on_node, settle
 
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.node.gateway.named_producers import LENT_MAX, NUMBER_MAX, NamedProducer, ProducerPool
-from odradek.node.gateway.publish import size_of
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import HEADER_SIZE, MAX_SEQUENCE, build_new_batch
+from odradek.proto.kafka.record_batch import MAX_SEQUENCE
 from odradek.v1.record_pb2 import ACKS_ALL, ACKS_LEADER, Record
 
 E = ErrorCode
@@ -142,15 +139,6 @@ async def test_a_named_producer_writes_every_record_once(node, seed):
             written[partition, offset] = record.value
     client = await node.subscribe(["small"])
     assert {(at, one.offset): one.value for at in range(3) for one in client.records(at)} == written
-
-
-data = st.none() | st.binary(max_size=300)
-headers = st.lists(st.tuples(st.sampled_from(["", "name", "\U0001f600" * 9]), data), max_size=4)
-
-
-@given(st.lists(st.tuples(st.integers(0, 2**62), data, data, headers), min_size=1, max_size=9))
-def test_the_size_of_records_is_not_underestimated(records):
-    assert len(build_new_batch(records)) <= HEADER_SIZE + sum(map(size_of, records))
 
 
 def test_a_name_is_lent_to_one_request_at_a_time():

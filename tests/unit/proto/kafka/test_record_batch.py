@@ -15,7 +15,6 @@ from odradek.proto.kafka.record_batch import (
     build_batch,
     build_new_batch,
     iter_records,
-    new_batch_steps,
     parse_header,
 )
 from odradek.proto.kafka.records import RecordError, read_records, scan_steps
@@ -242,11 +241,3 @@ def test_timestamps_as_far_apart_as_can_be():
     batch = build_new_batch([(time, None, b"v", ()) for time in times])
     assert [record.timestamp for record in iter_records(batch)] == times
     assert parse_header(batch).max_timestamp == 2**63 - 1
-
-
-@pytest.mark.parametrize("codec", [0, 1])
-@pytest.mark.parametrize("count", [2, 600])
-def test_a_batch_that_is_built_in_steps_has_the_same_bytes(codec, count):
-    entries = [(1000 + number % 300, None, b"%100d" % number, ()) for number in range(count)]
-    fields = {"codec": codec, "producer_id": 7, "producer_epoch": 1, "base_sequence": 3}
-    assert finish(new_batch_steps(entries, **fields)) == build_new_batch(entries, **fields)

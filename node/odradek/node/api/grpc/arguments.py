@@ -1,4 +1,4 @@
-"""Validates and converts the request fields that several gRPC services share. Pure; raises RefusalError."""
+"""Validates and converts the request fields that several gRPC services share. Raises RefusalError."""
 
 from __future__ import annotations
 
@@ -7,14 +7,15 @@ from re import Pattern
 from typing import Any, Final
 
 from odradek.common.slices import Steps
+from odradek.node.api.grpc.large_messages import WHOLE_BYTES_MAX
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import invalid, refused
-from odradek.node.gateway.publish import RECORDS_PER_STEP
 from odradek.node.gateway.transactions import ProducerTransaction
-from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.node.runtime.regex import compile_pattern
 from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import MAX_SEQUENCE, Entry
+from odradek.proto.kafka.record_batch import MAX_SEQUENCE
+from odradek.proto.transcoding import PublishedRecords
 from odradek.v1 import record_pb2
 
 PATTERN_LENGTH_MAX: Final = 1000
@@ -75,31 +76,19 @@ def distinct_partitions(entries: Iterable[Any], field: str) -> Steps[list[tuple[
     return list(seen)
 
 
-def records_of(
-    messages: Iterable[record_pb2.Record], now_ms: int
-) -> Steps[tuple[list[Entry], dict[int, int]]]:
-    """Convert protobuf records to tuples. Also returns the partitions that the client chose, by record index."""
-    records: list[Entry] = []
-    partitions: dict[int, int] = {}
-    for index, message in enumerate(messages):
-        has = message.HasField
-        timestamp = message.timestamp_ms if has("timestamp_ms") else now_ms
-        if timestamp < 0:
-            raise refused(
-                ErrorCode.INVALID_TIMESTAMP, f"record {index}: timestamp_ms {timestamp} must not be negative"
-            )
-        if has("partition"):
-            if message.partition < 0:
-                raise invalid(f"record {index}: partition {message.partition} does not exist")
-            partitions[index] = message.partition
-        key = message.key if has("key") else None
-        value = message.value if has("value") else None
-        given = message.headers
-        headers = [(one.key, one.value if one.HasField("value") else None) for one in given] if given else ()
-        records.append((timestamp, key, value, headers))
-        if given or not index % RECORDS_PER_STEP or len(value or b"") > SMALL_BYTES:
-            yield
-    return records, partitions
+def records_of(call: GrpcCall, message: Any) -> Steps[PublishedRecords]:
+    """Find and validate the records in the call's current request, or in an Output of it."""
+    is_large = call.request_bytes > WHOLE_BYTES_MAX
+    records = yield from PublishedRecords.scan(message, call.node.wall_ms(), is_large=is_large)
+    for index in range(records.record_count) if records.has_negative else ():
+        row = records.row(index)
+        if row.timestamp < 0:
+            fault = f"record {index}: timestamp_ms {row.timestamp} must not be negative"
+            raise refused(ErrorCode.INVALID_TIMESTAMP, fault)
+        if row.partition < 0:
+            raise invalid(f"record {index}: partition {row.partition} does not exist")
+        yield
+    return records
 
 
 def transaction_of(message: record_pb2.Transaction) -> Steps[ProducerTransaction]:

@@ -125,7 +125,7 @@ async def _read(call: GrpcCall, stream: Stream, consumer: StreamConsumer) -> Non
                 )
             await run(_hand_on(request, consumer))
             if request.HasField("transact"):
-                await consumer.transact(await run(_transact_of(request.transact, call.node.wall_ms())))
+                await consumer.transact(await run(_transact_of(call, request.transact)))
             del request  # an idle stream holds no records
         if consumer.is_static_member:
             # When a client disconnects, gRPC first reports the end of the requests, and cancels the call a moment
@@ -178,7 +178,7 @@ def _hand_on(request: pb.ConsumeRequest, consumer: StreamConsumer) -> Steps[None
         consumer.grant(request.credit, request.credit_bytes)
 
 
-def _transact_of(asked: pb.Transact, now_ms: int) -> Steps[Transact]:
+def _transact_of(call: GrpcCall, asked: pb.Transact) -> Steps[Transact]:
     non_empty(asked.inputs, "inputs")
     yield from distinct_partitions(asked.inputs, "inputs")
     for one in asked.inputs:
@@ -190,9 +190,9 @@ def _transact_of(asked: pb.Transact, now_ms: int) -> Steps[Transact]:
         if (count := count + len(output.records)) > RECORDS_MAX:
             raise invalid(f"outputs: at most {RECORDS_MAX} records in a request")
         if output.records:
-            records, partitions = yield from records_of(output.records, now_ms)
+            records = yield from records_of(call, output)
             topic = required(output.topic, "topic of outputs")
-            outputs.append(PublishCommand(topic, records, partitions, "", 0, ACKS_ALL))
+            outputs.append(PublishCommand(topic, records, "", 0, ACKS_ALL))
         yield
     return Transact(asked.request_id, asked.inputs, outputs)
 

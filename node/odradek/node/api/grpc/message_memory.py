@@ -28,7 +28,7 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLi
 from odradek.proto.kafka.errors import ErrorCode
 
 REQUEST_COPIES: Final = 4
-"""A Publish request is in memory four times: as bytes, message, records and batches."""
+"""A Publish request is in memory four times: as bytes, as a message, encoded again, and as batches."""
 SHORT_BYTES: Final = 1024
 """A request up to this size is parsed in one go, without the overhead of yielding to the event loop."""
 WAITING_PART: Final = 0.25

@@ -35,7 +35,7 @@ class GrpcCall:
 
     Times are in seconds of the event loop's clock. `deadline_s` is the client's deadline, if it has one. The node stops
     waiting for other nodes earlier, at `give_up_s`. `claim` accounts for the memory of the current request, and at the
-    end for that of the response. The server releases it.
+    end for that of the response. The server releases it. `request_bytes` is the size of the current request.
     `is_forwarded`: the caller is a node of an earlier release, which forwards gRPC calls during a rolling upgrade.
     A method that streams records sets `on_throttle` to learn when its client exceeds a quota, and when that ends.
     """
@@ -49,6 +49,7 @@ class GrpcCall:
         "node",
         "now_s",
         "on_throttle",
+        "request_bytes",
     )
 
     def __init__(
@@ -61,6 +62,7 @@ class GrpcCall:
     ) -> None:
         self.node = node
         self.claim = MemoryClaim(node.memory)
+        self.request_bytes = 0
         self.context = context
         self.deadline_s = deadline_s
         self.is_forwarded = is_forwarded
@@ -112,7 +114,7 @@ class Stream(Protocol):
         """Return the next request, or None when the client has no more."""
 
     async def write(self, response: Any) -> None:
-        """Send a response. Blocks while the client does not read."""
+        """Send a response, which is a message or its bytes. Blocks while the client does not read."""
 
 
 class MethodType(Enum):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 from odradek.common.slices import Steps, in_order, run
@@ -25,7 +26,7 @@ async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamR
     deadline = after(call.timeout_ms() / 1000)
     try:
         async with call.node.publish.in_order(request.topic, request.producer_name):
-            command = await run(_command_of(request, call.node.wall_ms()))
+            command = await run(_command_of(call, request))
             partitions, offsets = await call.node.publish.publish(call.context, command, deadline)
     except PublishError as failure:
         raise refused(failure.error, failure.message, topic=request.topic) from None
@@ -88,7 +89,9 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
 consume = consume_stream.serve
 
 
-def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: int) -> Steps[PublishCommand]:
+def _command_of(
+    call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamRequest
+) -> Steps[PublishCommand]:
     """Validate a Publish request and convert it. Raises RefusalError."""
     if not request.topic:
         raise invalid("topic is empty: name the topic of the records")
@@ -100,31 +103,27 @@ def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: in
         raise invalid(f"{len(request.records)} records: at most {RECORDS_MAX} in a request")
     if not 0 <= request.sequence <= NUMBER_MAX - len(request.records):
         raise invalid(f"sequence {request.sequence}: records are numbered from 0 to {NUMBER_MAX}")
-    records, partitions = yield from records_of(request.records, now_ms)
+    records = yield from records_of(call, request)
     acks = acks_of(request.acks)
     if not request.HasField("transaction"):
-        return PublishCommand(
-            request.topic, records, partitions, request.producer_name, request.sequence, acks
-        )
+        return PublishCommand(request.topic, records, request.producer_name, request.sequence, acks)
     if request.producer_name or acks != ACKS_ALL:
         raise invalid("a request with a transaction has no producer_name, and needs ACKS_ALL")
     transaction = yield from transaction_of(request.transaction)
     # These choose the partition of records without a key: the same for a retry, anew for the next request.
     number = transaction.producer.epoch + sum(transaction.sequences.values())
-    return PublishCommand(
-        request.topic, records, partitions, transaction.transactional_id, number, acks, transaction
-    )
+    return PublishCommand(request.topic, records, transaction.transactional_id, number, acks, transaction)
 
 
 def _extend(ranges: dict[int, pb.PublishedRange], published: pb.PublishResponse) -> Steps[None]:
-    for partition, offset in zip(published.partitions, published.offsets, strict=True):
-        known = ranges.get(partition)
-        if known is None:
-            ranges[partition] = pb.PublishedRange(
-                partition=partition, first_offset=offset, last_offset=offset, record_count=1
-            )
-        else:
-            known.first_offset = min(known.first_offset, offset)
-            known.last_offset = max(known.last_offset, offset)
-            known.record_count += 1
+    """Add a request's records to the range of each partition. Their offsets ascend within a partition."""
+    partitions, offsets = list(published.partitions), list(published.offsets)
+    yield
+    firsts = dict(zip(reversed(partitions), reversed(offsets), strict=True))
+    lasts = dict(zip(partitions, offsets, strict=True))
+    for partition, count in Counter(partitions).items():
         yield
+        first, last = firsts[partition], lasts[partition]
+        known = ranges.setdefault(partition, pb.PublishedRange(partition=partition, first_offset=first))
+        known.first_offset, known.last_offset = min(known.first_offset, first), max(known.last_offset, last)
+        known.record_count += count

@@ -288,6 +288,7 @@ class _Stream:
         data = await self._context.read()
         if data is grpc.aio.EOF:
             return None
+        self._call.request_bytes = len(data)
         request = await self._memory.receive(self._method, data, self._call.claim)
         await self._throttle.on_request(request, len(data))
         return request
@@ -295,7 +296,8 @@ class _Stream:
     async def write(self, response: Any) -> None:
         claim = MemoryClaim(self._call.node.memory)
         try:
-            response = response.SerializeToString()  # rebinding the name frees the message
+            if type(response) is not bytes:
+                response = response.SerializeToString()  # rebinding the name frees the message
             self._memory.hold(self._call, response, claim)
             self._throttle.on_response(len(response))
             await self._context.write(response)

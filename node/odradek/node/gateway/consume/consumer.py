@@ -59,7 +59,7 @@ class StreamConsumer:
         memory: MemoryLimit,
         context: RequestContext,
         subscription: Subscription,
-        write: Callable[[pb.ConsumeResponse], Awaitable[None]],
+        write: Callable[[pb.ConsumeResponse | bytes], Awaitable[None]],
         counts_bytes: bool,
         publish: PublishService | None = None,
     ) -> None:

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
 from odradek.common.slices import Steps, run
@@ -14,13 +14,14 @@ from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.fetcher import Fetcher
 from odradek.node.gateway.consume.positions import PositionFinder
 from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
-from odradek.node.gateway.consume.reading import RecordReader, add_consumed, fitting, size_of
+from odradek.node.gateway.consume.reading import PartitionRead, RecordReader
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeError, TopicPartition
 from odradek.node.gateway.partition_requests import drained, work_on
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
 from odradek.proto.kafka.record_batch import InvalidBatchError
+from odradek.proto.transcoding import field_head
 from odradek.v1 import record_service_pb2 as pb
 
 MESSAGE_BYTES_MAX: Final = 1024 * 1024
@@ -30,9 +31,29 @@ KEPT_S: Final = 1.0
 TIGHT_DIVISOR: Final = 8
 """Divides `MESSAGE_BYTES_MAX` and `KEPT_S` while the node is short of memory."""
 CREDIT_MAX: Final = 1 << 31
-SKIPPED_BYTES: Final = 32
 
 log = logging.getLogger(__name__)
+
+
+class _RecordsMessage:
+    """A ConsumeResponse with records, which is encoded by hand: the protobuf library would copy them twice more."""
+
+    def __init__(self) -> None:
+        self._parts: list[bytes] = []
+        self.size = 0
+
+    def add(
+        self, number: int, message: pb.PartitionRecords | pb.Skipped, records: Sequence[bytes] = ()
+    ) -> None:
+        """Add `message`, followed by its encoded `records`, to the field of Records that has this number."""
+        head = message.SerializeToString()
+        size = len(head) + sum(map(len, records))
+        before = field_head(number, size)
+        self._parts += before, head, *records
+        self.size += len(before) + size
+
+    def encode(self) -> bytes:
+        return b"".join((field_head(pb.ConsumeResponse.RECORDS_FIELD_NUMBER, self.size), *self._parts))
 
 
 class Delivery:
@@ -48,7 +69,7 @@ class Delivery:
         positions: PositionFinder,
         progress: Progress,
         commits: Committer,
-        write: Callable[[pb.ConsumeResponse], Awaitable[None]],
+        write: Callable[[pb.ConsumeResponse | bytes], Awaitable[None]],
         counts_bytes: bool,
     ) -> None:
         self._memory = memory
@@ -64,7 +85,6 @@ class Delivery:
         self._claim = MemoryClaim(memory)
         self._reader = RecordReader()
         self._dropping: asyncio.TimerHandle | None = None
-        self._message_bytes = 0
         self.is_throttled = False
         """Whether the client exceeds a quota, which counts as having no credit."""
 
@@ -96,7 +116,7 @@ class Delivery:
             self._dropping.cancel()
             self._dropping = None
 
-    async def write(self, message: pb.ConsumeResponse) -> None:
+    async def write(self, message: pb.ConsumeResponse | bytes) -> None:
         """Send a message, and return when the client can take more. If that takes long, drop the fetched records."""
         writing, timer = self._write(message), self._loop.call_later(KEPT_S / self._divisor, self.drop)
         del message  # the stream keeps only its bytes
@@ -114,12 +134,12 @@ class Delivery:
             self._claim.release()
             self._claim = fetch.claim
             await work_on(len(fetch.offsets), self._sift(fetch.offsets, fetch.response.result()))
-        message = pb.ConsumeResponse()
+        message = _RecordsMessage()
         await run(self._fill(message))
-        if self._message_bytes:
-            writing, held = self.write(message), self._claim.size
+        if size := message.size:
+            writing, held = self.write(message.encode()), self._claim.size
             del message
-            self._claim.hold(max(0, held - 2 * self._message_bytes))  # the gRPC stream counts the message
+            self._claim.hold(max(0, held - 2 * size))  # the gRPC stream counts the message
             await writing
             if self._fetched:
                 self._claim.hold(held)
@@ -146,9 +166,8 @@ class Delivery:
                     ):  # else another Fetch has moved the position
                         self._fetched.append((progress, one))
 
-    def _fill(self, message: pb.ConsumeResponse) -> Steps[None]:
+    def _fill(self, message: _RecordsMessage) -> Steps[None]:
         """Add fetched records to `message`. Raises only if it is empty, so records before an error are delivered."""
-        self._message_bytes = 0
         while self._fetched and self.has_credit:
             progress, fetched = self._fetched[0]
             try:
@@ -159,54 +178,40 @@ class Delivery:
                 elif not (yield from self._add(message, progress, fetched)):
                     return
             except ConsumeError:
-                if self._message_bytes:
+                if message.size:
                     return
                 raise
             self._fetched.popleft()
             yield
 
     def _add(
-        self, message: pb.ConsumeResponse, progress: ConsumeProgress, fetched: FetchResponse.PartitionData
+        self, message: _RecordsMessage, progress: ConsumeProgress, fetched: FetchResponse.PartitionData
     ) -> Steps[bool]:
         """Add a partition's records to a message, and return whether all fit. A message may exceed the byte credit."""
-        key, limit, partition = progress.key, MESSAGE_BYTES_MAX // self._divisor, None
+        key, room = progress.key, MESSAGE_BYTES_MAX // self._divisor - message.size
         self._progress[key] = self._progress.pop(key)  # the other partitions come first in the next Fetch
         aborted = [(one.first_offset, one.producer_id) for one in fetched.aborted_transactions or ()]
         end = fetched.last_stable_offset if self._fetcher.isolation_level else fetched.high_watermark
         before = progress.position
+        read = PartitionRead(before, self._credit, room, least=0 if message.size else 1)
         try:
-            for records, behind in self._reader.read(
-                key, fetched.records or b"", progress.position, self._credit, aborted
-            ):
-                count, size = (
-                    fitting(records[: self._credit], limit - self._message_bytes) if records else (0, 0)
-                )
-                if records and not count and not self._message_bytes:
-                    count, size = 1, size_of(records[0])
-                if count:
-                    if partition is None:
-                        partition = message.records.partitions.add(
-                            topic=key[0], partition=key[1], high_watermark=end
-                        )
-                    add_consumed(partition, records[:count])
-                    partition.size_bytes += size
-                    self._message_bytes += size
-                    self._credit -= count
-                    self._credit_bytes -= size
-                    progress.position = progress.delivered = records[count - 1].offset + 1
-                if count < len(records):
-                    return False
-                progress.position = behind
-                yield
+            is_whole = yield from self._reader.read(key, fetched.records or b"", aborted, read)
         except InvalidBatchError as error:
             raise _damaged(progress, str(error)) from None
-        if progress.position > max(before, progress.delivered):
-            message.records.skipped.add(
-                topic=key[0], partition=key[1], offset=progress.position, high_watermark=end
+        progress.position = read.position
+        if read.count:
+            head = pb.PartitionRecords(
+                topic=key[0], partition=key[1], high_watermark=end, size_bytes=read.size
             )
-            self._message_bytes += SKIPPED_BYTES + len(key[0])
+            message.add(pb.Records.PARTITIONS_FIELD_NUMBER, head, read.pieces)
+            self._credit -= read.count
+            self._credit_bytes -= read.size
+            progress.delivered = read.last_offset + 1
+        if is_whole and progress.position > max(before, progress.delivered):
+            skipped = pb.Skipped(topic=key[0], partition=key[1], offset=progress.position, high_watermark=end)
+            message.add(pb.Records.SKIPPED_FIELD_NUMBER, skipped)
             self._commits.acknowledge(progress, progress.acknowledged)
-        return True
+        return is_whole
 
     def _on_error(self, progress: ConsumeProgress, error: ErrorCode) -> None:
         name = f"partition {progress.index} of topic {progress.topic}"

@@ -4,14 +4,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from odradek.node.gateway.consume.reading import RecordReader, printable
+from odradek.common.slices import finish
+from odradek.node.gateway.consume.reading import PartitionRead, RecordReader
 from odradek.proto.kafka.record_batch import (
     CONTROL,
+    HEADER_SIZE,
     InvalidBatchError,
     Record,
+    assemble,
     build_batch,
     build_end_txn_marker,
+    parse_header,
 )
+from odradek.v1.record_service_pb2 import PartitionRecords
 
 
 def records(*offsets, size=1):
@@ -39,12 +44,9 @@ def log(*batches):
 
 
 def take(batches, position, credit, reader=None, partition=None):
-    found, behind = [], position
-    for run, behind in (reader or RecordReader()).read(partition, batches, position, credit):  # noqa: B007
-        found += run
-        if len(found) > credit:
-            return found[:credit], found[credit - 1].offset + 1
-    return found, behind
+    read = PartitionRead(position, credit, room=2**20, least=1)
+    finish((reader or RecordReader()).read(partition, batches, (), read))
+    return PartitionRecords.FromString(b"".join(read.pieces)).records, read.position
 
 
 def offsets(found):
@@ -112,6 +114,19 @@ def test_a_remainder_does_not_hide_what_lies_before_it():
     assert offsets(take(batch, 30, 1, remainder)) == ([30], 31), "in a run that it has passed"
 
 
-def test_a_header_key_that_is_not_utf_8_gets_replacement_characters():
-    assert printable("ü€") == "ü€"
-    assert printable(b"a\xffb".decode("utf-8", "surrogateescape")) == "a\ufffdb"
+@pytest.mark.parametrize("codec", [0, 1])
+def test_a_long_batch_is_read_in_steps_and_goes_on_where_the_credit_ended(codec, monkeypatch):
+    monkeypatch.setattr("odradek.node.gateway.consume.reading.SCAN_RECORDS", 3)
+    reader, batch = RecordReader(), bytes(build_batch(records(*range(20)), codec=codec))
+    assert offsets(take(batch, 4, 9, reader)) == (list(range(4, 13)), 13)
+    unread = batch[:HEADER_SIZE] + bytes(len(batch) - HEADER_SIZE)
+    assert offsets(take(unread, 13, 9, reader)) == (list(range(13, 20)), 20) and not reader.kept_bytes
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_the_records_before_a_batch_with_a_wrong_count_are_delivered(count):
+    batch = build_batch(records(1, 2))
+    data = log([0]) + assemble(parse_header(batch)._replace(record_count=count), batch[HEADER_SIZE:])
+    assert offsets(take(data, 0, 100)) == ([0], 1)
+    with pytest.raises(InvalidBatchError, match="batch at offset 1"):
+        take(data, 1, 100)
