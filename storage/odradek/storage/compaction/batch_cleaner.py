@@ -47,6 +47,7 @@ Work = Generator[BlockingJob | None, None, T]
 _Keys = list[bytes | None]
 
 STEP_RECORDS: Final = 512 if COMPILED else 64
+_STEP_BYTES: Final = 256 * 1024
 _RELEASED_KEYS: Final = 4096
 """Keys that are freed in one step. Freeing a million at once would stop the event loop for up to 50 ms."""
 _BUCKETS_MIN: Final = 1 << 16
@@ -56,6 +57,13 @@ _CODEC_BYTES_MAX: Final = 64 * 1024
 _ABORTS_WINDOW: Final = 1024
 """The size of the offset range whose aborted transactions are read from the transaction index at a time."""
 _LATEST_HORIZON_MS: Final = 1 << 62
+
+
+def _step_records(count: int, data: bytes) -> int:
+    """Return how many of a batch's records one step takes: fewer if they are large."""
+    return (
+        min(STEP_RECORDS, count * _STEP_BYTES // len(data) + 1) if len(data) > _STEP_BYTES else STEP_RECORDS
+    )
 
 
 class BatchCleaner:
@@ -98,7 +106,7 @@ class BatchCleaner:
         for number, keys in enumerate(runs):
             if number:
                 yield None
-            size = self._keys.add(keys, self._marks, first + number * STEP_RECORDS)
+            size = self._keys.add(keys, self._marks, first + number * len(runs[0]))
             # C has buckets for a buffer full of keys. They take a ninth of it, also if marks fill the rest.
             self._free_bytes = self._buffer_bytes - len(self._marks) * 9 // 8 - KEY_BYTES * size
 
@@ -124,7 +132,7 @@ class BatchCleaner:
             for number, keys in enumerate(runs):
                 if number:
                     yield None
-                self._keys.drop_replaced(keys, marks, number * STEP_RECORDS)
+                self._keys.drop_replaced(keys, marks, number * len(runs[0]))
             if TOMBSTONE in marks and self._has_expired(header):
                 self.purged_end = header.last_offset + 1
                 marks = marks.replace(bytes([TOMBSTONE]), bytes([DROP]))
@@ -178,16 +186,17 @@ class BatchCleaner:
     # records
 
     def _decode(self, header: BatchHeader, batch: bytes) -> Work[tuple[bytes, list[_Keys], bytearray]]:
-        """Return a batch's uncompressed records, their keys in lists of `STEP_RECORDS`, and their marks."""
+        """Return a batch's uncompressed records, their keys in a list for each step, and their marks."""
         runs, marks, pos, left = [], bytearray(), 0, header.record_count
         try:
             is_compressed = header.attributes & CODEC_MASK
             data = (yield from self._inflate(header, batch)) if is_compressed else batch[HEADER_SIZE:]
+            step = _step_records(left, data)
             while True:
-                keys, some_marks, pos = read_keys(data, pos, left if left < STEP_RECORDS else STEP_RECORDS)
+                keys, some_marks, pos = read_keys(data, pos, left if left < step else step)
                 runs.append(keys)
                 marks += some_marks
-                if (left := left - STEP_RECORDS) <= 0:
+                if (left := left - step) <= 0:
                     break
                 yield None
             if pos != len(data):
@@ -214,9 +223,10 @@ class BatchCleaner:
         if data is None:
             data = (yield from self._inflate(header, batch)) if header.codec else batch[HEADER_SIZE:]
         area, pos, shift_ms, newest = bytearray(), 0, wrap(header.base_timestamp - base_ms), -(2**63)
+        step = _step_records(len(marks), data)
         try:
-            for at in range(0, len(marks), STEP_RECORDS):
-                copies, delta, pos = copy_records(data, pos, marks[at : at + STEP_RECORDS], shift_ms)
+            for at in range(0, len(marks), step):
+                copies, delta, pos = copy_records(data, pos, marks[at : at + step], shift_ms)
                 area += copies
                 newest = max(newest, delta)
                 yield None
