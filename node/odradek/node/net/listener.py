@@ -20,13 +20,13 @@ from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.limits import ConnectionLimits
 from odradek.node.net.liveness import ClientLiveness, is_sending
-from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
+from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part, send_file, sendfile_socket
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.node.runtime.token_bucket import TokenBucket
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.frames import FrameError, FrameReader
 from odradek.storage.disk.descriptors import refusal
-from odradek.storage.log.region import RegionGoneError
+from odradek.storage.log.region import Region, RegionGoneError
 
 _RATE_WAIT_MS_MAX = 10_000
 """The longest delay of a new connection by the rate limit. Beyond it clients would give up, so it is refused."""
@@ -323,6 +323,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         "_reader",
         "_reading",
         "_resting",
+        "_sendfile_socket",
         "_sending",
         "_stopping",
         "_taken",
@@ -360,6 +361,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._eof = False
         self._stopping = False
         self._has_writelines = False
+        self._sendfile_socket = -1
         self._idle_timer: asyncio.TimerHandle | None = None
         self.transport: asyncio.Transport | None = None
         self.descriptor = -1
@@ -378,6 +380,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self.transport = cast(asyncio.Transport, transport)
         # asyncio's own writelines never tells the protocol to pause before 3.12.9 and 3.13.2 (CVE-2024-12254).
         self._has_writelines = type(transport).__module__.startswith(("uvloop", "odradek"))
+        self._sendfile_socket = sendfile_socket(transport)
         accepted = transport.get_extra_info("socket")
         self.descriptor = accepted.fileno() if accepted else -1
         peer = transport.get_extra_info("peername")
@@ -470,9 +473,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
             self._corked += parts
             self._corked_bytes += size
         elif size > DIRECT_BYTES_MAX or self._outbox is not None:
-            self._open_outbox().add(parts)
-            if not self._sending:
-                self._send_soon()
+            self._write_large(deque(parts))
         else:
             if sole is None:
                 self._transmit(parts, size)
@@ -645,15 +646,37 @@ class KafkaConnection(asyncio.BufferedProtocol):
             return
         self._active = True
         self._listener.bytes_out += size
-        if buffers and self._has_writelines:
+        if size and self._has_writelines:
             transport.writelines(buffers)
-        elif buffers:
+        elif size:
             transport.write(b"".join(buffers))
+
+    def _write_large(self, parts: deque[Part]) -> None:
+        """Queue a response in the outbox, unless one `sendfile` sends all its records, as with the usual 1 MiB."""
+        try:
+            is_begun = self._outbox is None and self._send_file(parts)
+        except Exception as error:  # the size prefix may be sent, so only closing is left
+            self._reject(error)
+            return
+        if is_begun and Region not in map(type, parts):
+            self.write(parts)
+            return
+        self._open_outbox().add(parts)
+        if not self._sending:
+            self._send_soon()
+
+    def _send_file(self, parts: deque[Part]) -> bool:
+        assert self.transport is not None
+        sent = send_file(self.transport, self._sendfile_socket, parts)
+        self._listener.bytes_out += sent
+        self._active |= sent > 0
+        return sent > 0
 
     def _open_outbox(self) -> Outbox:
         if self._outbox is None:
             assert self.transport is not None
-            self._outbox = Outbox(self.memory, self.transport)
+            buffered_bytes = self.transport.get_write_buffer_size()
+            self._outbox = Outbox(self.memory, buffered_bytes, has_sendfile=self._sendfile_socket >= 0)
             self._set_reading()
         return self._outbox
 
@@ -664,13 +687,13 @@ class KafkaConnection(asyncio.BufferedProtocol):
     def _send(self) -> slices.Steps[None]:
         while self._outbox is not None and self._outbox.parts and not self._choked:
             try:
-                sent = self._outbox.send_file()
-                piece, is_pending = ([], False) if sent else self._outbox.next_piece(self._send_soon)
+                is_sent = self._send_file(self._outbox.parts)
+                piece, is_pending = ([], False) if is_sent else self._outbox.next_piece(self._send_soon)
             except Exception as error:  # the size prefix is already sent, so only closing is left
                 self._drop_outbox()
                 self._reject(error)
                 return
-            self._transmit(piece, sent or sum(map(len, piece)))
+            self._transmit(piece, sum(map(len, piece)))
             del piece
             if is_pending:
                 return

@@ -68,7 +68,7 @@ _CRC: Final = struct.Struct(">I")
 _TIMES: Final = struct.Struct(">qq")
 _CONTROL_KEY: Final = struct.Struct(">hh")
 _END_TXN_VALUE: Final = struct.Struct(">hi")
-_CRC_CHUNK: Final = 64 * 1024
+_CRC_CHUNK: Final = 256 * 1024
 _crc32c: Final[Callable[[bytes], int]] = google_crc32c.value
 _new_tuple: Final = tuple.__new__  # a third cheaper than the `_make` of a named tuple
 

@@ -27,8 +27,6 @@ from odradek.storage.segment.segments import Segments
 
 _WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
 _LOOKED_AT_BATCHES_MAX: Final = 256
-_SKIPPED_BYTES_MIN: Final = 24 * 1024
-"""From this batch size on, a system call for each header is cheaper than reading the records between the headers."""
 _CHECKED_BYTES: Final = 256 * 1024
 
 T = TypeVar("T")
@@ -159,9 +157,8 @@ class Region:
             return 0
         until = self._position + size
         while stop - order.left < until:
-            is_large = order.skip() >= _SKIPPED_BYTES_MIN
-            at = stop - order.left
-            count = min(order.left, 1 if is_large or at >= until else min(_CHECKED_BYTES, until - at))
+            at = order.skip_large(file.pread, stop, until)
+            count = min(order.left, _CHECKED_BYTES, max(1, until - at))
             self._check(file.pread(at, min(count + PREFIX_SIZE, self._end - at)), count)
         return file.send(socket, self._position, size)
 

@@ -12,9 +12,12 @@ from typing import Final
 
 from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENGTH
 from odradek.proto.kafka.schema import Buffer
+from odradek.storage.segment.batch_positions import PREFIX_SIZE, Read
 
 _FIELDS: Final = struct.Struct(">qiiB6xi")
 """The header fields that are checked: base offset, batch length, leader epoch, magic and last offset delta."""
+_LARGE_BYTES: Final = 8 * 1024
+"""From this batch size on, a system call for each header is cheaper than reading the records between the headers."""
 
 
 class BatchOrder:
@@ -32,14 +35,15 @@ class BatchOrder:
         """The positions of the batches without records, each relative to the piece in which it begins."""
         self._end_offset = end_offset
         self._at = 0
-        self._offset = self._epoch = -1
+        self._offset: int | None = None
+        self._epoch = -1
 
     def take(self, data: Buffer, size: int) -> bool:
         """Return whether the next `size` bytes are in order. `data` also has the header after them, if there is one."""
         unpack, at, offset, epoch = _FIELDS.unpack_from, self._at, self._offset, self._epoch
         self.left -= size
         try:
-            if offset < 0:
+            if offset is None:
                 offset = unpack(data, 0)[0]
             while at < size:
                 base, length, own_epoch, magic, delta = unpack(data, at)
@@ -58,15 +62,26 @@ class BatchOrder:
             return False
         return self._is_next(data, size)
 
-    def skip(self) -> int:
-        """Pass over the rest of the batch whose header was checked last, and return how many bytes that is."""
-        rest, self._at = self._at, 0
-        self.left -= rest
-        return rest
+    def skip_large(self, pread: Read, stop: int, until: int) -> int:
+        """Pass over large batches that are in order, reading only their headers. The read ends at the position `stop`.
+
+        Returns the position of the next batch, which is for `take`: one at `until` or beyond, a small or a wrong one.
+        """
+        at, offset, epoch = stop - self.left + self._at, self._offset, self._epoch
+        while at < until and stop - at >= _LARGE_BYTES and len(data := pread(at, PREFIX_SIZE)) == PREFIX_SIZE:
+            base, length, own_epoch, magic, delta = _FIELDS.unpack(data)
+            if (base != offset and offset is not None) or own_epoch < epoch or magic != MAGIC:
+                break
+            if not _LARGE_BYTES <= length + LOG_OVERHEAD <= stop - at:
+                break
+            at, offset, epoch = at + length + LOG_OVERHEAD, base + delta + 1, own_epoch
+        self.left, self._at, self._offset, self._epoch = stop - at, 0, offset, epoch
+        return at
 
     def take_header(self, header: Buffer) -> bool:
         """Check the next batch by its header alone. The last call gets the bytes that follow the batches."""
-        self.skip()
+        self.left -= self._at
+        self._at = 0
         return self.take(header, 1) if self.left else self._is_next(header, 0)
 
     def _is_next(self, data: Buffer, at: int) -> bool:

@@ -17,7 +17,7 @@ from odradek.node.net.listener import SocketListener
 from odradek.node.net.liveness import is_sending
 from odradek.node.requests.api import Route
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
-from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.codec import decode, decode_exactly
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.fetch import FetchResponse
 from odradek.storage.log.region import Region
@@ -26,8 +26,8 @@ SIZE = 4_000_000
 
 
 @pytest.fixture
-async def world():
-    """The consumer has sent two requests for SIZE bytes and many unknown partitions, and its socket is full."""
+async def connected():
+    """A node with SIZE bytes in 8 batches, and a consumer's connection."""
     asyncio.get_running_loop().slice_clock = int  # long work never pauses
     world = World()
     for number in range(8):
@@ -49,13 +49,42 @@ async def world():
     await listener.accept()
     world.reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
     writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 30_000)
-    request = fetch_request([at(0, index, max_bytes=2 * SIZE) for index in range(200)], min_bytes=SIZE)
-    writer.writelines(encode_request_frame(RequestHeader(1, 11, 0, ""), request) * 2)
-    await until(lambda: not writer.transport.is_reading())
+    world.writer, world.listener = writer, listener
+    await until(lambda: listener.connection_count)
     yield world
     writer.close()
     listener.stop_accepting()
     await until(lambda: not listener.connection_count and not world.memory.used_bytes)
+
+
+@pytest.fixture
+async def world(connected):
+    """The consumer has sent two requests for SIZE bytes and many unknown partitions, and its socket is full."""
+    request = fetch_request([at(0, index, max_bytes=2 * SIZE) for index in range(200)], min_bytes=SIZE)
+    connected.writer.writelines(encode_request_frame(RequestHeader(1, 11, 0, ""), request) * 2)
+    await until(lambda: not connected.writer.transport.is_reading())
+    return connected
+
+
+@pytest.mark.parametrize("version", [4, 12])
+@pytest.mark.parametrize("offsets", [[6], [0], [7, 6, 2]])
+@pytest.mark.parametrize("buffer_bytes", [20_000, 2_000_000])
+async def test_long_and_short_responses_keep_their_order(connected, version, offsets, buffer_bytes):
+    (connection,) = connected.listener._connections
+    connection.transport.get_extra_info("socket").setsockopt(
+        socket.SOL_SOCKET, socket.SO_SNDBUF, buffer_bytes
+    )
+    asked, received = [offsets, [8], offsets], 0
+    for some in asked:
+        request = fetch_request([at(offset, max_bytes=SIZE) for offset in some], max_wait_ms=0)
+        connected.writer.writelines(encode_request_frame(RequestHeader(1, version, 0, ""), request))
+    for some in asked:
+        frame = await connected.reader.readexactly(int.from_bytes(await connected.reader.readexactly(4)))
+        response = decode_exactly(FetchResponse, version, frame, 5 if version == 12 else 4)
+        expected = [connected.partition().log.read(offset, SIZE, 8) for offset in some]
+        assert [bytes(one.records) for one in response.responses[0].partitions] == list(map(bytes, expected))
+        received += 4 + len(frame)
+    assert connected.listener.bytes_out == received
 
 
 async def test_it_costs_one_piece_and_gets_everything_even_if_pages_are_evicted(world):

@@ -23,6 +23,7 @@ CHANGES = {
     "base offset + 6": (0, 8, 6),
     "base offset - 6": (0, 8, -6),
     "base offset + 2**40": (0, 8, 2**40),
+    "base offset - 2**63": (0, 8, -(2**63)),
     "length + 1": (8, 4, 1),
     "length - 1": (8, 4, -1),
     "length + a batch": (8, 4, SIZE),
@@ -98,10 +99,10 @@ def test_a_reader_gets_the_batches_before_the_damage_and_then_an_error(change, h
         assert _consume(log, 0, 1 << 20, None) == whole
 
 
-@pytest.mark.parametrize("skipped_bytes_min", [1, 1 << 20])
+@pytest.mark.parametrize("large_bytes", [SIZE - 1, 1 << 20])
 @pytest.mark.parametrize("change", CHANGES)
-def test_batches_that_are_sent_without_a_copy_are_checked_too(change, skipped_bytes_min, monkeypatch):
-    monkeypatch.setattr("odradek.storage.log.region._SKIPPED_BYTES_MIN", skipped_bytes_min)
+def test_batches_that_are_sent_without_a_copy_are_checked_too(change, large_bytes, monkeypatch):
+    monkeypatch.setattr("odradek.storage.segment.batch_order._LARGE_BYTES", large_bytes)
     for number in (0, 3, 7, 14):
         for max_bytes in (1 << 20, 3 * SIZE):
             log, whole = _damaged(number, CHANGES[change], "run")

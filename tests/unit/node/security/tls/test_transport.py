@@ -10,13 +10,11 @@ from dataclasses import replace
 
 import pytest
 import uvloop
-from tests.support.in_process.data_path import World, batch
 from tests.support.security.pki import Authority
 from tests.support.waiting import until
 
 from odradek.node.config import NodeConfig
-from odradek.node.net.outbox import Outbox
-from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.net.outbox import sendfile_socket
 from odradek.node.security.tls import transport as tls
 from odradek.node.security.tls.certificates import Certificates
 
@@ -293,23 +291,12 @@ def test_beside_a_login_no_rule_needs_to_match_the_certificate(run):
     run(scenario)
 
 
-def test_records_never_bypass_the_encryption(run):
-    world = World()
-    world.produce(("t", 0, batch()))
-    world.flush()
-
-    def sent_past(transport):
-        outbox = Outbox(MemoryLimit(1 << 30), transport)
-        outbox.add([world.partition().log.read(0, 1000, 1, copied_max=0)])
-        return outbox.send_file()
-
+def test_sendfile_never_bypasses_the_encryption(run):
     async def scenario(node):
         await node.listen()
         await node.client()
-        await until(
-            lambda: "made" in node.receiver.events and not node.receiver.transport.get_write_buffer_size()
-        )
-        assert not sent_past(node.receiver.transport)
-        assert bool(sent_past(node.receiver.transport._socket)) == (sys.platform == "linux")
+        await until(lambda: "made" in node.receiver.events)
+        assert sendfile_socket(node.receiver.transport) == -1
+        assert (sendfile_socket(node.receiver.transport._socket) >= 0) == (sys.platform == "linux")
 
     run(scenario)
