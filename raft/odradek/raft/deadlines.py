@@ -15,7 +15,10 @@ class GroupDeadlines:
         groups: Mapping[int, RaftGroup],
         now_ms: Callable[[], int],
         call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
+        on_due: Callable[[list[RaftGroup], int], None],
     ) -> None:
+        """`on_due` gets the groups whose deadlines have come, and the time."""
+        self._on_due = on_due
         self._groups = groups
         self._now_ms = now_ms
         self._call_later = call_later
@@ -24,17 +27,20 @@ class GroupDeadlines:
         self._timer_ms = 0
 
     def schedule(self, group: RaftGroup) -> None:
-        """Call the group's `on_timer` at its next deadline. A postponed deadline is noticed when the old one fires."""
-        deadline = group.raft.next_deadline
-        if deadline is None or (group.scheduled_ms is not None and group.scheduled_ms <= deadline):
-            return
-        group.scheduled_ms = deadline
-        heappush(self._deadlines, (deadline, group.group_id))
-        self._arm()
+        """Note the group's next deadline. One that is postponed needs no call."""
+        if self._add(group, group.raft.next_deadline):
+            self._arm()
 
     def cancel(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
+
+    def _add(self, group: RaftGroup, deadline: int | None) -> bool:
+        if deadline is None or (group.scheduled_ms is not None and group.scheduled_ms <= deadline):
+            return False
+        group.scheduled_ms = deadline
+        heappush(self._deadlines, (deadline, group.group_id))
+        return True
 
     def _arm(self) -> None:
         deadline = self._deadlines[0][0]
@@ -49,12 +55,28 @@ class GroupDeadlines:
 
     def _on_timer(self) -> None:
         self._timer = None
-        now_ms = self._now_ms()
-        while self._deadlines and self._deadlines[0][0] <= now_ms:
-            deadline, group_id = heappop(self._deadlines)
-            group = self._groups[group_id]
-            if group.scheduled_ms == deadline:
-                group.scheduled_ms = None
-                group.on_timer()
-        if self._deadlines:
+        now_ms, deadlines, due = self._now_ms(), self._deadlines, []
+        while deadlines and deadlines[0][0] <= now_ms:
+            if (group := self._pop()) is not None:
+                due.append(group)
+        self._on_due(due, now_ms)
+        for group in due:
+            self._add(group, group.raft.next_deadline)
+        # Each heartbeat postpones a follower's deadline. Noticing that now saves a wake-up at the old one.
+        while deadlines:
+            earliest = deadlines[0]
+            if (group := self._pop()) is not None:
+                self._add(group, group.raft.next_deadline)
+                if deadlines and deadlines[0] <= earliest:
+                    break
+        if deadlines:
             self._arm()
+
+    def _pop(self) -> RaftGroup | None:
+        """Remove the earliest deadline and return its group, or None if a nearer one has replaced it."""
+        deadline, group_id = heappop(self._deadlines)
+        group = self._groups[group_id]
+        if group.scheduled_ms != deadline:
+            return None
+        group.scheduled_ms = None
+        return group

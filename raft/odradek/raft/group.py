@@ -257,6 +257,11 @@ class RaftGroup:
 
     # -- for the host
 
+    @property
+    def may_send(self) -> bool:
+        """False once the group has stopped, and while it stores a snapshot from the leader."""
+        return self._failure is None and not self._installing
+
     def receive(self, message: Message) -> None:
         if self._failure is None:
             self.raft.step(message, self._context.now_ms())
@@ -403,7 +408,7 @@ class RaftGroup:
 
     def _notify_membership(self) -> None:
         configuration = self.raft.configuration
-        if configuration != self._told:
+        if configuration is not self._told and configuration != self._told:
             self._told = configuration
             self._context.on_membership(self)
 

@@ -23,6 +23,7 @@ from odradek.raft.core.raft import Raft
 from odradek.raft.core.types import HardState, Random, SnapshotMeta
 from odradek.raft.deadlines import GroupDeadlines
 from odradek.raft.group import HostContext, RaftGroup
+from odradek.raft.heartbeats import SharedHeartbeats
 from odradek.raft.ports import (
     ApplyError,
     Batch,
@@ -112,6 +113,9 @@ class RaftHost:
         self._now_ms = now_ms
         self._on_failure = on_failure
         self._groups: dict[int, RaftGroup] = {}
+        self._heartbeats = SharedHeartbeats(
+            self._groups, self._transport, self.settings.raft.heartbeat_interval_ms
+        )
         self._woken: dict[int, RaftGroup] = {}
         self._turn_scheduled = False
         # The messages to send at the end of this turn, by peer.
@@ -138,7 +142,9 @@ class RaftHost:
         if self._now_ms is None:
             self._now_ms = lambda: int(loop.time() * 1000)
         self._loop = loop
-        self._deadlines = GroupDeadlines(self._groups, self._now_ms, self._call_later)
+        self._deadlines = GroupDeadlines(
+            self._groups, self._now_ms, self._call_later, self._heartbeats.on_due
+        )
         make_directory(self._disk, self.path)
         self._disk.make_private(self.path)  # entries may hold credentials
         self._disk.sync_dir(self.path.rpartition("/")[0] or ".")  # a killed process may have made it
@@ -193,11 +199,13 @@ class RaftHost:
         may_found: bool = True,
         only_here: bool = False,
         load: bool = True,
+        announces_commits: bool = True,
     ) -> RaftGroup:
         """Open a Raft group from the disk, or create it. A group whose only voter is this node leads after one write.
 
         The state machine gets the last snapshot at once, and later entries when they are known to be committed. With
-        `load=False` the group votes and replicates, but applies nothing until `RaftGroup.load` is called.
+        `load=False` the group votes and replicates, but applies nothing until `RaftGroup.load` is called. With
+        `announces_commits=False` followers apply an entry up to a heartbeat later.
 
         `voters` are the initial voters, ignored if the disk names any; the first election needs all of them. Another
         node waits until the leader adds it, and so does any node with `may_found=False`. `only_here` makes this node
@@ -223,7 +231,7 @@ class RaftHost:
         raft = Raft(
             self.node_id,
             voters,
-            replace(self.settings.raft, may_found=may_found),
+            replace(self.settings.raft, may_found=may_found, announces_commits=announces_commits),
             self._random,
             log,
             hard_state,
@@ -292,13 +300,8 @@ class RaftHost:
     def receive(self, batch: Batch) -> None:
         """Pass the messages of another node to their groups, in order. Those for a group that is not open are
         dropped."""
-        self._guard(lambda: self._receive(batch))
-
-    def _receive(self, batch: Batch) -> None:
-        for group_id, message in batch:
-            group = self._groups.get(group_id)
-            if group is not None:
-                group.receive(message)
+        if (context := self._context) is not None:
+            self._guard(partial(self._heartbeats.receive, batch, context.now_ms()))
 
     def on_peer_lost(self, node_id: int) -> None:
         """Note that the connection to a node broke. The groups that it leads hold an election soon, which fails if

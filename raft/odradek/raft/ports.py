@@ -8,7 +8,7 @@ from odradek.raft.core.messages import Message
 Address = tuple[str, int]
 """A host (a name, or an IPv4 or IPv6 address without brackets) and a port."""
 Batch = Sequence[tuple[int, Message]]
-"""The messages that one node sends another in one turn of the event loop, each with the id of its Raft group."""
+"""The messages that one node sends another at one time, each with the id of its Raft group."""
 
 
 class StateMachine(Protocol):
@@ -39,7 +39,7 @@ class Transport(Protocol):
     """Carries Raft messages between nodes. It never blocks or raises: a message may be lost, late or repeated."""
 
     def send(self, to: int, batch: Batch) -> None:
-        """Deliver `batch` to `RaftHost.receive` of node `to`, or drop it. Called once per peer and turn of the loop."""
+        """Deliver `batch` to `RaftHost.receive` of node `to`, or drop it."""
 
 
 class NoTransport:

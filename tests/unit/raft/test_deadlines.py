@@ -21,6 +21,7 @@ class Group:
 
     def on_timer(self):
         self.called += 1
+        self.next_deadline = None
 
 
 @dataclass
@@ -47,10 +48,15 @@ class Clock:
         return self.now_ms
 
 
+def call_each(groups, now_ms):
+    for group in groups:
+        group.on_timer()
+
+
 def test_each_group_is_called_at_its_deadline():
     clock = Clock()
     groups = {number: Group(number, at_ms) for number, at_ms in enumerate((300, 100, None))}
-    deadlines = GroupDeadlines(groups, lambda: clock.now_ms, clock.call_later)
+    deadlines = GroupDeadlines(groups, lambda: clock.now_ms, clock.call_later, call_each)
     for group in groups.values():
         deadlines.schedule(group)
     assert clock.fire() == 101
@@ -60,14 +66,24 @@ def test_each_group_is_called_at_its_deadline():
     deadlines.schedule(groups[0])
     assert clock.fire() == 201
     assert [group.called for group in groups.values()] == [1, 1, 0]
-    clock.fire()
-    assert [group.called for group in groups.values()] == [1, 1, 0] and not clock.timers
+    assert not clock.timers
+
+
+def test_a_postponed_deadline_costs_no_wake_up_if_another_comes_before_it():
+    clock = Clock()
+    groups = {number: Group(number, at_ms) for number, at_ms in enumerate((100, 130, 160))}
+    deadlines = GroupDeadlines(groups, lambda: clock.now_ms, clock.call_later, call_each)
+    for group in groups.values():
+        deadlines.schedule(group)
+    groups[1].next_deadline = 700
+    assert [clock.fire() for _ in groups] == [101, 161, 701]
+    assert [group.called for group in groups.values()] == [1, 1, 1]
 
 
 def test_no_group_is_called_after_the_end():
     clock = Clock()
     group = Group(1, 100)
-    deadlines = GroupDeadlines({1: group}, lambda: clock.now_ms, clock.call_later)
+    deadlines = GroupDeadlines({1: group}, lambda: clock.now_ms, clock.call_later, call_each)
     deadlines.cancel()
     deadlines.schedule(group)
     deadlines.cancel()

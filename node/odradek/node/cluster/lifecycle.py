@@ -168,11 +168,11 @@ class BrokerLifecycle:
             except Exception:  # without heartbeats the broker would stay fenced
                 log.exception("a heartbeat failed and will be retried")
                 pause_ms = _FAILED_MS
+            timer = asyncio.get_running_loop().call_later(pause_ms / 1000, self._heartbeat_now.set)
             try:
-                async with asyncio.timeout(pause_ms / 1000):
-                    await self._heartbeat_now.wait()
-            except TimeoutError:
-                continue
+                await self._heartbeat_now.wait()
+            finally:
+                timer.cancel()
             self._heartbeat_now.clear()
 
     async def _beat_once(self) -> int:
@@ -225,7 +225,8 @@ class BrokerLifecycle:
         if is_near or self._wants_to_leave:
             return _SOON_MS
         # The lease counts from `sent_ms`, so a slow answer has used up a part of it.
-        return max(0, sent_ms + self._interval_ms - self._elapsed_ms())
+        # Just after a multiple of the interval, the node's other timers and the host's other brokers are awake too.
+        return max(0, sent_ms - sent_ms % self._interval_ms + self._interval_ms + 1 - self._elapsed_ms())
 
     def _on_silence(self, reason: str) -> None:
         """Handle a heartbeat that the controller did not confirm. This is ignored while the broker may still accept

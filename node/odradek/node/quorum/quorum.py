@@ -211,6 +211,7 @@ class LocalQuorum:
                     may_found=may_found,
                     only_here=self._known.is_forced,
                     load=machine is metadata,
+                    announces_commits=machine is metadata,  # only its leader reads from a shard
                 )
                 for number, machine in enumerate(machines)
             ]

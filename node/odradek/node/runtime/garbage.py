@@ -14,6 +14,7 @@ import sys
 from typing import Final
 
 from odradek.common import slices
+from odradek.node.runtime.pace import Pace
 
 INTERVAL_S: Final = 0.02
 BUSY_INTERVAL_S: Final = 0.003
@@ -25,6 +26,7 @@ FULL_INTERVAL_S: Final = 3600.0
 FULL_GROWTH: Final = 2
 """A full pass runs only if the heap has grown by this factor since the last one."""
 _COUNT_EVERY: Final = 5
+_IDLE_COUNT_EVERY: Final = 50
 _REUSED_BYTES: Final = 6 * 1024 * 1024
 
 
@@ -36,6 +38,7 @@ class GarbageCollector:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._ticks = 0
+        self._pace = Pace(loop)
 
     def __enter__(self) -> GarbageCollector:
         gc.disable()
@@ -61,9 +64,12 @@ class GarbageCollector:
         self._ticks += 1
         is_busy = slices.is_busy(self._loop)
         # Python's count is cheap, but it misses new objects that replace frozen ones.
-        if is_busy or self._ticks % _COUNT_EVERY == 0 or gc.get_count()[0] > UNFROZEN_MAX:
+        every = _IDLE_COUNT_EVERY if self._pace.is_idle else _COUNT_EVERY
+        if is_busy or self._ticks % every == 0 or gc.get_count()[0] > UNFROZEN_MAX:
             self._collect(is_busy=is_busy)
-        self._timer = self._loop.call_later(BUSY_INTERVAL_S if is_busy else INTERVAL_S, self._tick)
+        self._timer = self._loop.call_later(
+            BUSY_INTERVAL_S if is_busy else self._pace.delay_s(INTERVAL_S), self._tick
+        )
         if self._loop.time() >= self._full_at_s:
             self._full_at_s = self._loop.time() + FULL_INTERVAL_S
             if sys.getallocatedblocks() > FULL_GROWTH * self._blocks:

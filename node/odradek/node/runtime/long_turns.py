@@ -15,12 +15,14 @@ from traceback import walk_stack
 from types import FrameType
 from typing import Any, Final, NamedTuple
 
+from odradek.node.runtime.pace import Pace
 from odradek.proto.kafka.api import APIS
 from odradek.proto.kafka.schema import Message
 
 LONG_TURN_S: Final = 0.1
 TICK_S: Final = 0.02
-"""The period of the timer that detects a blocked event loop. Measured durations can be too long by this much."""
+"""The period of the timer that detects a blocked event loop. Measured durations can be too long by this much. An
+idle node runs it less often (`pace`), so the turn that ends a quiet time can be measured up to 80 ms too short."""
 _SAMPLED_FROM_S: Final = 0.06
 _PLUMBING: Final = (
     "odradek.node.cli",
@@ -54,6 +56,7 @@ class LongTurns:
         self._loop = loop
         self._samples: Counter[Cause] = Counter()
         self._ended = threading.Event()
+        self._pace = Pace(loop)
 
     def __enter__(self) -> None:
         self._ticked_s, self._cpu_s = monotonic(), thread_time()
@@ -68,7 +71,8 @@ class LongTurns:
 
     def _tick(self) -> None:
         now_s, cpu_s = monotonic(), thread_time()
-        took_s, self._ticked_s = now_s - self._ticked_s, now_s
+        delay_s = self._pace.delay_s(TICK_S)
+        took_s, self._ticked_s = now_s - self._ticked_s, now_s + delay_s - TICK_S
         if took_s > LONG_TURN_S:
             samples = dict(self._samples) or {_UNKNOWN: 1}
             cause = max(samples, key=samples.__getitem__)
@@ -77,7 +81,7 @@ class LongTurns:
             log.warning(text, took_s * 1000, (cpu_s - self._cpu_s) * 1000, *cause)
         self._cpu_s = cpu_s
         self._samples.clear()
-        self._timer = self._loop.call_later(TICK_S, self._tick)
+        self._timer = self._loop.call_later(delay_s, self._tick)
 
     def _sample(self, thread: int) -> None:
         while not self._ended.wait(max(TICK_S, self._ticked_s + _SAMPLED_FROM_S - monotonic())):

@@ -35,6 +35,9 @@ class RaftConfig:
     """A snapshot above this size causes a warning, because a follower that installs it holds it in memory."""
     may_found: bool = True
     """Whether this node may take part in the first election of a new Raft group. If not, it only joins one."""
+    announces_commits: bool = True
+    """Whether the leader tells followers of each commit at once. If not, they learn of it with the next append or
+    heartbeat, which halves the messages for a single proposal."""
 
     def __post_init__(self) -> None:
         if not 0 < self.heartbeat_interval_ms < self.election_timeout_ms:

@@ -48,6 +48,7 @@ class ElectionState:
         "_steady_ms",
         "_trial_ms",
         "_votes",
+        "_wait_ms",
         "deadline_ms",
         "timeout_ms",
     )
@@ -75,7 +76,8 @@ class ElectionState:
         """Draw a new election deadline: after contact with the leader, a granted vote, stepping down, or failed
         elections. Other messages do not reset it, or a candidate that cannot win would keep everyone from
         campaigning."""
-        self.deadline_ms = now_ms + self._random.randrange(self.timeout_ms, 2 * self.timeout_ms)
+        self._wait_ms = self._random.randrange(self.timeout_ms, 2 * self.timeout_ms)
+        self.deadline_ms = now_ms + self._wait_ms
 
     def on_new_term(self, now_ms: int, *, is_transfer: bool) -> None:
         """Note that a new term began, and double the election timeout if the last term had no stable leader. A
@@ -112,6 +114,15 @@ class ElectionState:
         self._lost_leader_id = NO_NODE
         self.on_heard(now_ms)
         self.reset_deadline(now_ms)
+
+    def extend_contact(self, now_ms: int) -> bool:
+        """Note more contact with a stable leader, or return False if there is none. The deadline keeps its random
+        distance, so it never moves nearer."""
+        if self._trial_ms is not None or self._contact_ms is None:
+            return False
+        self._contact_ms = self._heard_ms = now_ms
+        self.deadline_ms = now_ms + self._wait_ms
+        return True
 
     def on_leader_lost(self, leader_id: int, now_ms: int) -> None:
         """Start an election soon, because the connection to the leader broke. This node may now vote for another

@@ -5,6 +5,7 @@ the candidate would campaign. Source: Raft figures 3.1 and 5.3, thesis 9.6 (pre-
 """
 
 from dataclasses import dataclass
+from functools import lru_cache
 
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.types import Entry
@@ -207,3 +208,7 @@ Message = (
 )
 FromLeader = AppendRequest | Heartbeat | SnapshotChunk | TimeoutNow
 """The messages that only the leader of `term` sends."""
+
+# An idle group repeats its messages. If they are also the same objects, the transport sees that without comparing them.
+same_heartbeat = lru_cache(256)(Heartbeat)
+same_response = lru_cache(256)(HeartbeatResponse)

@@ -7,7 +7,7 @@ that it reports is synced. Source: Ongaro's thesis, and etcd/raft for `Ready`.
 
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.election import (
@@ -40,7 +40,9 @@ from odradek.raft.core.messages import (
     TimeoutNow,
     VoteRequest,
     VoteResponse,
+    same_response,
 )
+from odradek.raft.core.progress import ProgressState
 from odradek.raft.core.quorum import Configuration, VoteResult
 from odradek.raft.core.read_index import PendingReads
 from odradek.raft.core.ready import ChunkToSend, Ready
@@ -254,6 +256,57 @@ class Raft:
         if (replication := self.replication) is not None and to in replication.progress:
             replication.progress[to].abort_snapshot()
 
+    # -- shortcuts for heartbeats
+    # Each stands for an input and the `ready()` after it, where these would change nothing but times of contact. None
+    # brings `next_deadline` nearer. If one returns None or False, the caller gives the input in the usual way.
+
+    def idle_heartbeats(self, now_ms: int) -> list[Heartbeat] | None:
+        """Stand in for `on_timer` on a leader that has only heartbeats due, and return them."""
+        leadership = self._leadership
+        if leadership is None or leadership.transfer_to != NO_NODE or not leadership.reads.is_idle:
+            return None
+        replication = leadership.replication
+        if now_ms < replication.heartbeat_deadline_ms or self._reads.next_deadline is not None:
+            return None
+        # The quorum is checked early if that saves a wake-up before the next heartbeat.
+        is_check_near = replication.quorum_deadline_ms <= now_ms + self.config.heartbeat_interval_ms
+        if is_check_near and not replication.has_quorum(now_ms, self._election.timeout_ms):
+            return None
+        return replication.idle_heartbeats(now_ms)
+
+    def answer_idle(self, message: Heartbeat, now_ms: int) -> HeartbeatResponse | None:
+        """Stand in for `step` with a heartbeat of the known leader that commits nothing, and return the response."""
+        following = self._following
+        if (
+            message.term != self._term
+            or message.sender != self.leader_id
+            or message.commit > self.log.commit
+            or following.damaged
+            or not following.is_writable
+            or not self._election.extend_contact(now_ms)
+        ):
+            return None
+        return same_response(self.node_id, message.sender, self._term, message.read_round)
+
+    def take_idle_response(self, message: HeartbeatResponse, now_ms: int) -> bool:
+        """Stand in for `step` with the response of a follower that has the whole log, if no read waits for it."""
+        leadership, last_index = self._leadership, self.log.last_index
+        if leadership is None or message.term != self._term or message.in_memory_index:
+            return False
+        progress = leadership.replication.progress.get(message.sender)
+        if (
+            progress is None
+            or progress.match_index != last_index
+            or progress.state is not ProgressState.REPLICATE
+            or now_ms >= leadership.replication.quorum_deadline_ms
+            or (message.read_round and not leadership.reads.is_idle)
+            or self._election.is_leader_unproven
+            or not self._following.is_writable
+        ):
+            return False
+        progress.on_contact(now_ms, last_index)
+        return True
+
     # -- output
 
     def ready(self) -> Ready | None:
@@ -262,8 +315,8 @@ class Raft:
         if self._leadership is not None:
             self._collect_leader_output(self._leadership, chunks)
         self._forward_reads()
-        log = self.log
-        state = self.hard_state._replace(commit=0)
+        log, following = self.log, self._following
+        state = HardState(self._term, self._vote, 0, following.damaged, following.incomplete)
         changed = state != self._handed_out
         if not (
             changed
@@ -273,7 +326,7 @@ class Raft:
             or log.has_unwritten
             or log.commit > log.applied
             or self._reads.has_news
-            or self._following.installed is not None
+            or following.installed is not None
         ):
             return None
         self._number += 1
@@ -331,7 +384,7 @@ class Raft:
         sender = message.sender
         if message.to != self.node_id or sender == self.node_id:
             return False
-        is_request = isinstance(message, PreVoteRequest | VoteRequest | FromLeader)
+        is_request = isinstance(message, _REQUESTS)
         return is_request or sender in self.configuration.members or sender == self.leader_id
 
     def _accept_newer_term(self, message: Message, now_ms: int) -> bool:
@@ -497,6 +550,7 @@ class Raft:
         self._reads.finish(message.read_id, index)
 
 
+_REQUESTS: Final = PreVoteRequest | VoteRequest | FromLeader
 _HANDLERS: dict[type, Callable[[Raft, Any, int], None]] = {
     PreVoteRequest: Raft._on_pre_vote_request,
     PreVoteResponse: Raft._on_pre_vote_response,

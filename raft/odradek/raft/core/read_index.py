@@ -37,6 +37,10 @@ class ReadRounds:
         self._rounds: deque[tuple[int, int, list[tuple[int, int]]]] = deque()
         self._acknowledged: dict[int, int] = {}
 
+    @property
+    def is_idle(self) -> bool:
+        return not self._waiting
+
     def gather(self, reader: int, read_id: int) -> bool:
         """Queue a read of node `reader` for the next round. Return False if too many wait."""
         if self._waiting >= self._waiting_max:

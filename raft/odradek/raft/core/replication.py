@@ -13,7 +13,7 @@ from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.damage import may_count_again
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.membership import MembershipHistory
-from odradek.raft.core.messages import AppendRejected, AppendRequest, Heartbeat
+from odradek.raft.core.messages import AppendRejected, AppendRequest, Heartbeat, same_heartbeat
 from odradek.raft.core.progress import PeerProgress, ProgressState
 from odradek.raft.core.ready import ChunkToSend
 from odradek.raft.core.types import SnapshotMeta
@@ -128,6 +128,18 @@ class RaftReplicator:
                 progress.probe_sent = False
             yield self._heartbeat(member, read_round)
 
+    def idle_heartbeats(self, now_ms: int) -> list[Heartbeat] | None:
+        """Return the periodic heartbeats for no round of reads, or None if some member needs more than that."""
+        heartbeats, commit = [], self._log.commit
+        for member, progress in self.progress.items():
+            if progress.recovery_index or self._departing:
+                return None
+            heartbeats.append(
+                same_heartbeat(self._node_id, member, self._term, min(progress.match_index, commit))
+            )
+        self.heartbeat_deadline_ms = _next_beat(now_ms, self._config)
+        return heartbeats
+
     def read_heartbeats(self, read_round: int) -> Iterator[Heartbeat]:
         """Yield extra heartbeats for the voters, whose responses confirm the leader for a round of reads."""
         for voter in sorted(self._membership.configuration.voters):
@@ -160,7 +172,10 @@ class RaftReplicator:
             progress.begin_snapshot(snapshot)
             return self._next_chunk(voter, progress)
         last_index = log.last_index
-        nothing_new = prev_index >= last_index and progress.sent_commit >= log.commit
+        announced = log.commit
+        if not config.announces_commits:  # a new leader and new members are announced all the same
+            announced = min(announced, max(self.term_start_index, self._membership.index))
+        nothing_new = prev_index >= last_index and progress.sent_commit >= announced
         if nothing_new and progress.state == ProgressState.REPLICATE:
             return None
         entries = (

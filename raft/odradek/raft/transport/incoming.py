@@ -7,7 +7,7 @@ connection was closed. The sender of every message is taken to be the node that 
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from functools import partial
+from functools import lru_cache, partial
 
 from odradek.raft.ports import Batch
 from odradek.raft.transport.connection import (
@@ -23,6 +23,7 @@ from odradek.raft.transport.connection import (
 from odradek.raft.transport.handshake import HandshakeRefusal, HandshakeRequest, HandshakeResponse
 from odradek.raft.transport.limits import TransportLimits
 from odradek.raft.transport.message_codec import (
+    REPEATED_BYTES_MAX,
     MalformedBatchError,
     decode_batch,
     decode_handshake,
@@ -30,6 +31,8 @@ from odradek.raft.transport.message_codec import (
 )
 
 logger = logging.getLogger(__name__)
+
+_decode_repeated = lru_cache(16)(decode_batch)
 
 
 class IncomingConnections:
@@ -107,7 +110,8 @@ class IncomingConnections:
     def _on_frame(self, connection: Connection, sender: int, kind: int, number: int, payload: bytes) -> None:
         try:
             if kind == BATCH:
-                self._on_batch(decode_batch(payload, sender, self._node_id))
+                decode = _decode_repeated if len(payload) <= REPEATED_BYTES_MAX else decode_batch
+                self._on_batch(decode(payload, sender, self._node_id))
             elif kind == ASK and len(self._asked) >= self._limits.requests_max:
                 connection.send(NOT_DONE, number, b"it is serving too many requests")
             elif kind == ASK:

@@ -7,11 +7,12 @@ peer may be another process by then. Forwarded Kafka requests use the same conne
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.raft.core.messages import Message
+from odradek.raft.core.messages import Heartbeat, HeartbeatResponse, Message
 from odradek.raft.ports import Address, Batch, CannotBeAskedError, NotAskedError
 from odradek.raft.transport.connection import (
     ANSWER,
@@ -27,6 +28,7 @@ from odradek.raft.transport.connection import (
 from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse, given_up
 from odradek.raft.transport.limits import TransportLimits
 from odradek.raft.transport.message_codec import (
+    REPEATED_BYTES_MAX,
     MalformedBatchError,
     decode_handshake_response,
     encode_batch,
@@ -43,7 +45,14 @@ Dial = Callable[[Address], Awaitable[Connection]]
 UNREACHABLE_AFTER_FAILURES: Final = 8
 """A warning is logged only after this many failed attempts in a row (about 5 s), because nodes start at different
 times."""
-_ERRORS: Final = {NOT_DONE: NotAskedError, MAYBE_DONE: ConnectionResetError, NO_REQUESTS: CannotBeAskedError}
+_HEARTBEATS: Final = (Heartbeat, HeartbeatResponse)
+_TIMED_OUT: Final = -2
+_ERRORS: Final = {
+    _TIMED_OUT: TimeoutError,
+    NOT_DONE: NotAskedError,
+    MAYBE_DONE: ConnectionResetError,
+    NO_REQUESTS: CannotBeAskedError,
+}
 
 
 class PeerLink:
@@ -77,6 +86,8 @@ class PeerLink:
         self._asked: dict[int, asyncio.Future[tuple[int, bytes]]] = {}
         """By number, the requests that wait for the kind and the payload of their outcome."""
         self._number = 0
+        self._repeated: deque[tuple[Batch, bytes]] = deque(maxlen=4)
+        """The last shared heartbeats and responses, with their encodings. An idle node sends the same all the time."""
         self._dial_now = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._attempt_task: asyncio.Task[ConnectionEnd] | None = None
@@ -122,7 +133,7 @@ class PeerLink:
         """Send messages to the peer, or queue them. If the queue is full, the oldest are dropped."""
         connection = self._connection
         if connection is not None and connection.is_writable:
-            data = encode_batch(batch)
+            data = self._encode(batch)
             if len(data) <= self._limits.message_bytes_max:
                 connection.send(BATCH, 0, data)
                 return
@@ -144,6 +155,18 @@ class PeerLink:
             logger.warning("node %d is too slow: the oldest Raft messages for it are dropped", self.peer)
         self._write_queued()
 
+    def _encode(self, batch: Batch) -> bytes:
+        first = batch[0][1]
+        if not isinstance(first, _HEARTBEATS) or first.read_round:
+            return encode_batch(batch)
+        for known, data in self._repeated:
+            if known == batch:
+                return data
+        data = encode_batch(batch)
+        if len(data) <= REPEATED_BYTES_MAX:
+            self._repeated.appendleft((batch, data))
+        return data
+
     async def ask(self, frame: bytes, timeout_ms: int) -> bytes:
         """Send a Kafka request to the peer and return the response. Raises NotAskedError if it surely had no effect."""
         (host, port), connection = self.address, self._connection
@@ -155,13 +178,14 @@ class PeerLink:
             raise NotAskedError(f"node {self.peer} at {host}:{port} has not read the earlier requests")
         number = self._number = (self._number + 1) & 0xFFFFFFFF
         outcome = self._asked[number] = self._loop.create_future()
+        timer = self._loop.call_later(
+            timeout_ms / 1000, self._on_frame, _TIMED_OUT, number, b"no answer in time"
+        )
         try:
             connection.send(ASK, number, frame)
-            async with asyncio.timeout(timeout_ms / 1000):
-                kind, payload = await outcome
-        except TimeoutError:
-            raise TimeoutError(f"node {self.peer} at {host}:{port} did not answer in time") from None
+            kind, payload = await outcome
         finally:
+            timer.cancel()
             del self._asked[number]
         if kind != ANSWER:
             raise _ERRORS[kind](f"node {self.peer} at {host}:{port}: {payload.decode(errors='replace')}")
@@ -197,11 +221,10 @@ class PeerLink:
             self._attempt_task = attempt
             try:
                 await asyncio.wait([attempt])
-            finally:
-                self._attempt_task = None
-                if not attempt.done():  # this link is being stopped
-                    attempt.cancel()
-                    await asyncio.wait([attempt])
+            except asyncio.CancelledError:  # this link is being stopped
+                attempt.cancel()
+                await asyncio.wait([attempt])
+                raise
             # Cancelled but not stopped: `redial`.
             is_redialled = attempt.cancelled()
             broken = ConnectionEnd("it is being connected again") if is_redialled else attempt.result()

@@ -23,6 +23,8 @@ from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse
 
 MESSAGE_BYTES_MAX: Final = 128
 """An upper bound for the encoded size of a Raft message, not counting its entries and other variable-length values."""
+REPEATED_BYTES_MAX: Final = 16 * 1024
+"""Both ends remember batches up to this size with their encoding, because idle nodes repeat them."""
 _ITEM_BYTES_MAX: Final = 48
 """An upper bound for the encoded overhead of an item of a repeated field, or of a nested structure."""
 _ENVELOPE: Final = ("sender", "to")

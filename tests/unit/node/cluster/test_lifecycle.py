@@ -285,5 +285,5 @@ async def test_a_slow_answer_is_awaited_for_half_the_lease_and_shortens_the_next
     lifecycle, _ = made(controller, {"broker.heartbeat.interval.ms": "250"})
     lifecycle._elapsed_ms = lambda: now_ms[-1]
     controller.on_heartbeat = lambda: now_ms.append(200)
-    assert await lifecycle._beat_once() == 50
+    assert await lifecycle._beat_once() == 51
     assert 20 < controller.timeout_s < 31
