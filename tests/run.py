@@ -32,12 +32,15 @@ REAL_PROCESSES = ["tests/compat", "tests/docs", "tests/languages"]
 #: The longest tests first: the end of this part is then made of short ones.
 COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios"]
 JEPSEN = ["tests/jepsen"]
+#: tests/unit/proto/test_transcoding.py runs in both modes by itself.
 WITH_TWINS = [
     "tests/unit/proto/kafka/test_records.py",
     "tests/unit/proto/kafka/test_record_batch.py",
+    "tests/unit/proto/kafka/test_partitioner.py",
     "tests/unit/storage/validation",
     "tests/unit/storage/compaction",
     "tests/unit/node/gateway/test_publish.py",
+    "tests/unit/node/api/kafka/test_produce_runs.py",
     "tests/unit/node/api/kafka/handlers/test_produce.py",
 ]
 IN_MAKE_CHECK = ["tests/arch"]

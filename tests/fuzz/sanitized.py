@@ -59,7 +59,7 @@ def run(options, sources=SOURCES):
             env=os.environ | {"ODRADEK_PURE_PYTHON": "1", "PYTHONMALLOC": "debug"} | sanitizers,
             preexec_fn=_fix_addresses if sanitizers else None,
         )
-        if code and last_input.exists():
+        if code and last_input.exists() and last_input.read_text():
             path = options.replay or options.out / f"twins-seed-{options.seed}.txt"
             path.write_text(last_input.read_text().strip())
             again = f'make fuzz ARGS="twins --replay {path}"'
