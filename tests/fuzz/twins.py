@@ -17,6 +17,7 @@ from array import array
 from collections import Counter
 from contextlib import suppress
 from ctypes import CDLL, c_size_t
+from functools import partial
 from importlib import import_module
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
@@ -55,6 +56,10 @@ class Both:
             raise RefusedError(result)
         return result
 
+    def within(self, scenario):
+        """Return a `Both` for `scenario(function, *arguments)`, which builds the objects that the function changes."""
+        return Both(*(partial(scenario, side) for side in self._sides), self._name)
+
     def misuse(self, *arguments):
         """Call only C, with arguments that no caller may pass. It may raise, but must stay within its memory."""
         _outcome(self._sides[0], _copy(arguments, 0))
@@ -67,9 +72,10 @@ class _Raised(tuple):
 def _outcome(function, arguments):
     try:
         return function(*arguments)
-    except (AssertionError, SystemError):
-        raise
     except Exception as error:
+        is_wrong_type = "bad argument to internal function" in str(error)
+        if isinstance(error, AssertionError | SystemError) and not is_wrong_type:
+            raise
         return _Raised((type(error), "" if type(error).__module__ == "builtins" else str(error)))
 
 

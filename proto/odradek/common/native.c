@@ -11,11 +11,21 @@ PyObject *imported(PyObject **cache, const char *module, const char *name) {
     return *cache;
 }
 
+PyObject *new_tuple(int size, PyObject *items[]) {
+    PyObject *tuple = PyTuple_New(size);
+    for (int i = 0; i < size; i++) {
+        if (!items[i]) Py_CLEAR(tuple);
+        if (tuple) PyTuple_SetItem(tuple, i, items[i]);
+        else Py_XDECREF(items[i]);
+    }
+    return tuple;
+}
+
 PyObject *named_tuple(PyObject *type, PyObject *fields) {
     /* tuple.__new__(type, fields), which skips the constructor in Python */
-    newfunc new_tuple = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
+    newfunc construct = (newfunc)PyType_GetSlot(&PyTuple_Type, Py_tp_new);
     PyObject *args = fields ? PyTuple_Pack(1, fields) : NULL;
-    PyObject *object = args ? new_tuple((PyTypeObject *)type, args, NULL) : NULL;
+    PyObject *object = args ? construct((PyTypeObject *)type, args, NULL) : NULL;
     Py_XDECREF(args);
     Py_XDECREF(fields);
     return object;
@@ -53,8 +63,8 @@ void put(Output *out, const void *data, Py_ssize_t size) {
 
 void put_fixed(Output *out, int size, int64_t value) {
     uint8_t encoded[8];
-    for (int i = 0; i < 8; i++) encoded[i] = (uint8_t)((uint64_t)value >> (56 - 8 * i));
-    put(out, encoded + 8 - size, size);
+    store_fixed(encoded, size, value);
+    put(out, encoded, size);
 }
 
 static int encode_unsigned(uint8_t encoded[10], uint64_t value) {
@@ -102,6 +112,7 @@ PyMODINIT_FUNC PyInit__native(void) {
     failed = failed || add_records(module) < 0 || add_compaction(module) < 0;
     failed = failed || add_plain_batches(module) < 0 || add_produce_frames(module) < 0;
     failed = failed || add_partitioner(module) < 0 || add_transcoding(module) < 0;
+    failed = failed || add_produce_pipeline(module) < 0;
     if (failed) Py_CLEAR(module);
     return module;
 }

@@ -19,11 +19,13 @@ int add_plain_batches(PyObject *module);
 int add_produce_frames(PyObject *module);
 int add_partitioner(PyObject *module);
 int add_transcoding(PyObject *module);
+int add_produce_pipeline(PyObject *module);
 
 /* Returns an attribute of a Python module, which `*cache` keeps for good. NULL with an exception. */
 PyObject *imported(PyObject **cache, const char *module, const char *name);
 
-/* These two take over the reference to their last argument, which may be NULL with an exception. */
+/* These take over the references in their last argument, each of which may be NULL with an exception. */
+PyObject *new_tuple(int size, PyObject *items[]);
 PyObject *named_tuple(PyObject *type, PyObject *fields);
 bool append_new(PyObject *list, PyObject *item);
 
@@ -88,6 +90,10 @@ typedef struct {
     bool failed;
 } Output;
 
+static inline void store_fixed(uint8_t *target, int size, int64_t value) {
+    for (uint64_t raw = (uint64_t)value; size--; raw >>= 8) target[size] = (uint8_t)raw;
+}
+
 void put(Output *out, const void *data, Py_ssize_t size);
 void put_fixed(Output *out, int size, int64_t value);
 void put_unsigned(Output *out, uint64_t value);
@@ -115,3 +121,8 @@ bool read_header(Cursor *in, Bytes *key, Bytes *value);
 PyObject *raise_malformed(const Py_buffer *buffer, const uint8_t *start);
 /* Writes a key or a value with its length. */
 void put_field(Output *out, Bytes field);
+
+/* ---- Produce requests (proto/kafka/produce_frames.c) */
+
+/* As `split_produce`, with NULL for None. The batches are slices of `view`, or copies if that is NULL. */
+PyObject *split_frame(Bytes frame, PyObject *view, Py_ssize_t body_at, long long version, long long batches_max);

@@ -4,8 +4,8 @@ A run has one check of lease and ISR, one write and one waiter, whichever connec
 remembered between turns, so new metadata applies at once. If a run fails, nothing of it is written, and each batch is
 appended alone, by the same rules, to find its own result.
 
-Invariant: the batches of a partition are appended in the order of their arrival. So the Produce handler calls
-`append_all` before it appends anything.
+Invariant: a connection's batches for a partition are appended in the order of their arrival. So the Produce handler
+calls `append_all` before it appends anything.
 """
 
 from __future__ import annotations
@@ -14,47 +14,57 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Final, Protocol
+from time import perf_counter_ns
+from typing import Final
 
 from odradek.node.dataplane.produce import ProduceService, Records
+from odradek.node.dataplane.produce_pipeline import Pipeline, RunRequest, Terms, answer_run, new_request
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.produce_frames import OFFSETS, Batch, PartitionKey
+from odradek.proto.kafka.produce_frames import PartitionKey, split_produce
 from odradek.storage.log.partition_log import AppendResult
-from odradek.storage.validation.batch_validator import Rejected, Validated, takes_long, validate_steps
+from odradek.storage.validation.batch_validator import Rejected, Validated, validate_steps
 
 BATCHES_MAX: Final = 128
-"""The most batches in a request of the fast path, and how many may wait for the end of the turn."""
+"""The most batches in a request of the fast path or in a run, and the most runs that wait for the turn's end."""
 _COMPRESSED_BYTES_MAX: Final = 64 * 1024
 _VALIDATION_STEPS_MAX: Final = 4
-_pack_offsets: Final = OFFSETS.pack_into
 
 log = logging.getLogger(__name__)
-
-
-class RunRequest(Protocol):
-    """A Produce request whose batches are in runs. The runs write the offsets into its prepared response."""
-
-    response: bytearray
-    missing: int
-    """How many of its batches have no result yet."""
-    errors: dict[int, AppendResult] | None
-    """The results of the batches that failed, by their position in `response`."""
-
-    def on_done(self) -> None: ...
 
 
 class Run:
     """The batches for one partition that are appended with one write, and acknowledged together."""
 
-    __slots__ = ("batches", "checked", "partition", "produce", "requests", "result")
+    __slots__ = (
+        "batches",
+        "checked",
+        "key",
+        "partition",
+        "produce",
+        "requests",
+        "result",
+        "terms",
+        "version",
+    )
 
     result: AppendResult
 
-    def __init__(self, produce: ProduceService, partition: LocalPartition) -> None:
+    def __init__(
+        self,
+        produce: ProduceService,
+        key: PartitionKey,
+        partition: LocalPartition,
+        terms: Terms,
+        version: int,
+    ) -> None:
         self.produce = produce
+        self.key = key
         self.partition = partition
+        self.terms = terms
+        self.version = version
+        """The Produce version of the first request. It matters only for a compressed batch, which is alone."""
         self.batches: list[Records] = []
         self.requests: list[tuple[RunRequest, int]] = []
         """For each batch: its request, and the position of its offsets in the response."""
@@ -74,17 +84,18 @@ class Run:
         self.on_failed(self.partition, ErrorCode.REQUEST_TIMED_OUT)
 
     def answer(self) -> None:
-        if self.result.error:
-            for request, at in self.requests:
-                request.errors = {**(request.errors or {}), at: self.result}
-        for request, _ in self.requests:
-            request.missing -= 1
-            if not request.missing:
-                request.on_done()
+        result, requests = self.result, self.requests
+        if result.error:
+            for request, _ in requests:
+                request.errors = {**(request.errors or {}), self.key: result}
+        offsets = result.headers or [(result.base_offset,)] * len(
+            requests
+        )  # a duplicate or an error has none
+        answer_run(requests, offsets, result.log_append_time_ms, result.log_start_offset, perf_counter_ns())
 
 
 class ProduceRuns:
-    """Collects batches into runs, and appends the runs at the end of the event loop's turn."""
+    """Holds the runs that are being collected, and appends them at the end of the event loop's turn."""
 
     def __init__(
         self,
@@ -97,89 +108,73 @@ class ProduceRuns:
         self._replicas = replicas
         self._topic_name = topic_name
         self._call_soon = call_soon
-        self._open: dict[PartitionKey, Run] = {}
-        self._due: deque[tuple[Run, tuple[int, int, int]]] = deque()
-        self._terms = (0, 0, 0)  # acks, timeout and Produce version of all open runs
-        self._count = 0  # of the batches in open runs
-        self._is_scheduled = False
+        self.open: dict[PartitionKey, Run] = {}
+        self._due: deque[Run] = deque()
 
-    def add(
-        self,
-        request: RunRequest,
-        batches: list[Batch],
-        terms: tuple[int, int, int],
-        is_light: bool,
-        may_write: Callable[[str], bool] | None,
-    ) -> bool:
-        """Add a request's batches to the runs. False, with none added, if the request needs the handler.
+    def open_run(self, key: PartitionKey, terms: Terms, version: int) -> Run | None:
+        """Begin to collect batches for a partition. None if it takes none now."""
+        run = self._new_run(key, terms, version) if len(self.open) < BATCHES_MAX else None
+        if run is not None:
+            if not self.open:
+                self._call_soon(self.append_all)
+            self.open[key] = run
+        return run
 
-        `terms` are its acks, timeout and version. Unless it `is_light`, its batches are appended before this returns.
+    def append_now(self, pipeline: Pipeline, frame: memoryview) -> RunRequest | None:
+        """Append the batches of a request that cannot be collected, such as a large one. None if it needs the handler.
+
         The request is completed in a later callback in any case."""
-        runs = self._open
-        while runs and (terms != self._terms or not is_light or self._count >= BATCHES_MAX):
-            self.append_all()
-        self._terms = terms
-        for key, _, _ in batches:
-            run = runs.get(key) or self._open_run(key)
-            if run is None or (may_write is not None and not may_write(run.partition.topic)):
-                return False
-        if len(batches) > 1 and len({key for key, _, _ in batches}) < len(batches):
-            return False
-        if not is_light and not all(self._check_briefly(runs[key], records) for key, records, _ in batches):
-            runs.clear()
-            return False
+        split = split_produce(frame, len(pipeline.header), pipeline.version, BATCHES_MAX, False)
+        if split is None:
+            return None
+        acks, timeout_ms, batches, response = split
+        self.append_all()
+        request: RunRequest = new_request(pipeline, acks, response, len(batches), 0)
+        runs: dict[PartitionKey, Run] = {}
         for key, records, at in batches:
-            run = runs[key]
-            run.batches.append(records)
-            run.requests.append((request, at))
-        self._count += len(batches)
-        if not is_light:
-            self.append_all()
-        return True
+            run = None if key in runs else self._new_run(key, (acks, timeout_ms), pipeline.version)
+            if run is None or (pipeline.may_write and not pipeline.may_write(run)):
+                return None
+            if not self._is_quick(run, records):
+                return None
+            run.batches, run.requests, runs[key] = [records], [(request, at)], run
+        self._due += runs.values()
+        self.append_all()
+        return request
 
     def append_all(self) -> None:
-        """Append the open runs now. An append may answer requests and so call `add`, whose runs then come after."""
-        due, terms = self._due, self._terms
-        for run in self._open.values():
-            if run.batches:
-                due.append((run, terms))
-        self._open.clear()
-        self._count = 0
+        """Append the collected runs. If an append answers a request and so starts another, that one's come after."""
+        due = self._due
+        due += self.open.values()
+        self.open.clear()
         while due:
-            run, terms = due.popleft()
+            run = due.popleft()
             try:
-                self._append(run, terms)
+                if run.batches:
+                    self._append(run)
             except Exception:  # the other runs and the caller's request have nothing to do with it
                 log.exception("bug: an append to %s failed", run.partition)
                 run.result = AppendResult(ErrorCode.UNKNOWN_SERVER_ERROR)
                 self._call_soon(run.answer)
 
-    def _on_turn_end(self) -> None:
-        self._is_scheduled = False
-        self.append_all()
-
-    def _open_run(self, key: PartitionKey) -> Run | None:
+    def _new_run(self, key: PartitionKey, terms: Terms, version: int) -> Run | None:
         topic, index = key
         name, topic_id = (topic, None) if isinstance(topic, str) else (self._topic_name(topic), topic)
         partition = self._replicas.get_leader(name or "", index)
         if partition is None or partition.long_append is not None:
             return None
-        if self._produce.check(partition, topic_id, self._terms[0]) is not partition:
+        if self._produce.check(partition, topic_id, terms[0]) is not partition:
             return None
-        if not self._is_scheduled:
-            self._is_scheduled = True
-            self._call_soon(self._on_turn_end)
-        run = self._open[key] = Run(self._produce, partition)
-        return run
+        return Run(self._produce, key, partition, terms, version)
 
-    def _check_briefly(self, run: Run, records: Records) -> bool:
-        """Whether the append of a large or compressed batch is quick. To know that of a compressed one, validate it."""
-        config = run.partition.log.config
-        if not takes_long(records, config):
+    def _is_quick(self, run: Run, records: Records) -> bool:
+        """Whether a batch can be appended without yielding. To know that of a compressed one, begin to validate it."""
+        if not self._produce.takes_long(run.partition, records):
             return True
         if len(records) > _COMPRESSED_BYTES_MAX:
             return False
-        steps = validate_steps(bytearray(records), config, 0, 0, self._produce.clock(), self._terms[2])
+        config, now_ms = run.partition.log.config, self._produce.clock()
+        steps = validate_steps(bytearray(records), config, 0, 0, now_ms, run.version)
         try:
             for _ in range(_VALIDATION_STEPS_MAX):
                 next(steps)
@@ -188,27 +183,24 @@ class ProduceRuns:
             return True
         return False
 
-    def _append(self, run: Run, terms: tuple[int, int, int]) -> None:
+    def _append(self, run: Run) -> None:
         partition, batches = run.partition, run.batches
         records = batches if len(batches) > 1 else batches[0]
         found = self._replicas.find(partition.topic, partition.index)
         if found is partition:
-            result, waits = self._produce.append(run, partition, records, *terms, None, run.checked)
+            acks, timeout_ms = run.terms
+            run.result, waits = self._produce.append(
+                run, partition, records, acks, timeout_ms, run.version, None, run.checked
+            )
         else:
             error = found if isinstance(found, ErrorCode) else ErrorCode.NOT_LEADER_OR_FOLLOWER
-            result, waits = AppendResult(error), False
-        run.result, run.batches, run.checked = result, [], None
-        if not result.error:
-            time_ms, start = result.log_append_time_ms, result.log_start_offset
-            for (request, at), appended in zip(
-                run.requests, result.headers or (result,)
-            ):  # a duplicate has none
-                _pack_offsets(request.response, at, appended.base_offset, time_ms, start)
-        elif records is batches:
+            run.result, waits = AppendResult(error), False
+        if records is batches and run.result.error:
             for batch, entry in zip(reversed(batches), reversed(run.requests)):
-                single = Run(self._produce, partition)
+                single = Run(self._produce, run.key, partition, run.terms, run.version)
                 single.batches, single.requests = [batch], [entry]
-                self._due.appendleft((single, terms))
-            return
-        if not waits:
+                self._due.appendleft(single)
+        elif not waits:
             self._call_soon(run.answer)
+        batches.clear()
+        run.checked = None

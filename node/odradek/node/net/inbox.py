@@ -36,6 +36,11 @@ class Inbox:
     def is_reserved(self) -> bool:
         return self._next.is_reserved
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no request has memory that its response must release."""
+        return not self._in_work
+
     def admit(self, frame: memoryview, number: int) -> bool:
         """Reserve memory for a received request. If False, it is kept, and `on_room` is called when it fits."""
         if not (self._next.is_reserved or self._next.reserve(*self._cost(frame, len(frame)), self._on_room)):

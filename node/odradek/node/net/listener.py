@@ -12,7 +12,7 @@ import socket
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from itertools import islice
-from time import perf_counter
+from time import perf_counter, perf_counter_ns
 from typing import Any, Protocol, cast
 
 from odradek.common import slices
@@ -48,8 +48,18 @@ class PeerError(Exception):
     """A client violated the protocol, other than by bad framing. Its connection is closed, with one log line."""
 
 
+Shortcut = Callable[[memoryview, int, int], int]
+"""Takes whole requests from the receive buffer, given its byte count and `perf_counter_ns`. Returns the bytes taken.
+
+It answers through `KafkaConnection.write_small`, as long as it is the connection's `shortcut`."""
+
+
 class FrameHandler(Protocol):
     """Handles the requests of one client connection, each as undecoded bytes (a frame). Also called its session."""
+
+    @property
+    def shortcut(self) -> Shortcut | None:
+        """What may take the next requests in place of `receive`. It changes only when a request is received."""
 
     def receive(self, frame: memoryview) -> bool:
         """Handle one request. Returning False pauses the connection until `KafkaConnection.resume` is called."""
@@ -336,6 +346,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         "peer_host",
         "peer_port",
         "principal",
+        "shortcut",
         "transport",
     )
 
@@ -364,6 +375,8 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._sendfile_socket = -1
         self._idle_timer: asyncio.TimerHandle | None = None
         self.transport: asyncio.Transport | None = None
+        self.shortcut: Shortcut | None = None
+        """The handler's, while nothing is buffered, queued or paused here. Every other event drops it."""
         self.descriptor = -1
         self.peer_host = ""
         self.peer_port = 0
@@ -415,6 +428,15 @@ class KafkaConnection(asyncio.BufferedProtocol):
         listener.unchecked_reads -= 1
         must_queue = listener.unchecked_reads <= 0 and listener.is_crowded()
         self._active = True
+        if self.shortcut is not None:
+            if nbytes <= SMALL_BYTES and not must_queue:
+                received = listener.receive_buffer
+                taken = self.shortcut(received, nbytes, perf_counter_ns())
+                if taken == nbytes:
+                    return
+                nbytes -= taken
+                received[:nbytes] = received[taken : taken + nbytes]
+            self.shortcut = None
         handler = self._handler
         if handler is None:
             return
@@ -437,10 +459,13 @@ class KafkaConnection(asyncio.BufferedProtocol):
             if not handler.receive(frame):
                 self._busy = True
                 self._set_reading()
+            elif handler.shortcut is not None:
+                self._offer_shortcut()
         except Exception as error:
             self._reject(error)
 
     def eof_received(self) -> bool:
+        self.shortcut = None
         if self.liveness is not None:
             self.liveness.end()
         # A half-closed peer may still read: answers to what it already sent go out before we close.
@@ -483,6 +508,16 @@ class KafkaConnection(asyncio.BufferedProtocol):
                 transport.write(sole)
             if self._eof and not handler.unanswered():
                 self.close()  # a half-closed peer has all its answers
+
+    def write_small(self, responses: bytes) -> None:
+        """Send the responses of the shortcut."""
+        transport = self.transport
+        if self.shortcut is None or transport is None or transport.is_closing():
+            self.write((responses,))
+        else:
+            self._active = True
+            self._listener.bytes_out += len(responses)
+            transport.write(responses)
 
     def release_when_sent(self, reservation: MemoryClaim) -> None:
         """Keep a response's memory reservation, shrunk to 0 bytes, until the socket has accepted that response.
@@ -621,6 +656,13 @@ class KafkaConnection(asyncio.BufferedProtocol):
             awaits_peer = not (self._busy or self._draining or self._outbox)
             self._open_inbox(handler).count(reader, self._on_stall if awaits_peer else None)
         self._set_reading()
+        self._offer_shortcut()
+
+    def _offer_shortcut(self) -> None:
+        is_plain = self._reading and not (self._has_leftover or self._eof or self._corked is not None)
+        is_plain = is_plain and self._reader.frame_bytes_max >= SMALL_BYTES
+        if is_plain and self._handler is not None and (self._inbox is None or self._inbox.is_idle):
+            self.shortcut = self._handler.shortcut
 
     def _open_inbox(self, handler: FrameHandler) -> Inbox:
         if self._inbox is None:
@@ -628,6 +670,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
         return self._inbox
 
     def _set_reading(self) -> None:
+        self.shortcut = None
         wanted = self._wants_frames() and not (self._draining or self._resting)
         if wanted == self._reading or self.transport is None or self.transport.is_closing():
             return
@@ -715,7 +758,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
     # -- the end
 
     def _end_session(self) -> None:
-        handler, self._handler = self._handler, None
+        handler, self._handler, self.shortcut = self._handler, None, None
         if self._inbox is not None:
             self._inbox.close()
             self._inbox = None

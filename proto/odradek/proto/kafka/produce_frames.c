@@ -4,16 +4,16 @@
 
 #include "native.h"
 
-enum { FIRST_WITH_RECORD_ERRORS = 8, FIRST_FLEXIBLE = 9, FIRST_WITH_TOPIC_IDS = 13, CODEC_AT = 22 };
+enum { FIRST_WITH_RECORD_ERRORS = 8, FIRST_FLEXIBLE = 9, FIRST_WITH_TOPIC_IDS = 13 };
 static const uint8_t ZEROS[24];
 
 typedef struct {
-    Py_buffer frame;
     Cursor in;
+    const uint8_t *start;
+    PyObject *view, *batches;
+    long long version, batches_max;
+    bool is_flexible;
     Output response;
-    PyObject *batches;
-    Py_ssize_t version, batches_max;
-    bool is_flexible, is_copied, has_compressed;
 } Split;
 
 static bool read_length(Split *split, int fixed_size, int64_t *length) {
@@ -44,14 +44,14 @@ static bool split_partition(Split *split, PyObject *topic) {
     if (!read_fixed(&split->in, 4, &index) || !read_length(split, 4, &size) || !take(&split->in, size, &records) ||
         PyList_Size(split->batches) >= split->batches_max)
         return false;
-    split->has_compressed |= size > CODEC_AT && records.data[CODEC_AT] & 7;
     put_fixed(&split->response, 4, index);
     put(&split->response, ZEROS, 2); /* no error */
-    Py_ssize_t at = records.data - (uint8_t *)split->frame.buf;
-    PyObject *object = split->is_copied ? PyByteArray_FromStringAndSize((const char *)records.data, size)
-                                        : PySequence_GetSlice(split->frame.obj, at, at + size);
-    if (!append_new(split->batches, Py_BuildValue("(Oi)Nn", topic, (int)index, object, split->response.size)))
-        return false;
+    Py_ssize_t at = records.data - split->start;
+    PyObject *object = split->view ? PySequence_GetSlice(split->view, at, at + size)
+                                   : PyByteArray_FromStringAndSize((const char *)records.data, size);
+    PyObject *key = new_tuple(2, (PyObject *[]){Py_NewRef(topic), PyLong_FromLongLong(index)});
+    PyObject *batch = new_tuple(3, (PyObject *[]){key, object, PyLong_FromSsize_t(split->response.size)});
+    if (!append_new(split->batches, batch)) return false;
     put(&split->response, ZEROS, 24);
     if (split->is_flexible) put(&split->response, "\1\0", 2); /* no record errors, and a null message */
     else if (split->version >= FIRST_WITH_RECORD_ERRORS) put(&split->response, "\0\0\0\0\xff\xff", 6);
@@ -88,27 +88,30 @@ static bool split_request(Split *split, Py_ssize_t body_at, int64_t *acks, int64
     return ok && has_no_tags(split) && split->in.at == split->in.end;
 }
 
-static PyObject *split_produce(PyObject *module, PyObject *args) {
-    Split split = {0};
-    Py_ssize_t body_at, copied_max;
+PyObject *split_frame(Bytes frame, PyObject *view, Py_ssize_t body_at, long long version, long long batches_max) {
+    Split split = {{frame.data, frame.data + frame.size}, frame.data, view, PyList_New(0), version, batches_max,
+                   version >= FIRST_FLEXIBLE};
+    Output *out = &split.response;
     int64_t acks, timeout_ms;
-    if (!PyArg_ParseTuple(args, "y*nnnn", &split.frame, &body_at, &split.version, &split.batches_max, &copied_max))
-        return NULL;
-    split.is_flexible = split.version >= FIRST_FLEXIBLE;
-    split.is_copied = split.frame.len <= copied_max;
-    split.batches = PyList_New(0);
     PyObject *result = NULL;
-    if (split.batches && open_cursor(&split.in, &split.frame, 0) &&
-        split_request(&split, body_at, &acks, &timeout_ms) && !split.response.failed) {
-        Output *response = &split.response;
-        for (int i = 0; i < 4; i++) response->data[i] = (uint8_t)((response->size - 4) >> (24 - 8 * i));
-        result = Py_BuildValue("iiONO", (int)acks, (int)timeout_ms, split.batches,
-                               PyByteArray_FromStringAndSize((char *)response->data, response->size),
-                               split.is_copied && !split.has_compressed ? Py_True : Py_False);
+    if (split.batches && split_request(&split, body_at, &acks, &timeout_ms) && !out->failed) {
+        store_fixed(out->data, 4, out->size - 4);
+        result = new_tuple(4, (PyObject *[]){PyLong_FromLongLong(acks), PyLong_FromLongLong(timeout_ms),
+                                             Py_NewRef(split.batches),
+                                             PyByteArray_FromStringAndSize((char *)out->data, out->size)});
     }
-    PyMem_Free(split.response.data);
+    PyMem_Free(out->data);
     Py_XDECREF(split.batches);
-    PyBuffer_Release(&split.frame);
+    return result;
+}
+
+static PyObject *split_produce(PyObject *module, PyObject *args) {
+    Py_buffer frame;
+    Py_ssize_t body_at, version, batches_max;
+    int copies;
+    if (!PyArg_ParseTuple(args, "y*nnnp", &frame, &body_at, &version, &batches_max, &copies)) return NULL;
+    PyObject *result = split_frame((Bytes){frame.buf, frame.len}, copies ? NULL : frame.obj, body_at, version, batches_max);
+    PyBuffer_Release(&frame);
     return result || PyErr_Occurred() ? result : Py_NewRef(Py_None);
 }
 

@@ -74,16 +74,14 @@ class _Fields:
 
 @twin
 def split_produce(
-    frame: memoryview, body_at: int, version: int, batches_max: int, copied_max: int, /
-) -> tuple[int, int, list[Batch], bytearray, bool] | None:
+    frame: memoryview, body_at: int, version: int, batches_max: int, copies: bool, /
+) -> tuple[int, int, list[Batch], bytearray] | None:
     """Return acks, timeout, batches and the response of success; None for another form or more than `batches_max`.
 
-    The batches of a frame of up to `copied_max` bytes are copies, else views. The last value says whether they are
-    copies and none is compressed.
+    The batches are views of the frame, unless it makes `copies`.
     """
     fields = _Fields(frame, 4, version >= _FIRST_FLEXIBLE)
     batches: list[Batch] = []
-    is_copied = len(frame) <= copied_max
     try:
         response = bytearray(4) + fields.take(4) + bytes(fields.is_flexible)  # size, correlation id, no tags
         fields.take(body_at - fields.pos)
@@ -100,7 +98,7 @@ def split_produce(
                 if len(batches) >= batches_max:
                     return None
                 response += index.to_bytes(4, signed=True) + bytes(2)  # no error
-                batches.append(((topic, index), bytearray(records) if is_copied else records, len(response)))
+                batches.append(((topic, index), bytearray(records) if copies else records, len(response)))
                 response += bytes(OFFSETS.size)
                 if version >= _FIRST_WITH_RECORD_ERRORS:  # none of them, and a null message
                     response += b"\1\0" if fields.is_flexible else b"\0\0\0\0\xff\xff"
@@ -113,5 +111,4 @@ def split_produce(
     if fields.pos != len(frame):
         return None
     response[:4] = (len(response) - 4).to_bytes(4)
-    is_light = is_copied and not any(len(records) > 22 and records[22] & 7 for _, records, _ in batches)
-    return acks, timeout_ms, batches, response, is_light
+    return acks, timeout_ms, batches, response

@@ -89,8 +89,9 @@ static PyObject *record_object(Record *record, long long base_offset, long long 
     if (!imported(&type, TWINS, "Record")) return NULL;
     long long offset = wrapping_add(base_offset, record->offset_delta);
     long long timestamp = wrapping_add(base_timestamp, record->timestamp_delta);
-    return named_tuple(type, Py_BuildValue("LLNNN", offset, timestamp, field_object(record->key),
-                                           field_object(record->value), headers_object(record)));
+    PyObject *fields[] = {PyLong_FromLongLong(offset), PyLong_FromLongLong(timestamp), field_object(record->key),
+                          field_object(record->value), headers_object(record)};
+    return named_tuple(type, new_tuple(5, fields));
 }
 
 static PyObject *read_run(PyObject *module, PyObject *args) {

@@ -13,7 +13,7 @@ Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -79,7 +79,7 @@ class AppendResult:
     duplicate: bool = False
     record_errors: tuple[RecordFault, ...] = ()
     error_message: str | None = None
-    headers: Sequence[BatchHeader] = ()
+    headers: list[BatchHeader] | None = None
     """Those of the batches that a leader has appended."""
 
 

@@ -58,12 +58,10 @@ static bool is_plain(const uint8_t *batch, Py_ssize_t size, int64_t header[FIELD
 
 static bool append_header(PyObject *headers, const int64_t header[FIELDS]) {
     static PyObject *type;
-    PyObject *fields = imported(&type, "odradek.proto.kafka.record_batch", "BatchHeader") ? PyTuple_New(FIELDS) : NULL;
-    for (int field = 0; fields && field < FIELDS; field++) {
-        PyObject *number = PyLong_FromLongLong(header[field]);
-        if (!number || PyTuple_SetItem(fields, field, number) < 0) Py_CLEAR(fields);
-    }
-    return append_new(headers, named_tuple(type, fields));
+    if (!imported(&type, "odradek.proto.kafka.record_batch", "BatchHeader")) return false;
+    PyObject *fields[FIELDS];
+    for (int field = 0; field < FIELDS; field++) fields[field] = PyLong_FromLongLong(header[field]);
+    return append_new(headers, named_tuple(type, new_tuple(FIELDS, fields)));
 }
 
 static PyObject *join_plain(PyObject *module, PyObject *args) {

@@ -23,6 +23,8 @@ class Echo:
         self.connection = connection
         self.gone = asyncio.Event()
 
+    shortcut = None
+
     def receive(self, frame):
         if bytes(frame[:4]) == b"wait":
             return False

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum, auto
 from typing import Any, Final
 
-from odradek.node.net.listener import FrameHandler, KafkaConnection, PeerError
+from odradek.node.net.listener import FrameHandler, KafkaConnection, PeerError, Shortcut
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
@@ -115,6 +115,12 @@ class SaslGate:
                 " (security.protocol and sasl.mechanism of the client)"
             )
         return self._session.receive(frame)
+
+    @property
+    def shortcut(self) -> Shortcut | None:
+        """The session's, if the login needs no check for each request."""
+        is_settled = self._state is _State.LOGGED_IN and not (self._is_deciding or self._is_provisional)
+        return self._session.shortcut if is_settled and not self._lifetime_ms else None
 
     def unanswered(self) -> int:
         return self._session.unanswered() + (self._held is not None) + (self._raw_step is not None)

@@ -7,6 +7,7 @@ API's handler, before it has changed anything. Both apply the same rules and giv
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -15,7 +16,8 @@ from struct import pack
 from odradek.common import slices
 from odradek.common.durations import Durations
 from odradek.node.api.kafka.error_codes import for_client
-from odradek.node.net.listener import KafkaConnection, PeerError
+from odradek.node.net.listener import KafkaConnection, PeerError, Shortcut
+from odradek.node.quotas.buckets import Quotas
 from odradek.node.requests.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.memory_limit import MemoryClaim
@@ -43,9 +45,14 @@ class SessionRoute:
     fail: Callable[[Reply, Exception], None]
     """Makes the session close the connection."""
     connection: KafkaConnection
+    replies: deque[Reply]
+    """The session's queue of unanswered requests."""
+    quotas: Quotas | None
     is_from_node: bool = False
     """Whether another node sent the requests. Its responses do not wait for memory behind those of clients."""
     fast_path: FastPath | None = None
+    shortcut: Shortcut | None = None
+    """Serves such requests past the session, as long as all its unanswered requests are `is_of_shortcut`."""
     stamp: Callable[[Outcome], Outcome] | None = None
     """Sets the throttle time in a response (`api/kafka/throttle`)."""
 
@@ -55,6 +62,7 @@ class Reply:
 
     __slots__ = ("buffers", "correlation_id", "outcome", "route", "started_ns")
 
+    is_of_shortcut = False
     started_ns: int
     outcome: Outcome
 

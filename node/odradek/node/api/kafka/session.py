@@ -24,7 +24,7 @@ from odradek.common.slices import Steps
 from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.api.kafka.throttle import Throttle
-from odradek.node.net.listener import KafkaConnection, PeerError
+from odradek.node.net.listener import KafkaConnection, PeerError, Shortcut
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.quotas.buckets import Quotas, QuotaType
 from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled
@@ -86,6 +86,7 @@ class KafkaSession:
         self._held: memoryview | None = None  # a request that must wait for the responses before it
         self._listing: MemoryClaim | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        self.shortcut: Shortcut | None = None
 
     # -- FrameHandler
 
@@ -94,7 +95,7 @@ class KafkaSession:
         if len(frame) < _HEADER_BYTES_MIN:
             raise PeerError(f"a request of {len(frame)} bytes is too short for its header")
         key, version, correlation_id = _PREFIX.unpack_from(frame)
-        replies = self._replies
+        replies, self.shortcut = self._replies, None
         if replies and not (key == _PRODUCE and self._may_overlap and len(replies) < _PRODUCE_IN_FLIGHT_MAX):
             self._held = keep(frame)
             return False
@@ -110,6 +111,12 @@ class KafkaSession:
         if self._quotas is not None and self._quotas.is_used:
             return self._serve_with_quotas(self._quotas, route, frame, correlation_id, started_ns)
         self._serve(route, frame, correlation_id, started_ns)
+        if (
+            route.shortcut is not None
+            and self._throttle is None
+            and all(one.is_of_shortcut for one in replies)
+        ):
+            self.shortcut = route.shortcut
         return True
 
     def unanswered(self) -> int:
@@ -125,9 +132,9 @@ class KafkaSession:
     def closed(self) -> None:
         if self._throttle is not None:
             self._throttle.close()
-        self._connection = self._held = self._throttle = None
+        self._connection = self._held = self._throttle = self.shortcut = None
         for route in self._routes.values():
-            route.fast_path = None  # breaks the reference cycle of route and fast path
+            route.fast_path = route.shortcut = None  # breaks their reference cycles
         self._routes.clear()
         if self._listing is not None and self._listing.is_reserved:
             self._listing.release()
@@ -214,6 +221,8 @@ class KafkaSession:
             self._complete,
             self._fail,
             self._connection,
+            self._replies,
+            self._quotas,
             header.client_id == CLIENT_ID and self._may_be_node(),
         )
         if api.fast_path is not None and body_at <= _KEPT_HEADER_BYTES_MAX:

@@ -20,7 +20,7 @@ class Side(World):
     """A node, and the connection of its sessions."""
 
     peer_host, peer_port = "client", 1
-    memory = None
+    memory = shortcut = None
 
     def __init__(self, config, *, has_fast_paths):
         super().__init__()

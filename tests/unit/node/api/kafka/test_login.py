@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import grpc
 import pytest
+from tests.support.in_process.data_path import batch, produce_request
 from tests.support.security.logins import (
     MECHANISMS,
     OAUTH,
@@ -41,6 +42,7 @@ from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHands
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest as Alter
 from odradek.proto.kafka.messages.scram import DescribeUserScramCredentialsRequest as DescribeUsers
 from odradek.testing import Broker
+from odradek.testing.kafka_faults import KafkaFaults
 from odradek.v1.security_service_pb2 import ListUsersRequest
 from odradek.v1.security_service_pb2_grpc import SecurityServiceStub
 
@@ -216,6 +218,18 @@ async def test_an_expired_session_serves_only_a_new_login(start, provider):
     await asyncio.sleep(0.11)
     assert (await clients[0].begin("OAUTHBEARER", oauth.first_message(provider.token()))).error_code == E.NONE
     assert [await client.ask(METADATA) is not None for client in clients] == [True, False]
+
+
+async def test_a_session_expires_also_for_a_client_that_only_produces(start, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)  # it drops the fast paths
+    node = await start(REAUTH)
+    client, request = await node.connect("alice"), produce_request([("t", 0, batch())], timeout_ms=10_000)
+    await node.test_broker.create_topic("t")
+    for offset in range(3):
+        assert (await client.ask(request, 9)).responses[0].partition_responses[0].base_offset == offset
+    loop = asyncio.get_running_loop()
+    monkeypatch.setattr(loop, "time", lambda time=loop.time: time() + 61)
+    assert await client.ask(request, 9) is None
 
 
 async def test_a_wrong_bearer_token_gets_a_challenge_and_then_the_error(node, provider):

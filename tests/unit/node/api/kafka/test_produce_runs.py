@@ -26,6 +26,11 @@ def opened(config=None, has_fast_paths=True):
     side = Side(config or LogConfig(), has_fast_paths=has_fast_paths)
     for index in (0, 1):
         side.partition("u", index)
+    side.sessions = [side.connect() for _ in range(4)]
+    for session in side.sessions:  # a connection's first request ends the runs
+        session.receive(frame_of([("u", 1, batch())]))
+    side.flush()
+    side.written.clear()
     return side
 
 
@@ -50,7 +55,7 @@ def answers(side):
 
 def send_each(side, *batches, **fields):
     for number, records in enumerate(batches):
-        side.connect().receive(frame_of([("u", 0, records)], number, **fields))
+        side.sessions[number].receive(frame_of([("u", 0, records)], number, **fields))
 
 
 def test_batches_of_one_turn_take_one_append_and_are_answered_after_the_sync(monkeypatch):
@@ -61,7 +66,7 @@ def test_batches_of_one_turn_take_one_append_and_are_answered_after_the_sync(mon
     assert len(appends) == 1 and not side.written and not side.handled
     side.flush()
     assert answers(side) == [(0, 0), (0, 2), (0, 3)]
-    assert side.partition("u").traffic.messages_in == 6
+    assert side.partition("u").traffic.messages_in == 4 + 6
 
 
 def test_a_broken_batch_fails_alone():
@@ -117,7 +122,6 @@ async def test_runs_give_the_answers_and_the_log_of_one_request_after_the_other(
     choice = random.choice
     config = [LogConfig(), LogConfig(flush_messages=9), LogConfig(max_message_bytes=500)][seed]
     sides = direct, general = opened(config), opened(config, has_fast_paths=False)
-    sessions = [[side.connect() for _ in range(3)] for side in sides]
     sequences, number = {}, 0
 
     def draw(index):
@@ -131,13 +135,16 @@ async def test_runs_give_the_answers_and_the_log_of_one_request_after_the_other(
         return batch(count, value, producer, first, timestamp, choice([0] * 15 + [3] * (len(value) <= 10)))
 
     for _ in range(100):
+        version = choice([9, 13])  # runs by topic name and by id may overtake each other
         for _ in range(random.randrange(12)):
             indexes = choice([[0], [0], [1], [0, 1], [1, 0]] * 5 + [[0, 9]])
-            fields = choice([{}] * 20 + [{"acks": 1}, {"timeout_ms": 5}, {"version": 13}, {"version": 3}])
+            fields = choice([{}] * 20 + [{"acks": 1}, {"timeout_ms": 5}, {"version": 3}])
             number, connection = number + 1, random.randrange(3)
-            frame = frame_of([("u", index, draw(index)) for index in indexes], number, **fields)
-            for own in sessions:
-                own[connection].receive(memoryview(bytearray(frame)))
+            frame = frame_of(
+                [("u", index, draw(index)) for index in indexes], number, **{"version": version, **fields}
+            )
+            for side in sides:
+                side.sessions[connection].receive(memoryview(bytearray(frame)))
         for side in sides:
             side.flush()
         assert sorted(frames_of(direct)) == sorted(frames_of(general))

@@ -14,6 +14,7 @@ import asyncio
 import logging
 from dataclasses import replace
 from functools import partial
+from struct import pack
 from typing import cast
 
 from odradek.common.native import COMPILED
@@ -22,7 +23,8 @@ from odradek.common.work_time import running
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.dataplane.produce import SMALL_BYTES, Records
-from odradek.node.dataplane.produce_runs import BATCHES_MAX
+from odradek.node.dataplane.produce_pipeline import Pipeline, collect_produce, receive_produces
+from odradek.node.dataplane.produce_runs import BATCHES_MAX, Run
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.partition import LocalPartition
@@ -36,7 +38,7 @@ from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import decode_response_header
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
-from odradek.proto.kafka.produce_frames import FIRST_VERSION, OFFSETS, Batch, split_produce
+from odradek.proto.kafka.produce_frames import FIRST_VERSION, PartitionKey
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.storage.log.partition_log import AppendResult
 from odradek.storage.validation.batch_validator import LARGE_BYTES, Rejected, Validated
@@ -51,7 +53,7 @@ _NAMED_TWICE = AppendResult(ErrorCode.INVALID_REQUEST, error_message="the reques
 _BULK_FROM = 33
 """From this many partitions on, a request's logs are fsynced after those of small requests (`storage/log/backlog`)."""
 _UNPAUSED_PARTITIONS = 8
-_COPIED_BYTES_MAX = 32 * 1024 if COMPILED else 2 * 1024
+_COLLECTED_BYTES_MAX = 32 * 1024 if COMPILED else 2 * 1024
 """The batches of a request up to this size wait for the end of the turn. A larger request is appended at once."""
 _FAST_BYTES_MAX = LARGE_BYTES if COMPILED else SMALL_BYTES
 
@@ -275,67 +277,74 @@ def _answer(index: int, result: AppendResult) -> ProduceResponse.PartitionProduc
 
 
 def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
-    version, body_at, runs = route.version, route.body_at, node.produce_runs
-    if version < FIRST_VERSION:
+    runs, appending, context = node.produce_runs, node.produce.appending, route.context
+    runs.append_all()  # the connection's last requests may have named the same partitions in another way
+    if route.version < FIRST_VERSION:
         return None
-    appending, connection_id = node.produce.appending, route.context.connection_id
-    may_write = None
-    if node.access.is_enabled:
-        may_write = partial(node.access.fast_path_allows, route.api, route.context)
+
+    def may_write(run: Run) -> bool:
+        return node.access.fast_path_allows(route.api, context, run.partition.topic)
+
+    pipeline = Pipeline(
+        pack(">hhi", ApiKey.PRODUCE, route.version, 0) + route.header_rest,
+        route.version,
+        BATCHES_MAX,
+        _COLLECTED_BYTES_MAX,
+        _ProduceReply,
+        runs.open,
+        runs.open_run,
+        may_write if node.access.is_enabled else None,
+        route.quotas,
+        route.replies,
+        route.durations,
+        route.connection,
+        (node, route),
+    )
+    route.shortcut = partial(receive_produces, pipeline)
 
     def take(frame: memoryview, correlation_id: int) -> Reply | None:
-        if connection_id in appending or len(frame) > _FAST_BYTES_MAX:
+        if context.connection_id in appending or len(frame) > _FAST_BYTES_MAX:
             return None
-        split = split_produce(frame, body_at, version, BATCHES_MAX, _COPIED_BYTES_MAX)
-        if split is None:
-            return None
-        reply = _ProduceReply(route, correlation_id)
-        reply.acks, timeout_ms, batches, reply.response, is_light = split
-        reply.node, reply.batches, reply.missing, reply.errors = node, batches, len(batches), None
-        # A request quota is charged only with work that is done now.
-        is_light = is_light and running.account is None
-        return (
-            reply
-            if runs.add(reply, batches, (reply.acks, timeout_ms, version), is_light, may_write)
-            else None
-        )
+        # A request quota is charged only with the work that is done now.
+        reply = collect_produce(pipeline, frame, 0) if running.account is None else None
+        return cast("Reply | None", reply or runs.append_now(pipeline, frame))
 
     return take
 
 
 class _ProduceReply(Reply):
-    """A Produce request of the fast path. Its response is prepared for success, and built anew after an error."""
+    """A Produce request of the fast path (`RunRequest`). It gets its route only if the session has to send it."""
 
-    __slots__ = ("acks", "batches", "errors", "missing", "node", "response")
+    __slots__ = ("acks", "errors", "missing", "pipeline", "response")
 
-    node: Node
+    is_of_shortcut = True
+    pipeline: Pipeline
     acks: int
-    batches: list[Batch]
     response: bytearray
-    missing: int
-    errors: dict[int, AppendResult] | None
+    errors: dict[PartitionKey, AppendResult] | None
 
-    def on_done(self) -> None:
+    def complete(self) -> None:
+        node, self.route = self.pipeline.route
         if self.errors is None:
             self.buffers = (self.response,) if self.acks else ()
             self.route.complete(self)
         else:
-            self.resolve(self._failure())
+            self.resolve(self._failure(node, self.errors))
 
-    def _failure(self) -> Outcome:
-        node, route, errors = self.node, self.route, self.errors or {}
-        frame = bytes(self.response[4:])
-        body_at = decode_response_header(frame, ApiKey.PRODUCE, route.version)[1]
-        topics = [
-            (
-                one.name or node.topic_name(one.topic_id) or "",
-                one.topic_id,
-                [it.index for it in one.partition_responses],
-            )
-            for one in decode(ProduceResponse, route.version, frame, body_at).responses
-        ]
+    def _failure(self, node: Node, errors: dict[PartitionKey, AppendResult]) -> Outcome:
+        """Build the response anew from the prepared one, with the errors."""
+        version, frame = self.route.version, bytes(self.response[4:])
+        self.correlation_id, body_at = decode_response_header(frame, ApiKey.PRODUCE, version)
+        topics: list[_Topic] = []
         results = []
-        for _, _, at in self.batches:
-            offset, time_ms, start = OFFSETS.unpack_from(self.response, at)
-            results.append(errors.get(at) or AppendResult(ErrorCode.NONE, offset, -1, time_ms, start))
-        return finish(_outcome(node, route.context, route.version, self.acks, topics, results))
+        for topic in decode(ProduceResponse, version, frame, body_at).responses:
+            name = topic.name or node.topic_name(topic.topic_id) or ""
+            topics.append((name, topic.topic_id, [one.index for one in topic.partition_responses]))
+            results += [
+                errors.get((topic.name or topic.topic_id, one.index))
+                or AppendResult(
+                    ErrorCode.NONE, one.base_offset, -1, one.log_append_time_ms, one.log_start_offset
+                )
+                for one in topic.partition_responses
+            ]
+        return finish(_outcome(node, self.route.context, version, self.acks, topics, results))

@@ -343,7 +343,7 @@ async def test_a_fast_path_follows_the_acls(start, row, monkeypatch):
 
     with closing(writer):
         await grant(kafka.node, "ANONYMOUS", row.needs)
-        assert not await denials() and not await denials()  # the first request opens the log
+        assert not any([await denials() for _ in range(3)])  # the first two open the log and the shortcut
         await revoke(kafka.node, "ANONYMOUS")
         assert await denials()
 
