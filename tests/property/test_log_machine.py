@@ -86,6 +86,7 @@ class LogMachine(RuleBasedStateMachine):
         result = self.log.append_as_leader(data, self.epoch, self.now_ms)
         assert result.error == ErrorCode.NONE, result
         assert (result.base_offset, result.duplicate) == (self.end, False)
+        stamp(data, 0, self.end, self.epoch)
         kept = Kept(
             result.base_offset, result.last_offset, bytes(data), timestamp + count - 1, self.epoch,
             None if identity is None else (identity[0], identity[2]),
