@@ -100,6 +100,6 @@ def call_decode_consumed(dice, both):
         both(pb.PartitionRecords.FromString(data), ConsumerRecord, "t", 3)
 
 
-def call_murmur2(dice, both):
-    both.misuse(*with_wrong_one(dice, b""))
-    both(dice.randbytes(dice.randrange(40)))
+def call_partition_for(dice, both):
+    both.misuse(*with_wrong_one(dice, b"", 1))
+    both(dice.randbytes(dice.randrange(80)), dice.choice([0, 1, 7, 2**31 - 1]))

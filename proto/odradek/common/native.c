@@ -76,7 +76,8 @@ static int encode_unsigned(uint8_t encoded[10], uint64_t value) {
 
 void put_unsigned(Output *out, uint64_t value) {
     uint8_t encoded[10];
-    put(out, encoded, encode_unsigned(encoded, value));
+    if (out->capacity - out->size >= 10) out->size += encode_unsigned(out->data + out->size, value);
+    else put(out, encoded, encode_unsigned(encoded, value));
 }
 
 void put_zigzag(Output *out, int64_t value) {

@@ -103,8 +103,8 @@ void insert_unsigned(Output *out, Py_ssize_t start, uint64_t value);
 /* Frees the output, and returns its content as bytes. NULL if an exception is set. */
 PyObject *finish_output(Output *out);
 
-/* Kafka's murmur2 of a key that is not null (proto/kafka/partitioner.c). */
-uint32_t hash_key(Bytes key);
+/* The low 31 bits of Kafka's murmur2 of a key that is not null (proto/kafka/partitioner.c). */
+int32_t hash_key(Bytes key);
 
 /* ---- Records (proto/kafka/records.c) */
 

@@ -78,7 +78,7 @@ static PyObject *scan_published(PyObject *module, PyObject *args) {
         Row row = {pos, 21 + size_of(key) + size_of(record.field[VALUE].bytes), now_ms, NO_PARTITION, -1};
         if (record.field[TIMESTAMP].has_number) row.timestamp = record.field[TIMESTAMP].number;
         if (record.field[PARTITION].has_number) row.partition = record.field[PARTITION].number;
-        if (key.size >= 0) row.hash = hash_key(key) & 0x7fffffff;
+        if (key.size >= 0) row.hash = hash_key(key);
         while (next_header(&record, HEADERS, &name, &value)) {
             row.size += 10 + size_of(value);
             for (Py_ssize_t i = 0; i < name.size; i++) row.size += (name.data[i] & 0xc0) == 0x80 ? 0 : 4;
@@ -249,7 +249,9 @@ static PyObject *decode_consumed(PyObject *module, PyObject *args) {
         PyObject *fields = Py_BuildValue("(OOLLy#y#N)", topic, partition, (long long)record.field[OUT_OFFSET].number,
                                          (long long)record.field[OUT_TIMESTAMP].number, key.data, key.size,
                                          value.data, value.size, consumed_headers(&record));
-        append_new(records, named_tuple((PyObject *)type, fields));
+        PyObject *object = named_tuple((PyObject *)type, fields);
+        if (object) PyObject_GC_UnTrack(object); /* it is in no cycle, and collections took a fifth of the time */
+        append_new(records, object);
     }
     Py_XDECREF(encoded);
     if (PyErr_Occurred()) Py_CLEAR(records);

@@ -8,7 +8,7 @@ from odradek.client.records import ConsumerRecord
 from odradek.common.native import TWINS
 from odradek.common.slices import finish
 from odradek.proto import transcoding
-from odradek.proto.kafka.partitioner import partition_for
+from odradek.proto.kafka.partitioner import murmur2, partition_for
 from odradek.proto.kafka.records import Record, encode_entries, encode_records
 from odradek.proto.transcoding import NO_PARTITION, PublishedRecords
 from odradek.v1 import record_service_pb2 as pb
@@ -55,9 +55,9 @@ def test_the_rows_of_published_records():
     request.records.add(partition=-2, timestamp_ms=-1, key=b"")
     records = finish(PublishedRecords.scan(request, NOW_MS))
     assert records.has_negative and [records.row(at)[1:] for at in range(3)] == [
-        (21 + 4 + (10 + 3 * 4 + 2) + 10, 0, NO_PARTITION, partition_for(b"key", 2**31)),
+        (21 + 4 + (10 + 3 * 4 + 2) + 10, 0, NO_PARTITION, murmur2(b"key") & 0x7FFFFFFF),
         (21, NOW_MS, 0, -1),
-        (21, -1, -2, partition_for(b"", 2**31)),
+        (21, -1, -2, murmur2(b"") & 0x7FFFFFFF),
     ], "the sizes are those of every earlier release"
 
 

@@ -9,8 +9,7 @@ switches to a new producer id, so that the leader cannot mistake a later batch f
 from __future__ import annotations
 
 from collections import deque
-from itertools import count, repeat
-from operator import itemgetter
+from itertools import count
 from typing import Final
 
 from odradek.client.encoding import ANONYMOUS, BATCH_OVERHEAD, NO_SEQUENCE, BatchIdentity, Entry, encode_batch
@@ -72,15 +71,18 @@ class ProducerBatch:
 
     def succeed(self, base_offset: int, log_append_time_ms: int) -> None:
         """Complete the future of every record. `base_offset` is -1 if the batch was written at an unknown offset."""
-        offsets = repeat(-1) if base_offset < 0 else count(base_offset)
-        times = map(itemgetter(0), self.entries) if log_append_time_ms < 0 else repeat(log_append_time_ms)
-        fields = zip(repeat(self.queue.topic), repeat(self.queue.partition), offsets, times)
-        # This has half the cost of RecordMetadata(...), which is paid for every record.
-        results = map(tuple.__new__, repeat(RecordMetadata), fields)
+        topic, partition, at = self.queue.topic, self.queue.partition, 0
+        make = tuple.__new__  # half the cost of RecordMetadata(...), which is paid for every record
         for promise in self.promises:
-            result = results if promise.__class__ is ListPart else next(results)
+            offset = -1 if base_offset < 0 else base_offset + at
+            if isinstance(promise, ListPart):
+                at += len(promise.indexes)
+                promise.set_result((topic, partition, offset, log_append_time_ms))
+                continue
             if not promise.done():
-                promise.set_result(result)
+                timestamp = self.entries[at][0] if log_append_time_ms < 0 else log_append_time_ms
+                promise.set_result(make(RecordMetadata, (topic, partition, offset, timestamp)))
+            at += 1
 
     def fail(self, error: OdradekError) -> None:
         for promise in self.promises:

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import warnings
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from random import Random
@@ -247,20 +247,20 @@ class Producer(Generic[V, K]):
         headers: Iterable[Headers] | None = None,
         partition: int | None = None,
         timestamps_ms: Iterable[int | None] | None = None,
-    ) -> asyncio.Future[list[RecordMetadata]]:
+    ) -> asyncio.Future[Sequence[RecordMetadata]]:
         """Buffer a record for each of `values`, and return one future for all. Many times as fast as `send`.
 
         `keys`, `headers` and `timestamps_ms` have an item for each value. Order, retries and transactions are those of
         `send`. The call buffers all records or none: it waits until the buffer has room for the list, or is empty.
 
-        Raises the errors of `send`. The future ends when every record has a result: with a list in the order of
+        Raises the errors of `send`. The future ends when every record has a result: with a sequence in the order of
         `values`, or with SendFailedError, which says which records have failed and which are written.
         """
         if not self._is_closed:
             check_loop(self._loop)
-        future: asyncio.Future[list[RecordMetadata]] = asyncio.Future()
+        future: asyncio.Future[Sequence[RecordMetadata]] = asyncio.Future()
         listed = self._check_many(topic, values, keys, headers, partition, timestamps_ms)
-        await self._buffer(listed, ListPart.whole(future, len(listed[2].entries)))
+        await self._buffer(listed, ListPart.whole(future, listed[2]))
         if self._transactions is not None:
             future.add_done_callback(_retrieve)
         return future

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
@@ -101,11 +101,11 @@ class _QueueProducer(producer.Producer[Any, Any]):
         self._enqueue(background, self._check(*arguments), future)
         return future
 
-    def put_many(self, background: BackgroundLoop, *arguments: Any) -> Future[list[RecordMetadata]]:
+    def put_many(self, background: BackgroundLoop, *arguments: Any) -> Future[Sequence[RecordMetadata]]:
         self._check_may_send()
-        future: Future[list[RecordMetadata]] = _Delivery(self._report)
+        future: Future[Sequence[RecordMetadata]] = _Delivery(self._report)
         listed = self._check_many(*arguments)
-        self._enqueue(background, listed, ListPart.whole(future, len(listed[2].entries)))
+        self._enqueue(background, listed, ListPart.whole(future, listed[2]))
         return future
 
     def _check_may_send(self) -> None:
@@ -207,7 +207,7 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         headers: Iterable[Headers] | None = None,
         partition: int | None = None,
         timestamps_ms: Iterable[int | None] | None = None,
-    ) -> Future[list[RecordMetadata]]:
+    ) -> Future[Sequence[RecordMetadata]]:
         """Buffer a record for each of `values`, and return one future for all, as the asyncio producer does."""
         background = self._with_room()
         return self._client.put_many(background, topic, values, keys, headers, partition, timestamps_ms)

@@ -302,8 +302,12 @@ def _settle(
             sequences, key = transaction.sequences, (job.command.topic, write.partition)
             sequences[key] = (sequences.get(key, 0) + len(write.batches[0])) & MAX_SEQUENCE
         offsets, write.was_uncertain = job.offsets, False
-        for offset, index in enumerate(write.batches.pop(0), answer.base_offset):
-            offsets[index] = offset
+        indexes, base = write.batches.pop(0), answer.base_offset
+        if len(indexes) == len(offsets):
+            offsets[:] = range(base, base + len(indexes))
+        else:
+            for offset, index in enumerate(indexes, base):
+                offsets[index] = offset
         return
     error, is_late = ErrorCode(answer.error_code), after(0) >= job.deadline
     write.was_uncertain |= error in _UNCERTAIN

@@ -1,8 +1,8 @@
-/* Kafka's hash of a record key. partitioner.py has the twin. */
+/* Maps a record key to a partition. partitioner.py has the twin. */
 
 #include "native.h"
 
-uint32_t hash_key(Bytes key) {
+int32_t hash_key(Bytes key) {
     const uint32_t m = 0x5bd1e995;
     uint32_t hash = 0x9747b28c ^ (uint32_t)key.size;
     Cursor in = {key.data, key.data + key.size};
@@ -13,18 +13,19 @@ uint32_t hash_key(Bytes key) {
     for (int shift = 0; in.at < in.end; shift += 8) hash ^= (uint32_t)*in.at++ << shift;
     if (key.size % 4) hash *= m;
     hash = (hash ^ hash >> 13) * m;
-    return hash ^ hash >> 15;
+    return (hash ^ hash >> 15) & 0x7fffffff;
 }
 
-static PyObject *murmur2(PyObject *module, PyObject *key) {
-    Py_buffer view;
-    if (PyObject_GetBuffer(key, &view, PyBUF_SIMPLE) < 0) return NULL;
-    uint32_t hash = hash_key((Bytes){view.buf, view.len});
-    PyBuffer_Release(&view);
-    return PyLong_FromUnsignedLong(hash);
+static PyObject *partition_for(PyObject *module, PyObject *args) {
+    Py_buffer key;
+    int count;
+    if (!PyArg_ParseTuple(args, "y*i", &key, &count)) return NULL;
+    int32_t hash = hash_key((Bytes){key.buf, key.len});
+    PyBuffer_Release(&key);
+    return count > 0 ? PyLong_FromLong(hash % count) : PyErr_Format(PyExc_ZeroDivisionError, "no partitions");
 }
 
 int add_partitioner(PyObject *module) {
-    static PyMethodDef functions[] = {{"murmur2", murmur2, METH_O}, {NULL}};
+    static PyMethodDef functions[] = {{"partition_for", partition_for, METH_VARARGS}, {NULL}};
     return PyModule_AddFunctions(module, functions);
 }

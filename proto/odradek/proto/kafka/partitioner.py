@@ -28,8 +28,7 @@ def _words(count: int) -> struct.Struct:
     return struct.Struct(f"<{count}I")
 
 
-@twin
-def murmur2(data: bytes, /) -> int:
+def murmur2(data: bytes) -> int:
     """The 32 bits of Kafka's murmur2, as a number from 0 to 2**32 - 1."""
     length = len(data)
     h = _SEED ^ length
@@ -54,7 +53,8 @@ def _hash_short(key: bytes) -> int:
     return murmur2(key) & 0x7FFFFFFF
 
 
-def partition_for(key: bytes, partition_count: int) -> int:
+@twin
+def partition_for(key: bytes, partition_count: int, /) -> int:
     """The partition of a key (an empty key is one), from 0 to `partition_count` - 1."""
     if len(key) <= _CACHED_KEY_SIZE:
         return _hash_short(key) % partition_count

@@ -410,9 +410,8 @@ class StreamConsumer:
     async def _fetch(self) -> None:
         if not self._delivery.has_credit:
             return
-        retry_at_s = await work_on(
-            len(self._progress), self._fetcher.send_fetches(self._progress, self._loop.time())
-        )
+        sending = self._fetcher.send_fetches(self._progress, self._loop.time(), self._delivery.fetch_bytes)
+        retry_at_s = await work_on(len(self._progress), sending)
         if retry_at_s:
             if self._retry is not None:
                 self._retry.cancel()

@@ -26,6 +26,10 @@ from odradek.v1 import record_service_pb2 as pb
 
 MESSAGE_BYTES_MAX: Final = 1024 * 1024
 """The most record bytes in one message, unless a single record is larger. Well below gRPC clients' limit."""
+FETCH_BYTES_MIN: Final = 256 * 1024
+FETCH_BYTES_MAX: Final = MESSAGE_BYTES_MAX * 9 // 10
+"""Records grow a little in protobuf, and one Fetch should fill one message."""
+FETCH_BYTES_PER_CREDIT: Final = 128
 KEPT_S: Final = 1.0
 """How long fetched records are kept for a client that takes none."""
 TIGHT_DIVISOR: Final = 8
@@ -91,6 +95,14 @@ class Delivery:
     @property
     def has_credit(self) -> bool:
         return self._credit > 0 and self._credit_bytes > 0 and not self.is_throttled
+
+    @property
+    def fetch_bytes(self) -> int:
+        """How much to fetch. Larger fetches cost less for each record, but what exceeds the credit is read in vain."""
+        wanted = min(
+            self._credit * FETCH_BYTES_PER_CREDIT, self._credit_bytes, FETCH_BYTES_MAX // self._divisor
+        )
+        return max(FETCH_BYTES_MIN, int(wanted))
 
     @property
     def _divisor(self) -> int:

@@ -19,10 +19,8 @@ from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 
-FETCH_BYTES_MAX: Final = 256 * 1024
-"""The most record bytes in one Fetch response, unless its first batch is larger."""
 RECORD_COPIES: Final = 4
-"""Fetched data is in memory four times: as batches, as records, in a message, and in gRPC's copy of it."""
+"""Fetched data is in memory four times: as batches, as protobuf records, in a message, and in gRPC's copy of it."""
 WAIT_MS: Final = 30_000
 TIMEOUT_S: Final = WAIT_MS / 1000 + 2
 
@@ -66,7 +64,7 @@ class Fetcher:
                 return self._fetches.pop(node_id)
         return None
 
-    def send_fetches(self, progress: Progress, now_s: float) -> Steps[float]:
+    def send_fetches(self, progress: Progress, now_s: float, max_bytes: int) -> Steps[float]:
         """Fetch each readable partition from its position. Returns when to retry those that are backing off, or 0."""
         image = self._controller.image
         readable: dict[int, dict[TopicPartition, int]] = {}
@@ -90,7 +88,10 @@ class Fetcher:
             if one.retry_at_s > now_s:
                 retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
         for leader in sorted(lacking):
-            request, claim = (yield from self._request(image, readable[leader])), MemoryClaim(self._memory)
+            request, claim = (
+                (yield from self._request(image, readable[leader], max_bytes)),
+                MemoryClaim(self._memory),
+            )
             if leader in self._fetches:
                 self._fetches[leader].cancel()  # that Fetch lacks a partition, and may stay parked for long
             self._fetches[leader] = InFlightFetch(
@@ -104,7 +105,9 @@ class Fetcher:
         for fetch in fetches.values():
             fetch.cancel()
 
-    def _request(self, image: MetadataImage, offsets: dict[TopicPartition, int]) -> Steps[FetchRequest]:
+    def _request(
+        self, image: MetadataImage, offsets: dict[TopicPartition, int], max_bytes: int
+    ) -> Steps[FetchRequest]:
         """Build a Fetch. It keeps the order of the partitions, because the first ones may use up `max_bytes`."""
         topics: list[FetchRequest.FetchTopic] = []
         for (topic, index), offset in offsets.items():
@@ -113,7 +116,7 @@ class Fetcher:
             asked = FetchRequest.FetchPartition(
                 partition=index,
                 fetch_offset=offset,
-                partition_max_bytes=FETCH_BYTES_MAX,
+                partition_max_bytes=max_bytes,
                 # Without the epoch, a former leader that is behind would answer OFFSET_OUT_OF_RANGE.
                 current_leader_epoch=image.topics_by_name[topic].partitions[index].leader_epoch,
             )
@@ -122,7 +125,7 @@ class Fetcher:
         return FetchRequest(
             max_wait_ms=WAIT_MS,
             min_bytes=1,
-            max_bytes=FETCH_BYTES_MAX,
+            max_bytes=max_bytes,
             isolation_level=self.isolation_level,
             session_epoch=SESSIONLESS_EPOCH,
             topics=topics,

@@ -84,6 +84,16 @@ async def test_credit_in_bytes_stops_inside_a_batch(node, monkeypatch):
     assert len(client.events("records")) == 5
 
 
+@pytest.mark.parametrize(
+    ("credit", "credit_bytes", "max_bytes"),
+    [(1, 0, 262_144), (4_000, 0, 512_000), (10**6, 300_000, 300_000), (10**6, 0, 943_718)],
+)
+@on_node
+async def test_a_fetch_grows_with_the_credit(node, credit, credit_bytes, max_bytes):
+    await node.subscribe(credit=credit, credit_bytes=credit_bytes)
+    assert [one.max_bytes for one in node.sent["Fetch"]] == [max_bytes]
+
+
 @on_node
 async def test_a_stream_that_ends_abandons_its_parked_fetch(node):
     client = await node.subscribe()
