@@ -16,11 +16,8 @@ typedef struct {
     } field[FIELDS];
 } Message;
 
+typedef struct { int64_t start, size, timestamp, partition, hash; } Row; /* PublishedRow */
 #define NO_PARTITION (INT64_C(1) << 31)
-
-typedef struct {
-    int64_t start, size, timestamp, partition, hash;
-} Row;
 
 /* Reads a field. `bytes` is null for a varint. False at the end, or with a ValueError. */
 static inline bool next_field(Cursor *in, uint64_t *number, uint64_t *value, Bytes *bytes) {
@@ -73,7 +70,7 @@ static PyObject *scan_published(PyObject *module, PyObject *args) {
     Message record;
     bool has_negative = false;
     for (bool ok = open_cursor(&in, &data, pos); ok && pos < stop; pos = in.at - (uint8_t *)data.buf) {
-        if (!(ok = next_message(&in, PUBLISHED, &record))) continue;
+        if (!(ok = next_message(&in, PUBLISHED, &record))) continue; /* which moves `pos` to the end */
         Bytes key = record.field[KEY].bytes, name, value;
         Row row = {pos, 21 + size_of(key) + size_of(record.field[VALUE].bytes), now_ms, NO_PARTITION, -1};
         if (record.field[TIMESTAMP].has_number) row.timestamp = record.field[TIMESTAMP].number;
@@ -250,7 +247,7 @@ static PyObject *decode_consumed(PyObject *module, PyObject *args) {
                                          (long long)record.field[OUT_TIMESTAMP].number, key.data, key.size,
                                          value.data, value.size, consumed_headers(&record));
         PyObject *object = named_tuple((PyObject *)type, fields);
-        if (object) PyObject_GC_UnTrack(object); /* it is in no cycle, and collections took a fifth of the time */
+        if (object) PyObject_GC_UnTrack(object); /* no cycle is possible, and the collector would cost a fifth */
         append_new(records, object);
     }
     Py_XDECREF(encoded);

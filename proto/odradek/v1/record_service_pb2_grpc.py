@@ -29,7 +29,7 @@ class RecordServiceStub:
     """Writes and reads records: all that most programs need. Any node serves any topic and any group. It forwards what
     other nodes lead.
 
-    Put many records into one message: a message costs as much as a hundred records.
+    Put many records into one message: a message costs as much as a thousand records.
 
     Every call may end with these statuses, besides those named at each: UNAVAILABLE (the node is stopping, or a leader
     is being elected: retry, perhaps at another node), DEADLINE_EXCEEDED, CANCELLED, RESOURCE_EXHAUSTED (the message is
@@ -63,7 +63,7 @@ class RecordServiceServicer:
     """Writes and reads records: all that most programs need. Any node serves any topic and any group. It forwards what
     other nodes lead.
 
-    Put many records into one message: a message costs as much as a hundred records.
+    Put many records into one message: a message costs as much as a thousand records.
 
     Every call may end with these statuses, besides those named at each: UNAVAILABLE (the node is stopping, or a leader
     is being elected: retry, perhaps at another node), DEADLINE_EXCEEDED, CANCELLED, RESOURCE_EXHAUSTED (the message is
@@ -145,7 +145,7 @@ class RecordService:
     """Writes and reads records: all that most programs need. Any node serves any topic and any group. It forwards what
     other nodes lead.
 
-    Put many records into one message: a message costs as much as a hundred records.
+    Put many records into one message: a message costs as much as a thousand records.
 
     Every call may end with these statuses, besides those named at each: UNAVAILABLE (the node is stopping, or a leader
     is being elected: retry, perhaps at another node), DEADLINE_EXCEEDED, CANCELLED, RESOURCE_EXHAUSTED (the message is

@@ -207,9 +207,10 @@ class PublishService:
         records = command.records
         try:
             chosen, batches = plan_published(records.rows, count, self._without_key(command, count), limit)
-        except IndexError:
+        except IndexError:  # find the first record that names a missing partition
             for index in range(records.record_count):
-                if count <= (asked := records.row(index).partition) != NO_PARTITION:
+                asked = records.row(index).partition
+                if asked >= count and asked != NO_PARTITION:
                     fault = f"topic {command.topic} has no partition {asked}, only 0 to {count - 1}"
                     raise PublishError(ErrorCode.INVALID_REQUEST, f"record {index}: {fault}") from None
                 yield
@@ -303,7 +304,7 @@ def _settle(
             sequences[key] = (sequences.get(key, 0) + len(write.batches[0])) & MAX_SEQUENCE
         offsets, write.was_uncertain = job.offsets, False
         indexes, base = write.batches.pop(0), answer.base_offset
-        if len(indexes) == len(offsets):
+        if len(indexes) == len(offsets):  # the whole request, which needs no loop
             offsets[:] = range(base, base + len(indexes))
         else:
             for offset, index in enumerate(indexes, base):

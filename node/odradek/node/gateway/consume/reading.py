@@ -10,11 +10,11 @@ from odradek.common.slices import Steps
 from odradek.proto.kafka.compression import CompressionError, decompress_steps
 from odradek.proto.kafka.record_batch import (
     DEFAULT_DECOMPRESSION_LIMIT,
-    HEADER_SIZE,
     BatchHeader,
     InvalidBatchError,
     compute_crc,
     iter_headers,
+    records_area,
 )
 from odradek.proto.kafka.records import SCAN_RECORDS, RecordError
 from odradek.proto.kafka.schema import Buffer
@@ -89,11 +89,8 @@ class RecordReader:
     def _read_batch(
         self, partition: object, batches: Buffer, at: int, header: BatchHeader, read: PartitionRead
     ) -> Steps[bool]:
-        batch, kept, has_deltas = (
-            (partition, header.base_offset, header.crc),
-            self._kept,
-            not header.is_log_append_time,
-        )
+        batch, kept = (partition, header.base_offset, header.crc), self._kept
+        has_deltas = not header.is_log_append_time
         bases = header.base_offset, header.base_timestamp if has_deltas else header.max_timestamp, has_deltas
         try:
             if kept is not None and kept.batch == batch and kept.start <= read.position:
@@ -101,11 +98,7 @@ class RecordReader:
                 self.drop()
             else:
                 check_crc(batches, at, header)
-                data, pos, left = (
-                    memoryview(batches)[at + HEADER_SIZE : at + header.size],
-                    0,
-                    header.record_count,
-                )
+                data, pos, left = records_area(batches, at, header), 0, header.record_count
                 if header.codec:
                     data = yield from decompress_steps(header.codec, data, DEFAULT_DECOMPRESSION_LIMIT)
             while True:
@@ -126,10 +119,8 @@ class RecordReader:
                 if left <= 0:
                     return True
                 if passed < asked:
-                    self._kept, self.kept_bytes = (
-                        _Remainder(batch, read.position, data, pos, left),
-                        len(batches),
-                    )
+                    self._kept = _Remainder(batch, read.position, data, pos, left)
+                    self.kept_bytes = len(batches)
                     return False
                 yield
         except (CompressionError, RecordError) as error:
