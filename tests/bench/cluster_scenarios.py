@@ -15,14 +15,14 @@ from tests.bench.stage import PARTITIONS, PATIENCE_S
 from tests.support.clients import wire
 from tests.support.processes.clusters import until
 
-_IDLE_S = 4.0
+_IDLE_S = 3.0
 _BEFORE_A_KILL_S = 10.5
 """franz-go asks for metadata at most every 5 s, twice after a change. An earlier kill would measure that pause."""
 
 
-def _bulk(name, words, size, records):
+def _bulk(name, words, size):
     lines = Line(f"Produce {words}, three nodes", "records/s", 1.5), Line("Brokers' CPU for it", "s/GB")
-    return Load(f"produce-{name}", partial(kafka_load.bulk, size=size, records=records), lines)
+    return Load(f"produce-{name}", partial(kafka_load.bulk, size=size), lines)
 
 
 def _idle(stage):
@@ -162,7 +162,7 @@ MANY_PARTITIONS = _once(
     Line("Create 9,000 partitions, until each is in sync and answers", "s", 1),
     Line("A node that leads 3,000 is killed: until all answer again", "s", bound=2),
 )
-BULK = [_bulk("100", "100 B", 100, 2_100_000), _bulk("1k", "1 KiB", 1024, 300_000)]
+BULK = [_bulk("100", "100 B", 100), _bulk("1k", "1 KiB", 1024)]
 SCENARIOS = [
     Scenario("Throughput, latency and idle nodes", BULK + STEADY, 3, kafka_load.BULK_PROPERTIES),
     Scenario("Start and faults", [*FAULTS, MANY_PARTITIONS], 3),

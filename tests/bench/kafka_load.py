@@ -10,6 +10,7 @@ import socket
 import statistics
 import string
 import struct
+import subprocess
 import time
 from functools import cache
 from pathlib import Path
@@ -24,12 +25,14 @@ from tests.support.processes.servers import java
 CONNECTIONS = 50
 LEAD_IN_S = 0.3
 MEASURED_S = 1.5
+BULK_S = 2.5
 TOOL_HEAP = "512m"
 BULK_PROPERTIES = {"log.segment.delete.delay.ms": "100", "log.initial.task.delay.ms": "0"}
 """For the nodes, so that they remove the topic of a turn at once."""
 PROMPT_GROUPS = {"group.initial.rebalance.delay.ms": "0"}
 _PRODUCER = ["acks=all", "linger.ms=10", "batch.size=131072", "buffer.memory=67108864"]
 _OFFSET_COMMIT, _INIT_PRODUCER_ID = 8, 22
+_bulk_rates = {}
 
 
 @cache
@@ -80,35 +83,62 @@ def end_to_end(stage, rate):
     return _generate(stage, "latency", topic, topic, stage.records_in(topic), rate)[1:]
 
 
+@cache
+def _warm_tools():
+    """The JVM of Kafka's tools. It ends with this process, which closes its input."""
+    command = java([str(Path(__file__).with_name("WarmTools.java"))], TOOL_HEAP)
+    return subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    )
+
+
 def _tool(stage, name, topic, records, *options):
     """Runs one of Kafka's tools. Returns its last line, and the CPU seconds that the nodes used meanwhile."""
     common = ["--bootstrap-server", stage.cluster.bootstrap, "--topic", topic, "--num-records", records]
-    before = stage.cpu_seconds()
-    output = output_of(*java([f"org.apache.kafka.tools.{name}", *common, *options], TOOL_HEAP))
-    return output.strip().splitlines()[-1], stage.cpu_seconds() - before
+    jvm, before, lines = _warm_tools(), stage.cpu_seconds(), []
+    jvm.stdin.write("\t".join(map(str, [name, *common, *options])) + "\n")
+    jvm.stdin.flush()
+    while (line := jvm.stdout.readline()) != "done\n":
+        if not line or "Exception" in line:  # the producer would go on with its next record
+            jvm.kill()
+            _warm_tools.cache_clear()
+            raise AssertionError(f"{name} failed: {''.join(lines)}{line}")
+        lines.append(line)
+    return lines[-1], stage.cpu_seconds() - before
 
 
-def bulk(stage, size, records, *, consume=False):
-    """Records a second and CPU seconds for each GB: of producing, and then of consuming in a group."""
-    topic, records = stage.new_topic(), stage.scaled(records)
-    gigabytes, lead_in = records * size / 1e9, records // 3
-    # With --record-size the tool would draw every byte anew, which takes it longer than a broker needs to store it.
+def _produce_in_bulk(stage, size, records, consume):
+    topic, gigabytes = stage.new_topic(), records * size / 1e9
+    # With --record-size the tool would draw every byte anew, and be slower than the brokers.
     payloads, dice = stage.cluster.folder / "payloads", Random(1)
     payloads.write_text("\n".join("".join(dice.choices(string.ascii_uppercase, k=size)) for _ in range(100)))
-    options = ["--payload-file", payloads, "--warmup-records", lead_in, "--throughput", -1]
-    line, cpu_s = _tool(
-        stage, "ProducerPerformance", topic, records, *options, "--command-property", *_PRODUCER
-    )
-    found = re.match(rf"{records - lead_in} steady state records sent, ([\d.]+) records/sec", line)
+    options = ["--payload-file", payloads, "--throughput", -1, "--command-property", *_PRODUCER]
+    line, cpu_s = _tool(stage, "ProducerPerformance", topic, records, *options)
+    found = re.match(rf"{records} records sent, ([\d.]+) records/sec", line)
     assert found, f"ProducerPerformance reported {line!r}"
     stage.expect_records(topic, records)
     values = [float(found[1]), cpu_s / gigabytes]
-    if consume and not stage.is_flushing:
+    if consume:
         line, cpu_s = _tool(stage, "ConsumerPerformance", topic, records, "--timeout", 60_000)
         fields = line.split(", ")
         assert len(fields) == 10 and int(fields[4]) == records, f"ConsumerPerformance reported {line!r}"
         values += [float(fields[9]), cpu_s / gigabytes]  # the rate without the time to join the group
     stage.delete(topic)
+    return values
+
+
+def bulk(stage, size, *, consume=False):
+    """Records a second and CPU seconds for each GB: of producing, and then of consuming in a group.
+
+    The tool takes a count and not a time. So a turn has the records that the rate of the one before allows in `BULK_S`.
+    """
+    key = stage, size, stage.is_flushing
+    if key not in _bulk_rates:
+        _bulk_rates[key] = _produce_in_bulk(stage, size, stage.scaled(30_000_000 // size), False)[0]
+    values = _produce_in_bulk(
+        stage, size, stage.scaled(_bulk_rates[key] * BULK_S), consume and not stage.is_flushing
+    )
+    _bulk_rates[key] = values[0]
     return values
 
 

@@ -24,14 +24,14 @@ def _requests(name, words, times, partitions, **options):
     )
 
 
-def _bulk(name, words, size, records):
+def _bulk(name, words, size):
     lines = (
         Line(f"Produce {words}", "records/s", 1.5),
         Line("Broker CPU for it", "s/GB", 1),
         Line(f"Consume {words}", "records/s", 1),
         Line("Broker CPU for it", "s/GB", 1),
     )
-    return Load(f"produce-{name}", partial(kafka_load.bulk, size=size, records=records, consume=True), lines)
+    return Load(f"produce-{name}", partial(kafka_load.bulk, size=size, consume=True), lines)
 
 
 def _fetches(megabytes):
@@ -143,17 +143,17 @@ def _recover_partitions(stage):
 
 def _python_client(stage):
     """Records a second that `odradek bench` sends and reads."""
-    topic, records = stage.new_topic(), stage.scaled(1_000_000)
+    topic = stage.new_topic()
 
-    def rate(verb, *options):
-        command = [stage.cluster.flavour.program, "bench", verb, topic, "-n", records, *options, "-o", "json"]
-        result = json.loads(output_of(*command, "--server", grpc_load.address_of(stage)))
-        assert result["records"] == records, f"odradek bench {verb} reported {result}"
-        return result["records_per_second"]
+    def bench(verb, *options):
+        command = [stage.cluster.flavour.program, "bench", verb, topic, *options, "-o", "json"]
+        return json.loads(output_of(*command, "--server", grpc_load.address_of(stage)))
 
-    values = rate("produce", "--list", 1000), rate("consume")
+    sent = bench("produce", "--list", 1000, "--duration", f"{stage.scaled(2000)}ms")
+    read = bench("consume")
+    assert read["records"] == sent["records"] + 1, f"sent: {sent}, read: {read}"  # and one record to connect
     stage.delete(topic)
-    return values
+    return sent["records_per_second"], read["records_per_second"]
 
 
 def _compaction(name, words, size, in_a_batch, codec="none", bound=None):
@@ -189,9 +189,10 @@ LATENCY = [
         "latency-5000",
         partial(kafka_load.end_to_end, rate=5000),
         [Line("End to end at 5,000 records/s, p50", "ms"), Line("The same, p99", "ms")],
+        [KAFKA],
     ),
 ]
-BULK = [_bulk("100", "100 B", 100, 4_500_000), _bulk("1k", "1 KiB", 1024, 900_000), _fetches(10), _fetches(1)]
+BULK = [_bulk("100", "100 B", 100), _bulk("1k", "1 KiB", 1024), _fetches(10), _fetches(1)]
 MANY_PARTITIONS = [
     Load(
         "partitions-create",
