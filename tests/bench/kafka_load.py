@@ -132,12 +132,11 @@ def bulk(stage, size, *, consume=False):
 
     The tool takes a count and not a time. So a turn has the records that the rate of the one before allows in `BULK_S`.
     """
-    key = stage, size, stage.is_flushing
+    key, fewest = (stage, size, stage.is_flushing), 20_000_000 // size
     if key not in _bulk_rates:
-        _bulk_rates[key] = _produce_in_bulk(stage, size, stage.scaled(30_000_000 // size), False)[0]
-    values = _produce_in_bulk(
-        stage, size, stage.scaled(_bulk_rates[key] * BULK_S), consume and not stage.is_flushing
-    )
+        _bulk_rates[key] = _produce_in_bulk(stage, size, stage.scaled(fewest), False)[0]
+    records = stage.scaled(max(fewest, _bulk_rates[key] * BULK_S))
+    values = _produce_in_bulk(stage, size, records, consume and not stage.is_flushing)
     _bulk_rates[key] = values[0]
     return values
 

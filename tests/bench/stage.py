@@ -1,6 +1,7 @@
 """The running nodes of one kind of broker, as the loads of a scenario see them."""
 
 import contextlib
+import glob
 import itertools
 import os
 import subprocess
@@ -51,8 +52,8 @@ class Stage:
     def delete(self, topic):
         """Returns when its logs are gone, so that they neither fill the page cache nor burden the next turn."""
         self.ask("DELETE_TOPICS", topic_names=[topic], timeout_ms=60_000)
-        logs = f"*/data/{topic}-*/*.log"
-        until(lambda: not any(self.cluster.folder.glob(logs)), PATIENCE_S, f"deletion of {topic}")
+        logs = f"*/data/{topic}-*/*.log"  # Path.glob would fail on a folder that vanishes
+        until(lambda: not glob.glob(logs, root_dir=self.cluster.folder), PATIENCE_S, f"deletion of {topic}")
 
     def leader_of(self, topic):
         return self.cluster.nodes[self.cluster.leader_of(topic)]
@@ -84,9 +85,9 @@ class Stage:
         """The part of `cpu_seconds` that the JIT compilers of JVMs have used."""
         ticks = 0
         for node in self.cluster.running:
-            for stat in Path(f"/proc/{self.cluster.nodes[node].pid}/task").glob("*/stat"):
+            for stat in glob.glob(f"/proc/{self.cluster.nodes[node].pid}/task/*/stat"):
                 with contextlib.suppress(OSError):  # the thread has ended
-                    name, _, fields = stat.read_text().rpartition(")")
+                    name, _, fields = Path(stat).read_text().rpartition(")")
                     ticks += sum(map(int, fields.split()[11:13])) if "CompilerThre" in name else 0
         return ticks / os.sysconf("SC_CLK_TCK")
 
