@@ -1,8 +1,8 @@
 """Implements the `Disk` interface on the operating system's files, with a bounded number of open descriptors.
 
 A file's descriptor is evicted when more than `max_open_files` are open, and reopened at its next use. Eviction is in
-second-chance order: a file that was used recently or has unsynced bytes is passed over once. Only the thread that opens
-files evicts. `sync`, which other threads call, pins its descriptor, and opens its own if the file's was evicted (the
+second-chance order: a file that was used since the last pass is skipped once. Only the thread that opens files
+evicts. `sync`, which other threads call, pins its descriptor, and opens its own if the file's was evicted (the
 kernel reports a failed writeback to the first descriptor that asks, also to a new one). If the process has no
 descriptor left, all but a few files are closed, and a sync waits for one, because the disk is not at fault.
 
@@ -40,7 +40,7 @@ DEFAULT_MAX_OPEN_FILES: Final = 4096
 _FEW: Final = 16
 """Files that stay open while the process has no descriptor left."""
 _CHANCES: Final = 32
-"""The most recently used or unsynced files that one eviction skips. After a large write there are thousands."""
+"""The most recently used files that one eviction skips. After a large write there are thousands."""
 _MAX_VECTOR: Final = 1024
 """Buffers in one pwritev: IOV_MAX of Linux."""
 
@@ -85,7 +85,7 @@ def _sync_path(path: str, flags: int, sync: Callable[[int], None]) -> None:
 class OsFile:
     """An open file of an `OsDisk`, which implements `port.File`. It tracks `size` itself, as the only writer."""
 
-    __slots__ = ("_dirty", "_disk", "_fd", "_nowait", "_pins", "_used", "closed", "path", "size")
+    __slots__ = ("_disk", "_fd", "_nowait", "_pins", "_used", "closed", "path", "size")
 
     def __init__(self, disk: OsDisk, path: str, fd: int, size: int) -> None:
         self._disk = disk
@@ -93,7 +93,6 @@ class OsFile:
         self._pins = 0
         self._nowait = True  # False once the file system refuses RWF_NOWAIT reads
         self._used = True
-        self._dirty = False
         self.closed = False
         self.path = path
         self.size = size
@@ -103,7 +102,7 @@ class OsFile:
         fd = self._fd
         if fd < 0:
             fd = self._disk.reopen(self)
-        self._used = self._dirty = True
+        self._used = True
         size = self.size
         try:
             if len(buffers) == 1:
@@ -215,7 +214,6 @@ class OsFile:
         with self._disk.lock_descriptors:
             fd = self._fd
             self._pins += 1
-            self._dirty = False
         if fd >= 0:
             return fd
         try:
@@ -244,17 +242,16 @@ class OsFile:
             if not self._pins:
                 self._close_descriptor()
 
-    def evict(self) -> bool:
-        """Close the descriptor unless it is pinned, and return whether it did. The caller holds `lock_descriptors`."""
-        if self._pins:
+    def evict(self, may_skip: bool) -> bool:
+        """Close the descriptor and return True, unless it is pinned, or `may_skip` and it was used since the last call.
+
+        The caller holds `lock_descriptors`.
+        """
+        if self._fd >= 0 and (self._pins or (may_skip and self._used)):
+            self._used = False
             return False
         self._close_descriptor()
         return True
-
-    def second_chance(self) -> bool:
-        """Whether descriptor eviction should skip this file: it was used since the last call, or has unsynced bytes."""
-        used, self._used = self._used or self._dirty, False
-        return used
 
     @property
     def is_open(self) -> bool:
@@ -342,15 +339,12 @@ class OsDisk:
         """Close descriptors until fewer than `limit` are open. Gives up after two passes, as syncs may hold some."""
         order = self._order
         with self.lock_descriptors:
-            count = len(order)
-            for looked in range(2 * count):
-                if self.open_files < limit:
-                    return
+            looked, most = 0, 2 * len(order)
+            while self.open_files >= limit and looked < most and order:
                 file = order.popleft()
-                if file.is_open and (
-                    (looked < min(count, _CHANCES) and file.second_chance()) or not file.evict()
-                ):
+                if not file.evict(looked < _CHANCES):
                     order.append(file)
+                looked += 1
 
     def read(self, path: str) -> bytes:
         try:
