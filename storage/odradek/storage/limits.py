@@ -13,7 +13,7 @@ class StorageLimits(NamedTuple):
     replay_segments: int = 2
     """The most segments before a producer snapshot that are searched for the last batches of its producers."""
     journal_file_bytes: int = 16 << 20
-    """The bytes of entries that fill a journal file, of which a log directory has at most two. 0 means no journal."""
+    """The bytes that fill a journal file, of which a log directory has at most two. 0 means no journal."""
     journal_write_bytes: int = 12 * 1024
     """The largest write that is copied to the journal. It is less than the full batch of a Java producer, 16 KiB."""
 

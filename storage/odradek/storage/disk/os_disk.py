@@ -2,9 +2,9 @@
 
 A file's descriptor is evicted when more than `max_open_files` are open, and reopened at its next use. Eviction is in
 second-chance order: a file that was used since the last pass is skipped once. Only the thread that opens files
-evicts. `sync`, which other threads call, pins its descriptor, and opens its own if the file's was evicted (the
-kernel reports a failed writeback to the first descriptor that asks, also to a new one). If the process has no
-descriptor left, all but a few files are closed, and a sync waits for one, because the disk is not at fault.
+evicts. `sync`, which other threads call, pins its descriptor, and opens its own if the file's was evicted (the kernel
+reports a failed writeback to the first descriptor that asks, also to a new one). If the process has no descriptor left,
+all but a few files are closed, and a sync waits for one, because the disk is not at fault.
 
 Durability: `fdatasync`, or F_FULLFSYNC where there is no `fdatasync` (macOS), because its `fsync` does not
 empty the drive's cache.

@@ -99,19 +99,19 @@ class Journal:
     def add(self, name: str, topic_id: bytes, base_offset: int, position: int, data: Buffer) -> File | None:
         """Copy bytes that were written to a segment. Returns the file to sync for them, or None to sync the segment."""
         size = len(data)
-        if size > self._write_bytes or (self._room <= 0 and not self._begin_file()):
+        if size > self._write_bytes or (len(self._entries) >= self._room and not self._begin_file()):
             return None
-        key, entries, frame = name.encode(), self._entries, self._frame
+        key, entries, frame, file = name.encode(), self._entries, self._frame, self._file
+        is_first = not entries
         entries += ENTRY.pack(topic_id, base_offset, position, size, len(key)) + key
         entries += data
-        self._room -= size + ENTRY.size + len(key)
-        segments = self._covered.get(name) or self._covered.setdefault(name, {})
-        segments[base_offset] = frame
+        try:
+            self._covered[name][base_offset] = frame
+        except KeyError:
+            self._covered[name] = {base_offset: frame}
         if not position:
-            segments[FOLDER] = frame
-        file = self._file
-        if len(entries) == size + ENTRY.size + len(key):  # the first entry of its frame
-            assert file is not None
+            self._covered[name][FOLDER] = frame
+        if is_first and file is not None:
             self._flusher.submit(self, frame, 0, file)
         return file
 
@@ -156,7 +156,8 @@ class Journal:
         except DiskFullError:
             self.empty()
             return
-        self._position, self._frame, self._entries = end, self._frame + 1, bytearray()
+        self._position, self._room = end, self._file_bytes - end
+        self._frame, self._entries = self._frame + 1, bytearray()
 
     def _write_and_submit(self) -> None:
         """Write a frame now, even without entries, and have it synced with the next round."""

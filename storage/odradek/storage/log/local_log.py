@@ -52,7 +52,7 @@ class LocalLog:
     """
 
     __slots__ = (
-        "_covered_bytes",
+        "_covered",
         "_is_folder_new",
         "_journal_file",
         "_submitted",
@@ -102,8 +102,8 @@ class LocalLog:
         self.flush_due_ms = NEVER
         """The time by which `flush.ms` requires the unsubmitted records to be submitted to the flusher."""
         self._unsynced: dict[Syncable, None] = {}
-        self._covered_bytes = self.active.size
-        """How many bytes of the active segment are submitted to the flusher or copied to the journal."""
+        self._covered = self.end_offset
+        """The offset up to which each record is submitted to the flusher or copied to the journal."""
         self._journal_file: File | None = None
         """The file of the journal that got the last copy, until it is submitted."""
         self._truncated_at = -1 if found.names_are_synced else self.end_offset
@@ -134,28 +134,21 @@ class LocalLog:
     # writing
 
     def append_all(self, records: Buffer, headers: list[BatchHeader], interval: int) -> None:
-        """Write batches into the active segment, which has a file."""
+        """Write batches into the active segment, which has a file, and offer them to the journal."""
+        offsets, active = self.offsets, self.active
         if self.ahead is not None:
-            records = self._rest_of(records)
-        self.active.append_all(records, headers, interval)
-        self._copy_to_journal(records)
-        self.offsets.log_end, self.ahead = headers[-1].last_offset + 1, None
-
-    def _copy_to_journal(self, written: Buffer) -> None:
-        """Offer the journal the bytes that were just appended. Without this call, `submit` has the segment synced."""
-        offsets, active, position = self.offsets, self.active, self._covered_bytes
-        end = position + len(written)
-        if offsets.waits_for_sync and end == active.size and offsets.durable_end > self._truncated_at:
-            file = self.log_dir.journal.add(self.name, self.topic_id, active.base_offset, position, written)
-            if file is not None:
-                self._covered_bytes, self._journal_file = end, file
-
-    @property
-    def is_in_journal(self) -> bool:
-        """Whether a submission now would need no sync but that of the journal."""
-        return (
-            not self._unsynced and self._journal_file is not None and self._covered_bytes == self.active.size
+            active.append_all(self._rest_of(records), headers, interval)
+            offsets.log_end, self.ahead = active.next_offset, None
+            return
+        position, was_covered = (
+            active.append_all(records, headers, interval),
+            self._covered == offsets.log_end,
         )
+        offsets.log_end = active.next_offset
+        if was_covered and offsets.waits_for_sync and offsets.durable_end > self._truncated_at:
+            file = self.log_dir.journal.add(self.name, self.topic_id, active.base_offset, position, records)
+            if file is not None:
+                self._covered, self._journal_file = offsets.log_end, file
 
     def write_ahead(self, batch: Buffer) -> Steps[None]:
         """Write most of a large batch past the log end, so that appending it is quick. Any other write discards this.
@@ -266,28 +259,27 @@ class LocalLog:
             self._unsynced[file] = None
             self.log_dir.backlog.add(bulk, self.submit_pending)
         self.active = self.segments.roll(self.offsets.log_end, now_ms)
-        self._covered_bytes, self._journal_file = 0, None
         self.open_active()
 
     # flushing
 
-    def submit(self) -> None:
-        """Submit everything up to the log end to the flusher."""
-        flusher = self.log_dir.flusher
-        generation = self.segments.generation
-        self.flush_due_ms = NEVER
-        file, size = self.active.file, self.active.size
-        journal, self._journal_file = self._journal_file if self._covered_bytes == size else None, None
-        if self._is_folder_new and (journal is None or self._unsynced):
-            self._sync_new_folder()
-        if self._unsynced:
+    def submit(self, bulk: Hashable = None) -> None:
+        """Submit everything up to the log end to the flusher. A `bulk` write that needs more than the journal waits."""
+        end, flusher, generation = self.offsets.log_end, self.log_dir.flusher, self.segments.generation
+        journal = self._journal_file if self._covered == end else None
+        if journal is None or self._unsynced:
+            if bulk is not None:
+                self.log_dir.backlog.add(bulk, self.submit_pending)
+                return
+            if self._is_folder_new:
+                self._sync_new_folder()
             for target in self._unsynced:
                 flusher.submit(self, self._submitted, generation, target)
             self._unsynced.clear()
-        if file is not None:
-            end = self._submitted = self.offsets.log_end
-            self._covered_bytes = size
-            flusher.submit(self, end, generation, journal or file)
+        self.flush_due_ms, self._journal_file = NEVER, None
+        if (file := journal or self.active.file) is not None:
+            self._submitted = self._covered = end
+            flusher.submit(self, end, generation, file)
 
     def submit_pending(self) -> tuple[int, Syncable | None]:
         """Submit to the flusher if anything is unsubmitted. Returns the number of syncs, and the active file."""

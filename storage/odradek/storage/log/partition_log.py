@@ -550,10 +550,7 @@ class PartitionLog:
         log_dir.changed[self.name] = None
         log_dir.changed_bytes += size
         if self.offsets.waits_for_sync:
-            if bulk is None or local.is_in_journal:
-                local.submit()
-            else:
-                log_dir.backlog.add(bulk, local.submit_pending)
+            local.submit(bulk)
         elif (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:
             self._schedule(due_ms)
         if not self.is_scheduled:

@@ -279,12 +279,13 @@ class Segment:
 
     # writing
 
-    def append_all(self, records: Buffer, headers: Sequence[BatchHeader], index_interval_bytes: int) -> None:
-        """Append batches with one write. A DiskFullError changes nothing; after another the file's state is unknown."""
+    def append_all(self, records: Buffer, headers: Sequence[BatchHeader], index_interval_bytes: int) -> int:
+        """Append batches with one write, and return their position. Raises DiskError; DiskFullError changes nothing."""
         position = self._size
         self._size = (self.file or self.open()).append((records,))
         self.is_just_indexed = False
         self.index_batches(position, headers, index_interval_bytes)
+        return position
 
     def index_batches(self, position: int, headers: Sequence[BatchHeader], interval: int) -> None:
         """Add the batches that are in the file from `position` on to the indexes, and advance the end offset."""
