@@ -105,7 +105,7 @@ ROWS = (
         doc="Number of broker processes that `odradek start` runs on this host, or auto for one on each core."),
     Row("odradek.processes.port.step", "INT", "10", "1..10000", SUPPORTED,
         doc="How much higher the ports of each process are than those of the one before it."),
-    Row("odradek.storage.open.files.max", "INT", "1024", ">=16", SUPPORTED,
+    Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,
         doc="Most partition files kept open at once, limited to a quarter of ulimit -n. Other files are opened when"
         " they are used."),
     Row("process.roles", "LIST", None, "n:broker|controller", SUPPORTED,
