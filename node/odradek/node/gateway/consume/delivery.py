@@ -14,7 +14,7 @@ from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.fetcher import Fetcher
 from odradek.node.gateway.consume.positions import PositionFinder
 from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
-from odradek.node.gateway.consume.reading import PartitionRead, RecordReader
+from odradek.node.gateway.consume.reading import RecordReader, TakenRecords
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeError, TopicPartition
 from odradek.node.gateway.partition_requests import drained, work_on
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
@@ -205,7 +205,7 @@ class Delivery:
         aborted = [(one.first_offset, one.producer_id) for one in fetched.aborted_transactions or ()]
         end = fetched.last_stable_offset if self._fetcher.isolation_level else fetched.high_watermark
         before = progress.position
-        read = PartitionRead(before, self._credit, room, least=0 if message.size else 1)
+        read = TakenRecords(before, self._credit, room, least=0 if message.size else 1)
         try:
             is_whole = yield from self._reader.read(key, fetched.records or b"", aborted, read)
         except InvalidBatchError as error:

@@ -22,8 +22,8 @@ from odradek.proto.transcoding import encode_consumed
 
 
 @dataclass(slots=True)
-class PartitionRead:
-    """One read of a partition for a message: its limits, and the records that it has taken so far."""
+class TakenRecords:
+    """The records that one read has taken from a partition for a message, and the limits of that read."""
 
     position: int
     """The offset to read next. It also moves past markers, aborted records and the gaps of compaction."""
@@ -64,7 +64,7 @@ class RecordReader:
         self._kept: _Remainder | None = None
 
     def read(
-        self, partition: object, batches: Buffer, aborted: Iterable[tuple[int, int]], read: PartitionRead
+        self, partition: object, batches: Buffer, aborted: Iterable[tuple[int, int]], read: TakenRecords
     ) -> Steps[bool]:
         """Add records to `read` up to its limits, and return whether it has reached the end of `batches`.
 
@@ -87,7 +87,7 @@ class RecordReader:
         return True
 
     def _read_batch(
-        self, partition: object, batches: Buffer, at: int, header: BatchHeader, read: PartitionRead
+        self, partition: object, batches: Buffer, at: int, header: BatchHeader, read: TakenRecords
     ) -> Steps[bool]:
         batch, kept = (partition, header.base_offset, header.crc), self._kept
         has_deltas = not header.is_log_append_time

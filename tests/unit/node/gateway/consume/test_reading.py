@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from odradek.common.slices import finish
-from odradek.node.gateway.consume.reading import PartitionRead, RecordReader
+from odradek.node.gateway.consume.reading import RecordReader, TakenRecords
 from odradek.proto.kafka.record_batch import (
     CONTROL,
     HEADER_SIZE,
@@ -44,7 +44,7 @@ def log(*batches):
 
 
 def take(batches, position, credit, reader=None, partition=None):
-    read = PartitionRead(position, credit, room=2**20, least=1)
+    read = TakenRecords(position, credit, room=2**20, least=1)
     finish((reader or RecordReader()).read(partition, batches, (), read))
     return PartitionRecords.FromString(b"".join(read.pieces)).records, read.position
 
