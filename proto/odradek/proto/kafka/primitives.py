@@ -86,6 +86,8 @@ def uvarint(value: int) -> bytes:
     """An unsigned varint of up to five bytes."""
     if value < 128:
         return LENGTHS[value]
+    if value < 16384:
+        return (value >> 7 | (value & 127 | 128) << 8).to_bytes(2)
     if value >> 32:
         raise EncodeError(f"{value} does not fit an unsigned varint")
     encoded = bytearray()

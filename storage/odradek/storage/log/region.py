@@ -168,7 +168,9 @@ class Region:
             raise RegionGoneError(f"{self._segment.log_path} has batches that cannot be sent as they are")
 
     def _read(self, position: int, size: int, may_block: bool) -> bytes:
-        data = self._with_file(lambda file: (file.pread if may_block else file.pread_cached)(position, size))
+        data: bytes = self._with_file(
+            lambda file: (file.pread if may_block else file.pread_cached)(position, size)
+        )
         if len(data) < size:
             raise RegionGoneError(f"{self._segment.log_path} ends before byte {position + size}")
         return data
