@@ -84,3 +84,11 @@ def test_hurried_work_does_not_share_its_slice(runner):
             other.cancel()
 
     runner.run(check(runner.get_loop()))
+
+
+@pytest.mark.parametrize(("count", "is_sliced"), [(2, False), (3, True)])
+async def test_a_coroutine_gets_the_result_of_short_work_without_a_slice(count, is_sliced):
+    ticks = iter(range(1000))
+    asyncio.get_running_loop().slice_clock = ticks.__next__
+    assert await slices.run_if_long(slices.collect(range(count)), 2) == list(range(count))
+    assert (next(ticks) > 0) == is_sliced

@@ -103,7 +103,7 @@ def decode_response_header(frame: Buffer, key: int, version: int) -> tuple[int, 
     tagged = version >= _TAGGED_RESPONSE_FROM[key]
     try:
         (correlation_id,) = _SIZE.unpack_from(frame, 0)
-        position = skip_tags(frame, 4, len(frame)) if tagged else 4
+        position = skip_tags(frame, 4, len(frame)) if tagged and frame[4] else 4 + tagged
     except (error, IndexError, DecodeError) as problem:
         raise decode_failure("response header", problem) from None
     return correlation_id, position

@@ -173,10 +173,11 @@ def iter_headers(buf: Buffer) -> Iterator[tuple[int, BatchHeader]]:
         header = _new_tuple(BatchHeader, _HEADER.unpack_from(buf, pos))
         if header.batch_length < MIN_BATCH_LENGTH or header.magic != MAGIC:
             raise InvalidBatchError(f"batch length {header.batch_length}, magic {header.magic} at {pos}")
-        if header.size > end - pos:
+        size = header.batch_length + LOG_OVERHEAD
+        if size > end - pos:
             return
         yield pos, header
-        pos += header.size
+        pos += size
 
 
 def stamp(buf: bytearray | memoryview, pos: int, base_offset: int, leader_epoch: int) -> None:

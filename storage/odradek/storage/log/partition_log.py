@@ -483,23 +483,23 @@ class PartitionLog:
         if local is None:
             return _UNAVAILABLE
         if crc is None:
-            records = from_offset(records, local.end_offset)
+            records = from_offset(records, self.offsets.log_end)
         found = validate_follower(records, crc)
         if isinstance(found, Rejected):
             return AppendResult(found.error, error_message=found.message)
         if not found.headers:
             return AppendResult(_NONE, log_start_offset=self.offsets.log_start)
         headers = [header for _, header in found.headers]
-        first, last = headers[0], headers[-1]
-        if first.base_offset != local.end_offset:
+        first, last_offset = headers[0], headers[-1].last_offset
+        if first.base_offset != self.offsets.log_end:
             if not first.base_offset < self.offsets.log_start == local.end_offset <= first.last_offset:
                 message = f"offset {first.base_offset} comes after {local.end_offset - 1}"
                 return AppendResult(ErrorCode.INVALID_RECORD, error_message=message)
             if error := self.truncate_fully_to(first.base_offset):
                 return AppendResult(error)
-        newest = max(header.max_timestamp for header in headers)
+        newest = max([header.max_timestamp for header in headers])
         try:
-            self.make_room(local, found.size, last.last_offset, newest, now_ms)
+            self.make_room(local, found.size, last_offset, newest, now_ms)
             for header in headers:
                 if header.partition_leader_epoch > self.epochs.cache.latest_epoch:
                     self.epochs.assign(local, header.partition_leader_epoch, header.base_offset)
@@ -510,7 +510,7 @@ class PartitionLog:
         self.producers.take_in(records, found.headers, now_ms)
         self.update_first_unstable()
         self._after_append(local, found.size, now_ms, bulk)
-        return AppendResult(_NONE, first.base_offset, last.last_offset, -1, self.offsets.log_start)
+        return AppendResult(_NONE, first.base_offset, last_offset, -1, self.offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> ErrorCode:
         """Adopt the leader's purge point, the offset up to which compaction removed tombstones. Blocks for a sync."""

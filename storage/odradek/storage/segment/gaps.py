@@ -11,7 +11,9 @@ from __future__ import annotations
 
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
+    LOG_OVERHEAD,
     MAGIC,
+    MIN_BATCH_LENGTH,
     NO_TIMESTAMP,
     TRANSACTIONAL,
     BatchHeader,
@@ -36,7 +38,7 @@ def emptied(header: BatchHeader) -> bytearray:
 
 def from_offset(batches: Buffer, offset: int) -> Buffer:
     """If fetched batches begin with an empty one that spans `offset`, the follower's log end, make it begin there."""
-    if len(batches) >= HEADER_SIZE:
+    if len(batches) >= HEADER_SIZE and int.from_bytes(batches[8:LOG_OVERHEAD]) == MIN_BATCH_LENGTH:
         header = parse_header(batches)
         start, end, epoch = header.base_offset, header.last_offset + 1, header.partition_leader_epoch
         if start < offset < end and batches[:HEADER_SIZE] == gap_batch(start, end, epoch):

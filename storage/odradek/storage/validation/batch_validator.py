@@ -194,11 +194,11 @@ def validate_follower(records: Buffer, crc: int | None = None) -> ValidatedRepli
                     f"Offsets {header.base_offset} to {header.last_offset} ({header.record_count} records) "
                     f"follow offset {last_offset}",
                 )
-            if (compute_crc(records, pos, header.size) if pos or crc is None else crc) != header.crc:
+            size = header.batch_length + LOG_OVERHEAD
+            if (compute_crc(records, pos, size) if pos or crc is None else crc) != header.crc:
                 return _wrong_crc(header)
             headers.append((pos, header))
-            last_offset = header.last_offset
-            end = pos + header.size
+            last_offset, end = header.base_offset + header.last_offset_delta, pos + size
     except InvalidBatchError as error:
         return Rejected(ErrorCode.CORRUPT_MESSAGE, str(error))
     return ValidatedReplica(tuple(headers), end)
