@@ -1,11 +1,13 @@
 import socket
 import sys
+from random import Random
 from unittest.mock import Mock
 
 import pytest
 from tests.support.in_process.data_path import NOW_MS, World, batch
+from tests.support.in_process.storage_kit import Storage, append
 
-from odradek.proto.kafka.record_batch import iter_headers
+from odradek.proto.kafka.record_batch import iter_headers, parse_header
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.region import RegionGoneError
 from odradek.storage.log_config import LogConfig
@@ -101,3 +103,30 @@ def test_records_in_a_socket_never_turn_into_others(tmp_path, event):
         received = receiver.recv(3 * SIZE, socket.MSG_WAITALL)
     assert received == old or (event == "truncation below" and received == old[:SIZE] + bytes(2 * SIZE))
     world.dirs.close()
+
+
+@pytest.mark.parametrize("journal_bytes", [0, 1 << 16])
+def test_a_power_cut_after_a_truncation_below_the_high_watermark_keeps_the_records_before_it(journal_bytes):
+    for seed in range(24):
+        storage = Storage(journal_bytes=journal_bytes)
+        log = storage.open(LogConfig())
+        for _ in range(4):
+            append(log, 2)
+        storage.flush()
+        log.offsets.high_watermark, kept = 8, bytes(log.read(0, 1 << 20, 4))
+        assert not log.truncate_to(4) and len(log.load().segments) == 2
+        for _ in range(seed % 3):
+            append(log, 3, value=b"new")
+        if seed % 2:
+            storage.flush()
+        durable_end = log.flushed_offset
+        storage.crash(Random(seed))
+        log = storage.open(LogConfig())
+        assert log.log_end_offset >= durable_end and log.damaged_offset == -1, seed
+        assert log.read(0, 1 << 20, 4) == kept
+        offset = 4
+        while offset < log.log_end_offset:
+            records = log.read(offset, 1, log.log_end_offset)
+            assert parse_header(records).base_offset == offset, seed
+            assert b"new" in bytes(records) or not seed % 2
+            offset = parse_header(records).last_offset + 1
