@@ -1,4 +1,4 @@
-"""Builds a listener's connection limits and the node's memory limit from the settings."""
+"""Builds the connection limits of a listener and the memory limit from the settings, and counts new connections."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import cast
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.runtime.machine_limits import allowed_bytes
 from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.runtime.token_bucket import TokenBucket
 
 UNLIMITED = 2**31 - 1
 
@@ -70,3 +71,19 @@ def connection_limits(config: NodeConfig, listener: str = "") -> ConnectionLimit
 def _of_listener(config: NodeConfig, listener: str, setting: str) -> int:
     name = f"listener.name.{listener.lower()}.{setting}"
     return cast(int, config.value(name)) if config.is_set(name) else UNLIMITED
+
+
+class ConnectionRate:
+    """A token bucket for `max.connection.creation.rate`, which is replaced when the limit changes."""
+
+    _bucket: TokenBucket | None = None
+
+    def wait_ms(self, most: int, saved_s: int, now_ms: int) -> int:
+        most = max(most, 1)  # like Kafka, allow one even at a rate of 0
+        if self._bucket is None or self._bucket.rate != most:
+            self._bucket = TokenBucket(most, now_ms, saved_s, saved_s)
+        return self._bucket.wait_ms(now_ms, 1)
+
+    def count(self, now_ms: int) -> None:
+        assert self._bucket is not None
+        self._bucket.take(1, now_ms)

@@ -18,11 +18,10 @@ from typing import Any, Protocol, cast
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.net.inbox import Inbox
-from odradek.node.net.limits import ConnectionLimits
+from odradek.node.net.limits import ConnectionLimits, ConnectionRate
 from odradek.node.net.liveness import ClientLiveness, is_sending
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part, send_file, sendfile_socket
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
-from odradek.node.runtime.token_bucket import TokenBucket
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.frames import FrameError, FrameReader
 from odradek.storage.disk.descriptors import refusal
@@ -74,29 +73,13 @@ class FrameHandler(Protocol):
         """Called when the connection is gone, so that nothing more can be written."""
 
 
-class _Rate:
-    """A token bucket for `max.connection.creation.rate`, which is replaced when the limit changes."""
-
-    _bucket: TokenBucket | None = None
-
-    def wait_ms(self, most: int, saved_s: int, now_ms: int) -> int:
-        most = max(most, 1)  # like Kafka, allow one even at a rate of 0
-        if self._bucket is None or self._bucket.rate != most:
-            self._bucket = TokenBucket(most, now_ms, saved_s, saved_s)
-        return self._bucket.wait_ms(now_ms, 1)
-
-    def count(self, now_ms: int) -> None:
-        assert self._bucket is not None
-        self._bucket.take(1, now_ms)
-
-
 class NodeConnections:
     """The connections of all listeners of a node, for the limits that apply to the whole node."""
 
     def __init__(self) -> None:
         self.of_clients: dict[KafkaConnection, None] = {}  # oldest first
         self.protected: dict[KafkaConnection, None] = {}
-        self.rate = _Rate()
+        self.rate = ConnectionRate()
 
     @property
     def count(self) -> int:
@@ -142,7 +125,7 @@ class SocketListener:
         """Returns the asyncio protocol for an accepted socket: the connection itself, or a TLS layer around it."""
         self._throttle_ms = throttle_ms
         self._node = node or NodeConnections()
-        self._rate = _Rate()
+        self._rate = ConnectionRate()
         self.memory = memory
         self.name = name
         self.limits = limits
