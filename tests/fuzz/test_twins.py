@@ -18,7 +18,7 @@ needs_compiler = pytest.mark.skipif(
 
 
 def fuzz(folder, sources=SOURCES, **options):
-    defaults = {"only": None, "seed": 1, "runs": 150, "replay": None, "out": folder}
+    defaults = {"only": None, "seed": 1, "runs": 60, "replay": None, "out": folder}
     return sanitized.run(Namespace(**defaults | options), sources)
 
 

@@ -110,7 +110,8 @@ static PyObject *split_produce(PyObject *module, PyObject *args) {
     Py_ssize_t body_at, version, batches_max;
     int copies;
     if (!PyArg_ParseTuple(args, "y*nnnp", &frame, &body_at, &version, &batches_max, &copies)) return NULL;
-    PyObject *result = split_frame((Bytes){frame.buf, frame.len}, copies ? NULL : frame.obj, body_at, version, batches_max);
+    PyObject *result =
+        split_frame((Bytes){frame.buf, frame.len}, copies ? NULL : frame.obj, body_at, version, batches_max);
     PyBuffer_Release(&frame);
     return result || PyErr_Occurred() ? result : Py_NewRef(Py_None);
 }
