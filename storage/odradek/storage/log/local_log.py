@@ -253,6 +253,8 @@ class LocalLog:
         ends.
         """
         file = self.active.open()
+        if self.offsets.durable_end <= self._truncated_at < self.offsets.log_end:
+            file.sync()  # or a power cut could leave the truncated records before the new segment
         if bulk is None or self._submitted < self.offsets.log_end:
             self.submit()
         else:
@@ -437,7 +439,9 @@ class LocalLog:
         """Drop every batch that reaches `offset` or beyond. `end_offset` is then the end of what is left."""
         self.drop_ahead()
         self.drop_swap_mark()
-        self._remove_now(self.segments.take_from(offset))
+        if removed := self.segments.take_from(offset):
+            self._remove_now(removed)
+            self.log_dir.disk.sync_dir(self.path)  # or a power cut could bring them back behind new records
         active = self.active = self.segments.active
         if active.size:
             if not active.is_loaded:
