@@ -118,11 +118,21 @@ async def test_followers_of_an_idle_leader_vote_for_no_other():
 @in_virtual_time
 async def test_a_group_that_stops_is_replaced_although_its_node_sends_heartbeats():
     cluster = await IdleCluster(delay_ms=1).start()
-    cluster.groups[2, 4].stop(RuntimeError())
+    for node, number in (2, 4), (3, 1):
+        cluster.groups[node, number].stop(RuntimeError())
     await cluster.ms_until(lambda: cluster.groups[1, 4].leader_id in (1, 3))
     cluster.sent.clear()
     await asyncio.sleep(1)
-    assert cluster.groups[2, 1].is_leader and not cluster.times_of_responses(4, sender=2)
+    assert cluster.groups[2, 1].is_leader and not cluster.times_of_responses(1, sender=3)
+
+
+@in_virtual_time
+async def test_a_heartbeat_that_misses_the_next_batch_is_answered_at_once():
+    cluster = await IdleCluster(delay_ms=1).start()
+    await asyncio.sleep(0.3)
+    cluster.delay_ms = 40
+    await asyncio.sleep(0.5)
+    assert max(later - earlier for earlier, later in pairwise(cluster.times_of_responses(4, sender=1))) <= 140
 
 
 @in_virtual_time
@@ -136,6 +146,7 @@ async def test_heartbeats_that_come_in_batches_of_their_own_are_all_answered():
 @in_virtual_time
 async def test_a_read_takes_one_round_trip_and_needs_it():
     cluster = await IdleCluster(delay_ms=1).start()
+    cluster._cut = {(2, 3)}
     for _ in range(10):
         began_ms = now_ms()
         await cluster.groups[2, 4].read_index()

@@ -93,8 +93,10 @@ class ControllerConnections:
         async def pass_on() -> None:
             try:
                 await (await self._grpc_peers()).accept(transport, source, first_bytes)
-            except OSError:
+            except Exception as error:
                 transport.abort()
+                if not isinstance(error, OSError):
+                    raise
 
         transport.pause_reading()
         task = asyncio.create_task(pass_on())

@@ -168,10 +168,10 @@ class _IncomingCall(Connection):
 
     async def ask(self, frame: bytes) -> tuple[int, bytes]:
         number = next(self._numbers)
-        outcome = self._asked[number] = asyncio.get_running_loop().create_future()
+        self._asked[number] = asyncio.get_running_loop().create_future()
         try:
             self.on_frame(ASK, number, frame)
-            return await outcome
+            return await self._asked[number]
         finally:
             del self._asked[number]
 

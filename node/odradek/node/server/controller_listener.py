@@ -32,9 +32,9 @@ from odradek.proto.kafka.codec import decode_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest, OpenRaftStreamResponse
 
-_HTTP2_FIRST_BYTE: Final = b"P"
-"""The first byte of HTTP/2's preface. A Kafka frame that begins with it would exceed a gigabyte."""
-_FIRST_BYTE_S: Final = 2
+_HTTP2_START: Final = b"PRI "
+"""The first bytes of HTTP/2's preface. As the size of a Kafka frame they would mean more than a gigabyte."""
+_FIRST_BYTES_S: Final = 2
 
 log = logging.getLogger(__name__)
 
@@ -63,7 +63,7 @@ class ControllerListeners:
                 by_address={},
             )
             if configured.protocol == "PLAINTEXT":
-                listener.wrap = partial(_FirstByte, partial(self._accept_http2, listener.name))
+                listener.wrap = partial(_FirstBytes, partial(self._accept_http2, listener.name))
             self.listeners.append(listener)
             try:
                 await listener.bind(configured.host, configured.port, config.socket_listen_backlog_size)
@@ -85,7 +85,7 @@ class ControllerListeners:
         if self._refusal(context_of(listener, connection, None), connection):
             transport.abort()
         else:
-            self._connections.accept_grpc(transport, _source(connection), _HTTP2_FIRST_BYTE)
+            self._connections.accept_grpc(transport, _source(connection), _HTTP2_START)
 
     def _fast_path(self, node: Node, route: SessionRoute) -> FastPath:
         """Return the handler of OpenRaftStream, which bypasses the router because it takes over the connection."""
@@ -129,42 +129,47 @@ class ControllerListeners:
         return refusal
 
 
-class _FirstByte(asyncio.BufferedProtocol):
-    """Reads the first byte of a new connection, and passes it to Raft if that starts HTTP/2. Any other connection, also
-    one that stays silent, is served as a Kafka connection."""
+class _FirstBytes(asyncio.BufferedProtocol):
+    """Reads the first bytes of a new connection, and passes it to Raft if they start HTTP/2. Any other connection,
+    also one that stays silent, is served as a Kafka connection."""
 
     def __init__(
         self, for_raft: Callable[[KafkaConnection, asyncio.Transport], None], kafka: KafkaConnection
     ) -> None:
         self._for_raft = for_raft
         self._kafka = kafka
-        self._byte = bytearray(1)
+        self._bytes = bytearray(len(_HTTP2_START))
+        self._count = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
-        self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTE_S, self._hand_over)
+        self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, self._hand_over)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._timer.cancel()
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        return memoryview(self._byte)
+        return memoryview(self._bytes)[self._count :]
 
     def buffer_updated(self, nbytes: int) -> None:
+        self._count += nbytes
+        if self._count < len(self._bytes):
+            return
         self._timer.cancel()
         kafka = self._kafka
-        if self._byte == _HTTP2_FIRST_BYTE:
+        if self._bytes == _HTTP2_START:
             kafka.peer_host, kafka.peer_port = (self._transport.get_extra_info("peername") or ("", 0))[:2]
             self._for_raft(kafka, self._transport)
         else:
             self._hand_over()
-            kafka.get_buffer(1)[:1] = self._byte
-            kafka.buffer_updated(1)
 
     def _hand_over(self) -> None:
         if not self._transport.is_closing():
             self._transport.set_protocol(self._kafka)
             self._kafka.connection_made(self._transport)
+            if self._count:
+                self._kafka.get_buffer(-1)[: self._count] = self._bytes[: self._count]
+                self._kafka.buffer_updated(self._count)
 
 
 def _source(connection: KafkaConnection) -> str:

@@ -177,7 +177,8 @@ class PeerLink:
         if connection.unsent_bytes() > self._limits.queue_bytes_max:
             raise NotAskedError(f"node {self.peer} at {host}:{port} has not read the earlier requests")
         number = self._number = (self._number + 1) & 0xFFFFFFFF
-        outcome = self._asked[number] = self._loop.create_future()
+        outcome: asyncio.Future[tuple[int, bytes]] = self._loop.create_future()
+        self._asked[number] = outcome
         timer = self._loop.call_later(
             timeout_ms / 1000, self._on_frame, _TIMED_OUT, number, b"no answer in time"
         )

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 from unittest.mock import Mock
 
 import grpc
@@ -144,6 +144,18 @@ async def test_a_caller_that_is_no_node_does_not_get_to_grpc(controllers, caplog
     async with grpc.aio.insecure_channel(f"{HOST}:{controllers.ports[1]}") as channel:
         assert await ask(channel).code() is Code.UNAVAILABLE
     assert "does not take 'User:ANONYMOUS' for a node" in caplog.text and quorum.connections._grpc is None
+
+
+async def test_other_http_does_not_load_grpc(controllers, caplog):
+    quorum = await first_of_two(controllers)
+    reader, writer = await asyncio.open_connection(HOST, controllers.ports[1])
+    for piece in b"P", b"OST / HTTP/1.1\r\n\r\n":
+        writer.write(piece)
+        await asyncio.sleep(0.01)
+    with suppress(ConnectionResetError):
+        await reader.read()
+    writer.close()
+    assert "the client uses HTTP or gRPC" in caplog.text and quorum.connections._grpc is None
 
 
 async def test_nodes_that_know_no_frames_found_a_cluster_over_tls(controllers, tmp_path, monkeypatch):
