@@ -61,7 +61,7 @@ def _first_frame(path: str) -> int:
 
 def encode_frame(marker: bytes, number: int, synced: int, entries: bytearray) -> bytes:
     rest = _FRAME.pack(number, synced, len(entries)) + entries
-    return marker + crc32c(rest).to_bytes(_CRC_BYTES, "little") + rest
+    return marker + int.to_bytes(crc32c(rest), _CRC_BYTES, "little") + rest
 
 
 def encode_revocation(name: str, last_frame: int) -> bytes:

@@ -55,7 +55,7 @@ def _restore_log(disk: Disk, folder: str, log: JournaledLog, is_suspect: bool) -
         found = decode_partition_metadata(disk.read(metadata))
     if found not in (None, topic_id):
         return 0
-    if not all(write.position for write in writes):
+    if found is None and not all(write.position for write in writes):
         disk.makedirs(folder)
     # Also without writes: if a power cut has undone a deletion, the topic id tells whose records these are.
     if found is None and disk.exists(folder):
