@@ -95,7 +95,7 @@ MUTANTS = [
         conditions=("damaged_partition_logs",),
         incident="FAST'17 and Kora: a leader's damaged log",
     ),
-    Mutant(journal.journal_not_replayed, 20, conditions=("small_journals",)),
+    Mutant(journal.journal_not_replayed, 80, conditions=("small_journals",)),
     Mutant(journal.journal_removed_before_its_logs_are_synced, 20, conditions=("small_journals",)),
     Mutant(
         journal.journal_removed_before_its_replay_is_synced,
