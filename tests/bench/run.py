@@ -32,8 +32,10 @@ SUITES = {
     "bench-cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3)]),
 }
 """By command: the scenarios of a whole run, and those that run only when `--only` names them."""
-_WARM_SHARE, _WARM_UP_STEP_S, _LONGEST_WARM_UP_S = 0.1, 10, 60
-_QUIET_SHARE, _QUIET_S, _LONGEST_WAIT_S = 0.3, 0.2, 3
+_WARM_SHARE, _WARM_UP_STEP_S = 0.1, 10
+_LONGEST_WARM_UP_S = {1: 60, 3: 120}
+"""By the number of JVMs, which share the cores."""
+_QUIET_SHARE, _QUIET_S, _LONGEST_WAIT_S = 0.7, 0.2, 2
 
 
 class Checkout(OdradekFromFile):
@@ -152,7 +154,8 @@ class Turns:
 
     def _warm_kafka_up(self, stage, loads):
         """Repeats the loads until the JIT compilers have little left to do, or the time is up."""
-        turns, end = itertools.cycle(loads), time.monotonic() + _LONGEST_WARM_UP_S * stage.scale
+        turns = itertools.cycle(loads)
+        end = time.monotonic() + _LONGEST_WARM_UP_S[len(stage.cluster.nodes)] * stage.scale
         while True:
             compiling, total, began = stage.compiler_seconds(), stage.cpu_seconds(), time.monotonic()
             for count, load in enumerate(turns, 1):
@@ -171,6 +174,8 @@ class Turns:
             return None
         label = f"{load.name}, {words}, {column}"
         try:
+            if KAFKA in self._stages:  # three idle JVMs use up to half a core
+                self._stages[KAFKA].set_waiting(owner != KAFKA)
             stage.set_flushing(column == FLUSHING)
             if settle:
                 self._settle()

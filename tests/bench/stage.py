@@ -81,15 +81,26 @@ class Stage:
     def cpu_seconds(self):
         return sum(self.cluster.nodes[node].cpu_seconds() for node in self.cluster.running)
 
+    def _threads(self):
+        tasks = (f"/proc/{self.cluster.nodes[node].pid}/task" for node in self.cluster.running)
+        return [Path(folder, thread) for folder in tasks for thread in os.listdir(folder)]
+
     def compiler_seconds(self):
         """The part of `cpu_seconds` that the JIT compilers of JVMs have used."""
         ticks = 0
-        for node in self.cluster.running:
-            for stat in glob.glob(f"/proc/{self.cluster.nodes[node].pid}/task/*/stat"):
-                with contextlib.suppress(OSError):  # the thread has ended
-                    name, _, fields = Path(stat).read_text().rpartition(")")
-                    ticks += sum(map(int, fields.split()[11:13])) if "CompilerThre" in name else 0
+        for thread in self._threads():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+                name, _, fields = (thread / "stat").read_text().rpartition(")")
+                ticks += sum(map(int, fields.split()[11:13])) if "CompilerThre" in name else 0
         return ticks / os.sysconf("SC_CLK_TCK")
+
+    def set_waiting(self, is_waiting):
+        """Gives the nodes only the CPU time that nobody else wants, or their share again. Only root can go back."""
+        if os.geteuid() == 0:
+            policy = os.SCHED_IDLE if is_waiting else os.SCHED_OTHER
+            for thread in self._threads():
+                with contextlib.suppress(ProcessLookupError):
+                    os.sched_setscheduler(int(thread.name), policy, os.sched_param(0))
 
     def set_flushing(self, is_flushing):
         """Makes Kafka sync each append to any topic before it acknowledges, or go back to its default."""
