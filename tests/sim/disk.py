@@ -39,6 +39,25 @@ class DiskHealth:
     is_full: bool = False
 
 
+@dataclass
+class _Patched:
+    """Reads like `data` with `tail` from `start` on. A copy of a whole segment for each look would take minutes."""
+
+    data: bytearray
+    start: int
+    tail: bytearray
+
+    def __len__(self) -> int:
+        return self.start + len(self.tail)
+
+    def __getitem__(self, part: slice) -> bytearray:
+        low, high, _ = part.indices(len(self))
+        return (
+            self.data[low : min(high, self.start)]
+            + self.tail[max(low - self.start, 0) : max(high - self.start, 0)]
+        )
+
+
 class SimDisk(MemoryDisk):
     """One machine's disk; it outlives processes and power cuts."""
 
@@ -105,15 +124,18 @@ class SimDisk(MemoryDisk):
             self._journals[directory] = files, segments
         return self._journals[directory][1]
 
-    def replayed_view(self, path: str) -> bytearray | None:
+    def replayed_view(self, path: str) -> bytearray | _Patched | None:
         """A segment as a power cut and a replay of the journal would leave it: not to be changed or kept."""
-        data = self.durable_view(path)
-        if writes := self.journaled(path.partition("/")[0]).get(path):
-            data = bytearray(data or b"")
-            for write in writes:
-                if write.position <= len(data):
-                    data[write.position : write.position + len(write.data)] = write.data
-        return data
+        data, writes = self.durable_view(path), self.journaled(path.partition("/")[0]).get(path, ())
+        stored = data or bytearray()
+        lacking = [write for write in writes if not stored.startswith(write.data, write.position)]
+        if not lacking or (start := lacking[0].position) > len(stored):
+            return data
+        tail = stored[start:]
+        for _, _, position, written in lacking:
+            if position - start <= len(tail):
+                tail[position - start : position - start + len(written)] = written
+        return _Patched(stored, start, tail)
 
     def view(self, path: str) -> bytearray | None:
         """What processes see of a file, not copied."""
