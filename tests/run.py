@@ -41,6 +41,7 @@ WITH_TWINS = [
     "tests/unit/storage/compaction",
     "tests/unit/node/gateway/test_publish.py",
     "tests/unit/node/api/kafka/test_produce_runs.py",
+    "tests/unit/node/dataplane/test_produce_pipeline.py",
     "tests/unit/node/api/kafka/handlers/test_produce.py",
 ]
 IN_MAKE_CHECK = ["tests/arch"]

@@ -51,7 +51,7 @@ class Pipeline(NamedTuple):
     most: int
     """The limit for the batches of a request, the batches of a run, and the connection's unanswered requests."""
     frame_bytes_max: int
-    request_class: Callable[[], Any]
+    request_class: type[Any]
     runs: dict[PartitionKey, Any]
     open_run: Callable[[PartitionKey, Terms, int], Any]
     """Adds an empty run to `runs` and returns it. None if the partition takes none now."""
@@ -66,7 +66,7 @@ class Pipeline(NamedTuple):
 
 
 def new_request(pipeline: Pipeline, acks: int, response: bytearray, batch_count: int, now_ns: int) -> Any:
-    request: RunRequest = object.__new__(pipeline.request_class)  # type: ignore[call-overload]
+    request: RunRequest = object.__new__(pipeline.request_class)
     request.pipeline, request.started_ns, request.acks = pipeline, now_ns, acks
     request.response, request.missing, request.errors, request.buffers = response, batch_count, None, None
     return request
