@@ -13,6 +13,7 @@ from odradek.node.api.grpc import services
 from odradek.node.api.grpc.methods import GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.v1 import log_service_pb2
+from odradek.v1.record_service_pb2 import ConsumeResponse
 
 METHODS = {method.name: method for servicer in services.servicers() for method in servicer.methods}
 REQUESTS = {
@@ -103,7 +104,8 @@ class Stream:
             self.requests.put_nowait(one)
 
     async def write(self, response):
-        self.responses.put_nowait(response)
+        is_encoded = isinstance(response, bytes)  # the records of Consume
+        self.responses.put_nowait(ConsumeResponse.FromString(response) if is_encoded else response)
         if not self.stays:
             self.requests.put_nowait(None)
 

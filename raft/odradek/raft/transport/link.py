@@ -226,6 +226,7 @@ class PeerLink:
                 attempt.cancel()
                 await asyncio.wait([attempt])
                 raise
+            self.take_down()
             # Cancelled but not stopped: `redial`.
             is_redialled = attempt.cancelled()
             broken = ConnectionEnd("it is being connected again") if is_redialled else attempt.result()
@@ -281,7 +282,6 @@ class PeerLink:
                 return await self._use(connection)
             finally:
                 connection.close(ConnectionEnd("this node closed the connection"))
-                self.take_down()
         except MalformedBatchError as error:
             return ConnectionEnd(f"invalid handshake: {error}")
         except OSError as error:
