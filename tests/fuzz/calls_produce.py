@@ -37,9 +37,18 @@ def _batch(dice):
 def call_join_plain(dice, both):
     span_ms = dice.choice([5, 2**63 - 1])
     limits = dice.choice([0, 70, 1000, 1000, 1000]), span_ms, span_ms, dice.random() < 0.2
-    arguments = [_batch(dice) for _ in range(dice.choice([1, 1, 2, 4]))], limits, 2**40, 3, _NOW_MS
+    arguments = (
+        [_batch(dice) for _ in range(dice.choice([1, 1, 2, 4]))],
+        2**40,
+        2**32 - 100,
+        3,
+        _NOW_MS,
+        limits,
+    )
     both.misuse(*with_wrong_one(dice, *arguments))
-    both.misuse([*arguments[0], None], with_wrong_one(dice, *limits), 2**63 - 1, 3, dice.choice(INT64))
+    both.misuse(
+        [*arguments[0], None], 2**63 - 1, 2**63 - 1, 3, dice.choice(INT64), with_wrong_one(dice, *limits)
+    )
     both(*arguments)
 
 
@@ -93,7 +102,7 @@ def call_split_produce(dice, both):
 class _Request:
     """A `RunRequest` that notes when it is left to the session."""
 
-    is_left = False
+    __slots__ = ("acks", "buffers", "errors", "is_left", "missing", "pipeline", "response", "started_ns")
 
     def complete(self):
         self.is_left = True
@@ -106,7 +115,7 @@ class _Request:
             self.missing,
             self.errors,
             self.buffers,
-            self.is_left,
+            hasattr(self, "is_left"),
         )
 
 
@@ -186,9 +195,9 @@ def call_answer_run(dice, both):
             entries += [(request, at)] * is_in_run
         return pipelines, entries
 
-    def scenario(answer, drawn, offsets, *rest):
+    def scenario(answer, drawn, *rest):
         pipelines, entries = build(drawn)
-        answer(entries, offsets[: len(entries)], *rest)
+        answer(entries, *rest)
         return [request.seen() for request, _ in entries], [_state(one) for one in pipelines]
 
     choices = (
@@ -201,7 +210,13 @@ def call_answer_run(dice, both):
         [1, 1, 1, 0],
     )
     drawn = [tuple(map(dice.choice, choices)) for _ in range(dice.randrange(8))]
-    arguments = [(dice.choice(INT64), 0) for _ in drawn], dice.choice(INT64), dice.choice(INT64), 1000
+    arguments = (
+        dice.choice(INT64),
+        dice.randbytes(8 * dice.randrange(8)),
+        dice.choice(INT64),
+        dice.choice(INT64),
+        1000,
+    )
     both.misuse([with_wrong_one(dice, request, 17) for request, _ in build(drawn)[1]], *arguments)
     both.misuse(*with_wrong_one(dice, build(drawn)[1], *arguments))
     both.within(scenario)(drawn, *arguments)

@@ -17,7 +17,7 @@ from tests.support.in_process.storage_kit import JOURNAL_SIZES, NOW_MS, Storage,
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import iter_headers, iter_records, stamp
+from odradek.proto.kafka.record_batch import iter_headers, iter_records, parse_header, stamp
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.timestamps import TimestampOffset, search_newest, search_timestamp
@@ -86,12 +86,24 @@ class LogMachine(RuleBasedStateMachine):
         result = self.log.append_as_leader(data, self.epoch, self.now_ms)
         assert result.error == ErrorCode.NONE, result
         assert (result.base_offset, result.duplicate) == (self.end, False)
+        self.keep(data)
+
+    @rule(shapes=st.lists(st.tuples(st.integers(1, 3), st.integers(0, 9_000)), min_size=2, max_size=6))
+    def append_run(self, shapes: list[tuple[int, int]]) -> None:
+        run = [batch(count, timestamp=self.now_ms - age) for count, age in shapes]
+        result = self.log.append_as_leader(run, self.epoch, self.now_ms)
+        for data in run:
+            if result.error:  # the run does not fit into the segment
+                assert self.log.append_as_leader(data, self.epoch, self.now_ms).base_offset == self.end
+            self.keep(data)
+
+    def keep(self, data: bytearray) -> None:
         stamp(data, 0, self.end, self.epoch)
-        kept = Kept(
-            result.base_offset, result.last_offset, bytes(data), timestamp + count - 1, self.epoch,
-            None if identity is None else (identity[0], identity[2]),
-        )  # fmt: skip
-        self.batches.append(kept)
+        header = parse_header(data)
+        producer = (header.producer_id, header.base_sequence) if header.has_producer_id else None
+        self.batches.append(
+            Kept(self.end, header.last_offset, bytes(data), header.max_timestamp, self.epoch, producer)
+        )
 
     def next_sequence(self, producer: int) -> int:
         entry = self.log.producers.state.entry(producer)  # the oracle for it is `producers_are_known`

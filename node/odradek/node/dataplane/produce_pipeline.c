@@ -5,6 +5,8 @@
 
 #include "native.h"
 
+#include <structmember.h>
+
 /* The fields of Pipeline. */
 enum {
     HEADER, VERSION, MOST, FRAME_BYTES_MAX, REQUEST_CLASS, RUNS, OPEN_RUN, MAY_WRITE, QUOTAS, REPLIES, DURATIONS,
@@ -15,19 +17,44 @@ enum { CODEC_AT = 22, OFFSETS_SIZE = 24, SUM = 64 };
 #define NAMES(X) \
     X(acks) X(append) X(batches) X(buffers) X(complete) X(errors) X(is_used) X(missing) X(pipeline) X(requests) \
     X(response) X(shortcut) X(started_ns) X(terms) X(write_small)
-#define DECLARE(one) PyObject *one;
+
+/* An attribute's name, and where the class that it was last used with has its slot. Python's lookup would take a
+ * quarter of the instructions of a request. */
+typedef struct {
+    PyObject *text, *type;
+    Py_ssize_t offset;
+} Attribute;
+#define DECLARE(one) Attribute one[1];
 static struct { NAMES(DECLARE) } name;
+
+/* NULL unless the owner's class has the attribute in its __slots__. */
+static PyObject **slot(PyObject *owner, Attribute *attribute) {
+    PyTypeObject *type = Py_TYPE(owner);
+    if ((PyObject *)type != attribute->type) {
+        Py_XDECREF(attribute->type);
+        *attribute = (Attribute){attribute->text, Py_NewRef((PyObject *)type), 0};
+        for (; type; type = PyType_GetSlot(type, Py_tp_base))
+            for (PyMemberDef *one = PyType_GetSlot(type, Py_tp_members); one && one->name; one++)
+                if (one->type == T_OBJECT_EX && !PyUnicode_CompareWithASCIIString(attribute->text, one->name))
+                    attribute->offset = one->offset;
+    }
+    return attribute->offset ? (PyObject **)((char *)owner + attribute->offset) : NULL;
+}
 
 /* The helpers pass a NULL on, and those for setting take over the reference to the value. */
 
 static PyObject *field(PyObject *tuple, int index) { return tuple ? PyTuple_GetItem(tuple, index) : NULL; }
 
-static PyObject *get(PyObject *owner, PyObject *attribute) { return owner ? PyObject_GetAttr(owner, attribute) : NULL; }
+static PyObject *get(PyObject *owner, Attribute *attribute) {
+    if (!owner) return NULL;
+    PyObject **found = slot(owner, attribute);
+    return found && *found ? Py_NewRef(*found) : PyObject_GetAttr(owner, attribute->text);
+}
 
 /* -1 with an exception. */
 static long long number(PyObject *object) { return object ? PyLong_AsLongLong(object) : -1; }
 
-static long long get_number(PyObject *owner, PyObject *attribute) {
+static long long get_number(PyObject *owner, Attribute *attribute) {
     PyObject *object = get(owner, attribute);
     long long value = number(object);
     Py_XDECREF(object);
@@ -35,25 +62,27 @@ static long long get_number(PyObject *owner, PyObject *attribute) {
 }
 
 /* Also false with an exception. */
-static bool is_set(PyObject *owner, PyObject *attribute) {
+static bool is_set(PyObject *owner, Attribute *attribute) {
     PyObject *object = get(owner, attribute);
     Py_XDECREF(object);
     return object && object != Py_None && object != Py_False;
 }
 
-static bool set(PyObject *owner, PyObject *attribute, PyObject *value) {
-    bool ok = value && PyObject_SetAttr(owner, attribute, value) == 0;
-    Py_XDECREF(value);
+static bool set(PyObject *owner, Attribute *attribute, PyObject *value) {
+    if (!value) return false;
+    PyObject **found = slot(owner, attribute), *dropped = found ? *found : value;
+    bool ok = found ? (*found = value, true) : PyObject_SetAttr(owner, attribute->text, value) == 0;
+    Py_XDECREF(dropped);
     return ok;
 }
 
-static bool call_method(PyObject *owner, PyObject *method, PyObject *argument) {
-    PyObject *result = owner ? PyObject_CallMethodObjArgs(owner, method, argument, NULL) : NULL;
+static bool call_method(PyObject *owner, Attribute *method, PyObject *argument) {
+    PyObject *result = owner ? PyObject_CallMethodObjArgs(owner, method->text, argument, NULL) : NULL;
     Py_XDECREF(result);
     return result;
 }
 
-static bool append_to(PyObject *run, PyObject *attribute, PyObject *item) {
+static bool append_to(PyObject *run, Attribute *attribute, PyObject *item) {
     PyObject *list = get(run, attribute);
     bool ok = list && item && PyList_Append(list, item) == 0;
     Py_XDECREF(list);
@@ -220,9 +249,10 @@ static bool send_ready(PyObject *pipeline) {
 }
 
 static PyObject *answer_run(PyObject *module, PyObject *args) {
-    PyObject *requests, *firsts;
+    PyObject *requests;
+    Py_buffer later;
     long long offsets[3], now_ns;
-    if (!PyArg_ParseTuple(args, "O!O!LLL", &PyList_Type, &requests, &PyList_Type, &firsts, &offsets[1], &offsets[2],
+    if (!PyArg_ParseTuple(args, "O!Ly*LLL", &PyList_Type, &requests, &offsets[0], &later, &offsets[1], &offsets[2],
                           &now_ns))
         return NULL;
     PyObject *ready = PyList_New(0);
@@ -230,7 +260,8 @@ static PyObject *answer_run(PyObject *module, PyObject *args) {
     for (Py_ssize_t i = 0; ok && i < PyList_Size(requests); i++) {
         PyObject *entry = Py_NewRef(PyList_GetItem(requests, i)), *request = field(entry, 0);
         PyObject *response = get(request, name.response);
-        offsets[0] = response ? number(field(PyList_GetItem(firsts, i), 0)) : 0;
+        if (i > later.len / 8) offsets[0] = -1;
+        else if (i) memcpy(&offsets[0], (uint8_t *)later.buf + 8 * (i - 1), 8);
         ok = response && write_offsets(response, number(field(entry, 1)), offsets);
         long long missing = ok ? wrapping_sub(get_number(request, name.missing), 1) : 0;
         ok = ok && set(request, name.missing, PyLong_FromLongLong(missing)) &&
@@ -240,6 +271,7 @@ static PyObject *answer_run(PyObject *module, PyObject *args) {
     }
     for (Py_ssize_t i = 0; ok && i < PyList_Size(ready); i++) ok = send_ready(PyList_GetItem(ready, i));
     Py_XDECREF(ready);
+    PyBuffer_Release(&later);
     return PyErr_Occurred() ? NULL : Py_NewRef(Py_None);
 }
 
@@ -250,7 +282,7 @@ int add_produce_pipeline(PyObject *module) {
         {"answer_run", answer_run, METH_VARARGS},
         {NULL},
     };
-#define INTERN(one) if (!(name.one = PyUnicode_InternFromString(#one))) return -1;
+#define INTERN(one) if (!(name.one->text = PyUnicode_InternFromString(#one))) return -1;
     NAMES(INTERN)
     return PyModule_AddFunctions(module, functions);
 }

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import chain, repeat
 from typing import Any, NamedTuple, Protocol
 
 from odradek.common.durations import SUM, Durations
@@ -120,14 +121,14 @@ def receive_produces(pipeline: Pipeline, received: memoryview, size: int, now_ns
 
 @twin
 def answer_run(
-    requests: list[tuple[Any, int]], offsets: list[Any], append_ms: int, log_start: int, now_ns: int, /
+    requests: list[tuple[Any, int]], first: int, later: bytes, append_ms: int, log_start: int, now_ns: int, /
 ) -> None:
     """Write the result of a run's batches into their responses, and send those that are complete.
 
-    An item of `offsets` is a tuple that begins with the batch's base offset. A connection gets one write for all its
+    `later` has the base offsets after the `first`, as far as there are any. A connection gets one write for all its
     responses that are next in order."""
     ready: list[Pipeline] = []
-    for (request, at), (offset, *_) in zip(requests, offsets, strict=True):
+    for (request, at), offset in zip(requests, chain([first], memoryview(later).cast("q"), repeat(-1))):
         OFFSETS.pack_into(request.response, at, offset, append_ms, log_start)
         request.missing -= 1
         if request.missing:

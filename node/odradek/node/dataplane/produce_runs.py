@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from time import perf_counter_ns
-from typing import Any, Final, cast
+from typing import Final
 
 from odradek.node.dataplane.produce import ProduceService, Records
 from odradek.node.dataplane.produce_pipeline import Pipeline, RunRequest, Terms, answer_run, new_request
@@ -88,9 +88,8 @@ class Run:
         if result.error:
             for request, _ in requests:
                 request.errors = {**(request.errors or {}), self.key: result}
-        # A duplicate or an error has no headers.
-        offsets: list[Any] = result.headers or [cast(Any, (result.base_offset,))] * len(requests)
-        answer_run(requests, offsets, result.log_append_time_ms, result.log_start_offset, perf_counter_ns())
+        offsets = result.base_offset, result.later_offsets, result.log_append_time_ms, result.log_start_offset
+        answer_run(requests, *offsets, perf_counter_ns())
 
 
 class ProduceRuns:

@@ -268,14 +268,14 @@ class Replicas:
             gaps.on_refused(records)
             return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS, log_start_offset=log.log_start_offset)
         result = log.append_as_leader(records, replica.leader_epoch, now_ms, version, gaps, bulk, checked)
-        if result.error is _NONE and not result.duplicate:
-            size = sum(map(len, records)) if isinstance(records, list) else len(records or ())
+        if size := result.size:
             partition.appended_bytes += size
             partition.traffic.bytes_in += size
             partition.traffic.messages_in += result.last_offset - result.base_offset + 1
             if replica.followers or not log.offsets.waits_for_sync:
                 self._after_append(partition, result.base_offset)
-        elif result.error.retriable and result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
+            return result
+        if result.error.retriable and result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
             gaps.on_refused(records)  # e.g. a full disk, where a later, smaller batch might still fit
         if result.log_start_offset < 0 and not log.is_offline:
             return replace(result, log_start_offset=log.log_start_offset)
@@ -322,7 +322,7 @@ class Replicas:
             return
         if replica.advance():
             self.advance(partition)
-        if len(partition.durable_waiters):
+        if partition.durable_waiters.queue:
             self.acknowledgements.on_durable(partition)
 
     def advance(self, partition: LocalPartition) -> None:
@@ -330,7 +330,7 @@ class Replicas:
         if partition.replica.offsets.first_unstable is not None:
             partition.log.update_first_unstable()
         partition.visible_bytes = partition.appended_bytes
-        if len(partition.produce_waiters):
+        if partition.produce_waiters.queue:
             self.acknowledgements.on_committed(partition)
         self._wake_soon(partition, HW_ADVANCED)
 

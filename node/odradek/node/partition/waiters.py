@@ -28,35 +28,35 @@ INVALIDATED: Final = 8
 class OffsetWaiters(Generic[W]):
     """The queue of requests that wait until one partition has passed an offset, in the order of their appends."""
 
-    __slots__ = ("_queue",)
+    __slots__ = ("queue",)
 
     def __init__(self) -> None:
         # Created on demand: a deque takes 600 bytes, and there are three for each of thousands of partitions.
-        self._queue: deque[tuple[int, W]] | None = None
+        self.queue: deque[tuple[int, W]] | None = None
 
     def __len__(self) -> int:
-        return len(self._queue) if self._queue else 0
+        return len(self.queue) if self.queue else 0
 
     def add(self, end_offset: int, waiter: W) -> None:
         """Queue a request until `end_offset` is reached. A lower offset than the last is raised, to keep the order."""
-        queue = self._queue
+        queue = self.queue
         if queue is None:
-            queue = self._queue = deque()
+            queue = self.queue = deque()
         elif queue:
             end_offset = max(end_offset, queue[-1][0])
         queue.append((end_offset, waiter))
 
     def advance(self, high_watermark: int) -> list[W]:
         """Remove and return the waiters whose offset is not above `high_watermark`."""
-        queue = self._queue
+        queue = self.queue
         passed: list[W] = []
         while queue and queue[0][0] <= high_watermark:
             passed.append(queue.popleft()[1])
         return passed
 
     def clear(self) -> list[W]:
-        everyone = [waiter for _, waiter in self._queue or ()]
-        self._queue = None
+        everyone = [waiter for _, waiter in self.queue or ()]
+        self.queue = None
         return everyone
 
 

@@ -12,7 +12,7 @@ journal in place of its segment only if the journal has every byte that was writ
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Final, TypeVar
 
 from odradek.common.slices import Steps
@@ -33,7 +33,7 @@ from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER, SegmentSummary
 from odradek.storage.log_config import LogConfig
 from odradek.storage.segment.gaps import without_empty
-from odradek.storage.segment.segment import CorruptSegmentError, Segment, segment_name
+from odradek.storage.segment.segment import CorruptSegmentError, Joined, Segment, segment_name
 
 log = logging.getLogger(__name__)
 
@@ -133,18 +133,18 @@ class LocalLog:
 
     # writing
 
-    def append_all(self, records: Buffer, headers: list[BatchHeader], interval: int) -> None:
-        """Write batches into the active segment, which has a file, and offer them to the journal."""
-        offsets, active = self.offsets, self.active
-        if self.ahead is not None:
-            active.append_all(self._rest_of(records), headers, interval)
-            offsets.log_end, self.ahead = active.next_offset, None
-            return
-        position, was_covered = (
-            active.append_all(records, headers, interval),
-            self._covered == offsets.log_end,
-        )
-        offsets.log_end = active.next_offset
+    def append_all(
+        self, records: Buffer, headers: Sequence[BatchHeader], interval: int, joined: Joined | None = None
+    ) -> None:
+        """Write batches into the active segment, which has a file, and offer them to the journal.
+
+        With `joined`, `headers` has only the first."""
+        offsets, active, is_ahead = self.offsets, self.active, self.ahead is not None
+        position = active.append_all(self._rest_of(records) if is_ahead else records, headers, interval)
+        if joined is not None:
+            active.index_later_batches(joined)
+        was_covered = self._covered == offsets.log_end and not is_ahead
+        offsets.log_end, self.ahead = active.next_offset, None
         if was_covered and offsets.waits_for_sync and offsets.durable_end > self._truncated_at:
             file = self.log_dir.journal.add(self.name, self.topic_id, active.base_offset, position, records)
             if file is not None:

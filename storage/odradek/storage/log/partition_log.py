@@ -22,7 +22,6 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import (
     NO_TIMESTAMP,
     TRANSACTIONAL,
-    BatchHeader,
     EndTxnMarker,
     build_end_txn_marker,
     parse_header,
@@ -76,11 +75,13 @@ class AppendResult:
     last_offset: int = -1
     log_append_time_ms: int = -1
     log_start_offset: int = -1
+    size: int = 0
+    """The bytes that a leader has appended."""
+    later_offsets: bytes = b""
+    """For a list of batches: the base offsets of all but the first, as an array of int64."""
     duplicate: bool = False
     record_errors: tuple[RecordFault, ...] = ()
     error_message: str | None = None
-    headers: list[BatchHeader] | None = None
-    """Those of the batches that a leader has appended."""
 
 
 Produced = bytearray | memoryview | list[bytearray | memoryview] | None
@@ -396,53 +397,66 @@ class PartitionLog:
         local = self._local if self._local and self.log_dir.error is None else self.load(now_ms)
         if local is None:
             return _UNAVAILABLE
-        config, base_offset, producers = self.config, self.offsets.log_end, self.producers.state
+        config, base_offset, position = self.config, self.offsets.log_end, local.active.size
         batches = records if isinstance(records, list) else [records or bytearray()]
-        plain = (
-            None if checked else join_plain(batches, self._plain_limits, base_offset, leader_epoch, now_ms)
-        )
-        data: Buffer
-        if plain and producers.are_next(plain[1]) and len(plain[0]) <= config.segment_bytes:
-            (data, headers, newest), append_ms = plain, NO_TIMESTAMP
-        elif batches is records:
-            return _NOT_PLAIN
-        else:
-            if checked is None:
-                found = validate(batches[0], config, base_offset, leader_epoch, now_ms, produce_version)
-            else:
-                found = checked.at(base_offset, leader_epoch) if isinstance(checked, Validated) else checked
-            if not isinstance(found, Validated):
-                return AppendResult(
-                    found.error, record_errors=found.record_errors, error_message=found.message
-                )
-            header = found.header
-            if not header.is_control:
-                is_v2 = header.is_transactional and produce_version >= _FIRST_PRODUCE_OF_TRANSACTIONS_V2
-                if (verdict := producers.check(header, first_sequence_is_zero=is_v2, gaps=gaps)) is not None:
-                    return _not_appended(verdict, config, self.offsets.log_start)
-            data, headers, newest, append_ms = (
-                found.records,
-                [header],
-                header.max_timestamp,
-                found.log_append_time_ms,
-            )
-        last_offset = headers[-1].last_offset
+        producers, append_ms = self.producers.state, NO_TIMESTAMP
+        joined = None
+        if checked is None:
+            joined = join_plain(batches, base_offset, position, leader_epoch, now_ms, self._plain_limits)
+        if joined is None or not producers.are_next(joined[1]):
+            if batches is records:
+                return _NOT_PLAIN
+            found = self._check(batches[0], leader_epoch, now_ms, produce_version, gaps, checked)
+            if isinstance(found, AppendResult):
+                return found
+            header, append_ms = found.header, found.log_append_time_ms
+            joined = found.records, [header], header.last_offset + 1, header.max_timestamp, -1, b"", b""
+        data, headers, end_offset, newest_ms, _, later_offsets, _ = joined
+        size, first = len(data), headers[0]
         try:
-            self.make_room(local, len(data), last_offset, newest, now_ms)
+            self.make_room(local, size, end_offset - 1, newest_ms, now_ms)
+            if later_offsets and (local.active.size != position or size > config.segment_bytes):
+                return _NOT_PLAIN
             if leader_epoch != self.epochs.cache.latest_epoch:
                 self.epochs.assign(local, leader_epoch, base_offset)
-            local.append_all(data, headers, config.index_interval_bytes)
+            local.append_all(data, (first,), config.index_interval_bytes, joined if later_offsets else None)
         except DiskError as error:
             return AppendResult(self.log_dir.on_write_error(error), error_message=error.reason)
         for header in headers:
             if header.producer_id >= 0:
                 producers.update(header, None, now_ms)
-        if headers[0].attributes & TRANSACTIONAL:
+        if first.attributes & TRANSACTIONAL:
             self.update_first_unstable()
-        self._after_append(local, len(data), now_ms, bulk)
+        self._after_append(local, size, now_ms, bulk)
         return AppendResult(
-            _NONE, base_offset, last_offset, append_ms, self.offsets.log_start, False, (), None, headers
+            _NONE, base_offset, end_offset - 1, append_ms, self.offsets.log_start, size, later_offsets
         )
+
+    def _check(
+        self,
+        batch: bytearray | memoryview,
+        leader_epoch: int,
+        now_ms: int,
+        version: int,
+        gaps: SequenceGapPolicy | None,
+        checked: Validated | Rejected | None,
+    ) -> Validated | AppendResult:
+        """Validate a batch that is not plain and check its sequence. Returns it, or why it is not to be appended."""
+        config, offset = self.config, self.offsets.log_end
+        if checked is None:
+            checked = validate(batch, config, offset, leader_epoch, now_ms, version)
+        elif isinstance(checked, Validated):
+            checked.at(offset, leader_epoch)
+        if isinstance(checked, Rejected):
+            return AppendResult(
+                checked.error, record_errors=checked.record_errors, error_message=checked.message
+            )
+        header = checked.header
+        if header.is_control:
+            return checked
+        is_v2 = header.is_transactional and version >= _FIRST_PRODUCE_OF_TRANSACTIONS_V2
+        verdict = self.producers.state.check(header, first_sequence_is_zero=is_v2, gaps=gaps)
+        return checked if verdict is None else _not_appended(verdict, config, self.offsets.log_start)
 
     def append_marker(
         self,

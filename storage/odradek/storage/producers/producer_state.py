@@ -208,8 +208,8 @@ class ProducerState:
         Returns the transaction that a marker has ended, if it has records here. An aborted one belongs in the
         transaction index.
         """
-        producer_id = header.producer_id
-        if producer_id < 0 or (header.attributes & CONTROL and marker is None):
+        offset, _, _, _, _, attributes, delta, _, newest, producer_id, epoch, sequence, _ = header
+        if producer_id < 0 or (attributes & CONTROL and marker is None):
             return None
         entry = self._entries.pop(producer_id, None)
         if entry is None:
@@ -217,36 +217,23 @@ class ProducerState:
             if len(self._entries) >= self._max_producers:
                 self._evict()
         self._entries[producer_id] = entry
-        if entry.epoch != header.producer_epoch:
-            entry.set_epoch(header.producer_epoch)
-        entry.last_timestamp = newest = header.max_timestamp
-        entry.last_offset = header.base_offset + header.last_offset_delta
-        entry.seen_ms = newest if newest > now_ms else now_ms
+        if entry.epoch != epoch:
+            entry.set_epoch(epoch)
+        entry.last_timestamp = newest
+        entry.last_offset = last_offset = offset + delta
+        entry.seen_ms = seen_ms = newest if newest > now_ms else now_ms
+        if self._oldest_seen_ms is None or seen_ms < self._oldest_seen_ms:
+            self._oldest_seen_ms = seen_ms
         if marker is not None:
-            completed = self._end_txn(entry, header, marker)
-        else:
-            completed = None
-            self._add_batch(entry, header)
-        if self._oldest_seen_ms is None or entry.seen_ms < self._oldest_seen_ms:
-            self._oldest_seen_ms = entry.seen_ms
-        return completed
-
-    def _add_batch(self, entry: ProducerEntry, header: BatchHeader) -> None:
+            return self._end_txn(entry, header, marker)
         batches = entry.batches
         if len(batches) >= BATCHES_RETAINED:
             del batches[0]
-        delta = header.last_offset_delta
-        batches.append(
-            RetainedBatch(
-                header.last_sequence if delta else header.base_sequence,
-                entry.last_offset,
-                delta,
-                entry.last_timestamp,
-            )
-        )
-        if header.attributes & TRANSACTIONAL and entry.txn_first_offset == NO_OFFSET:
-            entry.txn_first_offset = header.base_offset
-            self._open[header.base_offset] = entry.producer_id
+        batches.append(RetainedBatch(header.last_sequence if delta else sequence, last_offset, delta, newest))
+        if attributes & TRANSACTIONAL and entry.txn_first_offset == NO_OFFSET:
+            entry.txn_first_offset = offset
+            self._open[offset] = producer_id
+        return None
 
     def _end_txn(
         self, entry: ProducerEntry, header: BatchHeader, marker: EndTxnMarker

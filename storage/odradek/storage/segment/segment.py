@@ -43,6 +43,13 @@ _EMPTY: Final = b""
 _UNKNOWN: Final = -2
 """Stands for a largest timestamp that was not looked up yet; -1 is Kafka's "no timestamp"."""
 
+Joined = tuple[Buffer, Sequence[BatchHeader], int, int, int, bytes, bytes]
+"""A leader's batches for one write, without a Python object for each.
+
+Their bytes; the headers of the first and of all with a producer id; the offset after them; their greatest timestamp,
+and the last offset of the first batch that has it; and base offsets and positions of all but the first, as in `Tail`.
+"""
+
 
 def segment_name(base_offset: int) -> str:
     """Return the name of a segment's files without their extension."""
@@ -286,6 +293,14 @@ class Segment:
         self.is_just_indexed = False
         self.index_batches(position, headers, index_interval_bytes)
         return position
+
+    def index_later_batches(self, joined: Joined) -> None:
+        """Index the batches after the first of a leader's write. They get no entry in the sparse indexes."""
+        data, headers, self.next_offset, newest_ms, newest_offset, offsets, positions = joined
+        if newest_ms > self._max_timestamp:
+            self._max_timestamp, self.max_timestamp_offset = newest_ms, newest_offset
+        self._since_entry += len(data) - headers[0].size
+        self._tail.extend(offsets, positions)
 
     def index_batches(self, position: int, headers: Sequence[BatchHeader], interval: int) -> None:
         """Add the batches that are in the file from `position` on to the indexes, and advance the end offset."""

@@ -30,6 +30,12 @@ class Tail:
         offsets.append(base_offset)
         self.positions.append(position)
 
+    def extend(self, base_offsets: bytes, positions: bytes) -> None:
+        """Add several batches, given as the bytes of two arrays."""
+        self.offsets.frombytes(base_offsets)
+        self.positions.frombytes(positions)
+        del self.offsets[:-MAX_BATCHES], self.positions[:-MAX_BATCHES]
+
     def covers(self, offset: int) -> bool:
         """Whether `offset` is at or after the oldest batch in this index."""
         return bool(self.offsets) and offset >= self.offsets[0]

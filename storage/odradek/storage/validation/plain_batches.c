@@ -67,13 +67,13 @@ static bool append_header(PyObject *headers, const int64_t header[FIELDS]) {
 static PyObject *join_plain(PyObject *module, PyObject *args) {
     PyObject *batches;
     Limits limits;
-    long long offset, newest = 0;
+    long long offset, position, newest_ms = -1, newest_offset = -1;
     int leader_epoch;
-    if (!PyArg_ParseTuple(args, "O!(LLLp)LiL", &PyList_Type, &batches, &limits.bytes_max, &limits.before_ms,
-                          &limits.after_ms, &limits.needs_key, &offset, &leader_epoch, &limits.now_ms))
+    if (!PyArg_ParseTuple(args, "O!LLiL(LLLp)", &PyList_Type, &batches, &offset, &position, &leader_epoch,
+                          &limits.now_ms, &limits.bytes_max, &limits.before_ms, &limits.after_ms, &limits.needs_key))
         return NULL;
     PyObject *headers = PyList_New(0);
-    Output out = {0};
+    Output out = {0}, offsets = {0}, positions = {0};
     bool ok = headers != NULL;
     for (Py_ssize_t i = 0; ok && i < PyList_Size(batches); i++) {
         Py_buffer batch;
@@ -82,19 +82,25 @@ static PyObject *join_plain(PyObject *module, PyObject *args) {
         if ((ok = is_plain(batch.buf, batch.len, header, &limits))) {
             header[BASE_OFFSET] = offset;
             header[LEADER_EPOCH] = leader_epoch;
+            if (i) put(&offsets, &header[BASE_OFFSET], 8);
+            if (i) put(&positions, &(uint32_t){(uint32_t)wrapping_add(position, out.size)}, 4);
             for (int field = 0; field < MAGIC; field++) put_fixed(&out, SIZES[field], header[field]);
             put(&out, (uint8_t *)batch.buf + BEFORE_MAGIC, batch.len - BEFORE_MAGIC);
             offset = wrapping_add(offset, header[COUNT]);
-            if (header[MAX_TIMESTAMP] > newest) newest = header[MAX_TIMESTAMP];
-            ok = append_header(headers, header);
+            if (header[MAX_TIMESTAMP] > newest_ms) {
+                newest_ms = header[MAX_TIMESTAMP];
+                newest_offset = wrapping_sub(offset, 1);
+            }
+            ok = (i && header[PRODUCER_ID] < 0) || append_header(headers, header);
         }
         PyBuffer_Release(&batch);
     }
-    PyObject *joined = finish_output(&out);
-    PyObject *result = !joined ? NULL : ok ? Py_BuildValue("OOL", joined, headers, newest) : Py_NewRef(Py_None);
-    Py_XDECREF(joined);
-    Py_XDECREF(headers);
-    return result;
+    PyObject *joined = new_tuple(7, (PyObject *[]){
+        finish_output(&out), headers, PyLong_FromLongLong(offset), PyLong_FromLongLong(newest_ms),
+        PyLong_FromLongLong(newest_offset), finish_output(&offsets), finish_output(&positions)});
+    if (!joined || ok) return joined;
+    Py_DECREF(joined);
+    Py_RETURN_NONE;
 }
 
 int add_plain_batches(PyObject *module) {

@@ -7,6 +7,7 @@ the same result. So a new rule there needs a condition here, and a test compares
 
 from __future__ import annotations
 
+from array import array
 from typing import Any, Final
 
 from odradek.common.native import twin
@@ -14,12 +15,10 @@ from odradek.proto.kafka.record_batch import HEADER_SIZE, MAGIC, BatchHeader, co
 from odradek.proto.kafka.records import RecordError, scan_run
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log_config import LogConfig
+from odradek.storage.segment.segment import Joined
 
 PLAIN_BYTES_MAX: Final = 64 * 1024
 """The largest plain batch. For a larger one, the copy costs more than the fast path saves."""
-
-Joined = tuple[bytes, list[BatchHeader], int]
-"""Batches with their offsets and leader epoch assigned, their headers, and the greatest timestamp."""
 
 PlainLimits = tuple[int, int, int, bool]
 """The most bytes of a batch, how many ms a timestamp may lie before and after now, and whether records need a key."""
@@ -39,20 +38,30 @@ def plain_limits(config: LogConfig) -> PlainLimits:
 
 @twin
 def join_plain(
-    batches: list[Any], limits: PlainLimits, offset: int, leader_epoch: int, now_ms: int, /
+    batches: list[Any], offset: int, position: int, leader_epoch: int, now_ms: int, limits: PlainLimits, /
 ) -> Joined | None:
-    """Check every field of the batches, and copy them with offsets from `offset` on. None unless all are plain."""
-    joined, headers, newest = bytearray(), [], 0
+    """Check every field of the batches, and copy them with offsets from `offset` on. None unless all are plain.
+
+    `position` is where they will be in their segment."""
+    joined, newest_ms, newest_offset = bytearray(), -1, -1
+    headers: list[BatchHeader] = []
+    offsets, positions = array("q"), array("I")
     for batch in batches:
         if not _is_plain(batch, limits, now_ms):
             return None
-        position = len(joined)
+        start = len(joined)
         joined += batch
-        stamp(joined, position, offset, leader_epoch)
-        headers.append(header := parse_header(joined, position))
+        stamp(joined, start, offset, leader_epoch)
+        header = parse_header(joined, start)
+        if start:
+            offsets.append(offset)
+            positions.append((position + start) % 2**32)
+        if not start or header.producer_id >= 0:
+            headers.append(header)
+        if header.max_timestamp > newest_ms:
+            newest_ms, newest_offset = header.max_timestamp, header.last_offset
         offset += header.record_count
-        newest = max(newest, header.max_timestamp)
-    return bytes(joined), headers, newest
+    return bytes(joined), headers, offset, newest_ms, newest_offset, offsets.tobytes(), positions.tobytes()
 
 
 def _is_plain(batch: Buffer, limits: PlainLimits, now_ms: int) -> bool:
