@@ -7,11 +7,14 @@ import pytest
 from tests.support.in_process.data_path import NOW_MS, Place, Topic, at, batch, produce_request
 from tests.unit.node.api.kafka.sides import Side
 
+from odradek.common.slices import finish
 from odradek.node.partition.replicas import Replicas
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.produce import ProduceResponse
+from odradek.proto.kafka.record_batch import iter_headers, parse_header
+from odradek.storage.log.timestamps import search_timestamp
 from odradek.storage.log_config import LogConfig
 
 
@@ -82,9 +85,34 @@ def test_a_retry_in_the_same_turn_as_its_original_is_a_duplicate():
     send_each(side, batch(1, b"v", 7, 0))
     side.flush()
     assert answers(side) == [(0, 0)]
-    send_each(side, *(batch(2, b"v", 7, sequence) for sequence in (1, 3, 3, 7)))
+    send_each(side, batch(2, b"v", 7, 1), batch(2, b"v", 7, 1))
     side.flush()
-    assert answers(side) == [(0, 1), (0, 3), (0, 3), (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)]
+    assert answers(side) == [(0, 1), (0, 1)]
+    send_each(side, *(batch(2, b"v", 7, sequence) for sequence in (3, 5, 9)))
+    side.flush()
+    assert answers(side) == [(0, 3), (0, 5), (ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, -1)]
+
+
+def test_a_connection_that_names_a_topic_in_both_ways_keeps_its_order():
+    side = opened()
+    for count, version in ((1, 9), (2, 13), (4, 9)):
+        side.sessions[0].receive(frame_of([("u", 0, batch(count))], version=version))
+    side.flush()
+    records = side.partition("u").log.read(0, 1000, 7)
+    assert [header.record_count for _, header in iter_headers(records)] == [1, 2, 4]
+
+
+@pytest.mark.parametrize("before", [0, 1, 2])
+def test_each_batch_of_a_run_is_found_by_offset_and_time_also_after_a_roll(before):
+    side = opened(LogConfig(segment_bytes=4 * len(batch())))
+    log = side.partition("u").log
+    for times in ([0] * before, [1, 3, 2]):
+        send_each(side, *(batch(timestamp=NOW_MS + time) for time in times))
+        side.flush()
+    offsets, active = range(before + 3), log.load().active
+    assert active.locate(before + 2) == active.size - len(batch())
+    assert [parse_header(log.read(offset, 1, before + 3)).base_offset for offset in offsets] == list(offsets)
+    assert finish(search_timestamp(log, NOW_MS + 3)).offset == before + 1
 
 
 @pytest.mark.parametrize("change", ["lease", "leader", "deleted", "config"])
