@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from tests.sim.cluster import Patches
 
+from odradek.storage.disk.port import Disk
 from odradek.storage.log import journal_format, journal_replay
 from odradek.storage.log.journal import Journal
+from odradek.storage.log.journal_format import Write
 from odradek.storage.log.local_log import LocalLog
 
 
@@ -54,7 +56,14 @@ def journal_used_before_a_truncation_is_synced(patch: Patches) -> None:
 
 
 def journal_trusts_the_page_cache_after_a_failed_sync(patch: Patches) -> None:
-    patch.setattr(journal_replay, "has_failed_sync", lambda *_: False)
+    restore = journal_replay._restore_segment
+
+    def what_is_lacking(disk: Disk, path: str, writes: list[Write]) -> int:
+        found = disk.read(path) if disk.exists(path) else b""
+        lacking = [write for write in writes if not found.startswith(write.data, write.position)]
+        return restore(disk, path, lacking) if lacking else 0
+
+    patch.setattr(journal_replay, "_restore_segment", what_is_lacking)
 
 
 def journal_checksums_not_compared(patch: Patches) -> None:

@@ -9,7 +9,7 @@ a minute, and when the file is full. If the next file is full before that has en
 
 Invariants:
 1. Each byte below a log's flushed offset is synced in its segment or in the journal. An entry at position 0 also stands
-   for the segment's name, the log's folder and its `partition.metadata`, which a replay can create.
+   for the segment's name, and at offset 0 for the log's folder and `partition.metadata`, which a replay can create.
 2. A journal file is removed only after all that it covers is synced, and after all older files are durably gone.
 3. A segment with entries is only appended to. Truncation, retention, compaction and a move first call `release`, which
    syncs the log and durably revokes its entries. So a replay neither brings records back nor overwrites newer ones.
@@ -209,7 +209,12 @@ class Journal:
         for target in files_of(self._disk, self._path, logs):
             if self._is_failed:
                 return
-            target.sync()
+            try:
+                target.sync()
+            except DiskSyncError:
+                # At once, because a stop drops the job's result, and a second sync would succeed.
+                self._is_failed = True
+                raise
             yield
 
     def _removing(self, path: str) -> Steps[None]:

@@ -1,7 +1,10 @@
 """Replays the journal that the last process left in a log directory, before any log is listed or recovered.
 
-It writes what the segments lack, syncs them, and removes the journal. A crash in between is harmless, because no log
-changes before the journal is durably gone. `recovery` then checks the logs as after any crash.
+It writes the entries to the segments, syncs these, and removes the journal. A crash in between is harmless, because no
+log changes before the journal is durably gone. `recovery` then checks the logs as after any crash.
+
+Bytes that a segment seems to have are written too. After a failed sync the page cache shows bytes that the disk lacks,
+and the last process may have ended before it could record that failure.
 """
 
 from __future__ import annotations
@@ -32,11 +35,10 @@ def replay(disk: Disk, path: str, files: Sequence[str]) -> None:
     """Apply and remove the journal `files`, oldest first, of the log directory `path`. Raises DiskError."""
     logs = read_journal({f"{path}/{name}": disk.read(f"{path}/{name}") for name in files})
     disk.remove(f"{path}/{CLEAN_SHUTDOWN}")  # only a release that does not know the journal leaves both
-    is_suspect = has_failed_sync(disk, path)
-    restored = sum(_restore_log(disk, f"{path}/{name}", log, is_suspect) for name, log in logs.items())
+    restored = sum(_restore_log(disk, f"{path}/{name}", log) for name, log in logs.items())
     if restored:
         logger.info("%s: %d bytes of records were restored from the journal", path, restored)
-    if len(logs) <= MANY_SYNCS or is_suspect or not disk.sync_volume(path):
+    if len(logs) <= MANY_SYNCS or has_failed_sync(disk, path) or not disk.sync_volume(path):
         sync_each(files_of(disk, path, ((name, _segments(log.writes)) for name, log in logs.items())))
     for name in files:
         disk.remove(f"{path}/{name}")
@@ -48,43 +50,50 @@ def _segments(writes: list[Write]) -> list[int]:
     return bases if writes and all(write.position for write in writes) else [FOLDER, *bases]
 
 
-def _restore_log(disk: Disk, folder: str, log: JournaledLog, is_suspect: bool) -> int:
+def _restore_log(disk: Disk, folder: str, log: JournaledLog) -> int:
     """Write a log's entries to its segments, and return how many bytes these lacked."""
     (topic_id, writes), metadata, found = log, f"{folder}/{PARTITION_METADATA}", None
     with suppress(MissingFileError):
         found = decode_partition_metadata(disk.read(metadata))
     if found not in (None, topic_id):
         return 0
-    if found is None and not all(write.position for write in writes):
+    # Only a log's first append can precede the sync of its folder. An older folder was taken away by an operator.
+    is_new = any(write.base_offset == write.position == 0 for write in writes)
+    if found is None and is_new:
         disk.makedirs(folder)
     # Also without writes: if a power cut has undone a deletion, the topic id tells whose records these are.
     if found is None and disk.exists(folder):
         write_file(disk, metadata, encode_partition_metadata(topic_id))
-    elif found and is_suspect:
+    elif found and is_new:
         with closing(disk.open(metadata)) as file:
             file.pwrite(0, file.pread(0, file.size))
     restored = 0
     for base_offset, group in groupby(writes, attrgetter("base_offset")):
         with suppress(MissingFileError):  # see `_restore_segment`
             path = f"{folder}/{segment_name(base_offset)}.log"
-            restored += _restore_segment(disk, path, list(group), is_suspect)
+            restored += _restore_segment(disk, path, list(group))
     return restored
 
 
-def _restore_segment(disk: Disk, path: str, writes: list[Write], is_suspect: bool) -> int:
-    """Write the entries of one segment. After a failed sync all are written: the page cache proves nothing.
+def _restore_segment(disk: Disk, path: str, writes: list[Write]) -> int:
+    """Write the entries of one segment, adjacent ones together, and return how many bytes it lacked.
 
     An entry past the end of the file follows a large append that was never synced, so it was not acknowledged. Or the
     file is damaged, which `recovery` finds out.
     """
+    runs: list[tuple[int, bytearray]] = []
+    for _, _, position, written in writes:
+        if not runs or runs[-1][0] + len(runs[-1][1]) != position:
+            runs.append((position, bytearray()))
+        runs[-1][1].extend(written)
     restored = 0
     with closing(disk.open(path, create=not writes[0].position)) as file:
-        for _, _, position, data in writes:
+        for position, data in runs:
             if position > file.size:
                 break
             found = file.pread(position, len(data))
-            if found != data or is_suspect:
-                file.pwrite(position, data[: len(found)])
-                file.append((data[len(found) :],))
-                restored += len(data)
+            restored += len(data) - (len(found) if data.startswith(found) else 0)
+            file.pwrite(position, data[: len(found)])
+            if rest := data[len(found) :]:
+                file.append((rest,))
     return restored

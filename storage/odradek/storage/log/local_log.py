@@ -207,6 +207,8 @@ class LocalLog:
         write_file(disk, f"{self.path}/{PARTITION_METADATA}", encode_partition_metadata(self.topic_id))
         self.log_dir.names.add(name)
         self.has_directory = self._is_folder_new = True
+        if self.active.base_offset:  # a replay creates the folder only for offset 0
+            self._sync_new_folder()
 
     def _sync_new_folder(self) -> None:
         # Synced with the first records: if a power cut undoes a deletion, the topic id tells whose they are.
@@ -253,7 +255,7 @@ class LocalLog:
         ends.
         """
         file = self.active.open()
-        if self.offsets.durable_end <= self._truncated_at < self.offsets.log_end:
+        if self.offsets.durable_end <= self._truncated_at:
             file.sync()  # or a power cut could leave the truncated records before the new segment
         if bulk is None or self._submitted < self.offsets.log_end:
             self.submit()

@@ -625,10 +625,7 @@ class PartitionLog:
             self.producers.on_truncated(fully=fully)
             self.update_first_unstable()
             local.submit()
-            if (
-                end < self.high_watermark and local.active.size
-            ):  # a socket may refer to its last page: see `region`
-                local.active.open().sync()  # or a power cut could leave two segments that overlap
+            if end < self.high_watermark:  # a socket may refer to the segment's last page: see `region`
                 self.roll(local, 0)
         except DiskError as error:
             # A crash can leave a half-done truncation too, so let the next use recover from the files, and sync them.

@@ -11,7 +11,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_records
 from odradek.storage.disk.flusher import ThreadFlusher
 from odradek.storage.disk.os_disk import OsDisk
-from odradek.storage.disk.port import DiskFullError
+from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.disk.ring_flusher import ring_or_thread
 from odradek.storage.log.journal_format import journal_files
 from odradek.storage.log.journal_replay import replay
@@ -248,6 +248,51 @@ def test_a_moved_log_does_not_come_back_to_its_old_directory():
     assert values(storage.open()) == [b"before", b"after"]
 
 
+def test_a_replay_does_not_create_an_old_folder_that_an_operator_has_taken_away(storage):
+    log = storage.open()
+    write(storage, log, b"old")
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    storage.work(), storage.flush(), storage.work()
+    write(storage, log, *[b"v"] * 20)  # which begin a segment
+    storage.disk.remove_tree(log.path)
+    storage.kill()
+    assert storage.dirs.is_lost("t", 0) and not storage.disk.exists(log.path)
+
+
+def test_a_new_log_that_begins_above_offset_0_syncs_its_folder(storage):
+    write(storage, storage.open(topic="first"), b"begins the journal")
+    storage.dirs.dirs[0].checkpoint_incoming("t-0", 5, 5, 5)  # of a move that was given up
+    write(storage, storage.open(), b"one")
+    storage.crash()
+    assert values(storage.open()) == [b"one"]
+
+
+@pytest.mark.parametrize("has_folder", [False, True])
+def test_a_journal_that_is_cut_short_is_noticed_below_the_recovery_point(storage, has_folder):
+    write(storage, storage.open(), *[LARGE] * has_folder, b"one", b"two")
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    file = storage.disk.open(journals(storage)[0])
+    file.truncate(20), file.sync()
+    storage.crash()
+    storage.open().load()
+    assert storage.open().damaged_offset == has_folder
+
+
+def test_a_segment_that_begins_where_the_log_was_truncated_does_not_follow_the_truncated_records(storage):
+    log = storage.open()
+    write(storage, log, b"one")
+    storage.dirs.run_maintenance(MINUTE_LATER)  # recovery does not look below this point
+    write(storage, log, b"old", b"old")
+    log.truncate_to(1)
+    append(log, value=b"n" * 900)
+    for target in log.log_dir.flusher._round.targets:
+        if target.path != SEGMENT:
+            target.sync()
+    storage.crash()
+    assert values(storage.open()) == [b"one", b"n" * 900]
+    assert b"old" not in storage.disk.read(SEGMENT)
+
+
 def test_a_torn_round_ends_the_journal():
     ends = set()
     for seed in range(30):
@@ -296,6 +341,40 @@ def test_after_a_failed_checkpoint_the_next_process_writes_the_records_again(sto
     heal()
     storage.restart()
     storage.crash()
+    assert values(storage.open()) == [b"one", b"two"]
+
+
+def test_a_failed_checkpoint_counts_although_a_stop_drops_the_job(storage):
+    write(storage, storage.open(), b"one", b"two")
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    heal = fail_on(storage, "sync", SEGMENT)
+    storage.work(1)
+    heal()  # the kernel reports a failed writeback once
+    storage.restart()
+    storage.crash()
+    assert values(storage.open()) == [b"one", b"two"]
+
+
+def test_a_replay_does_not_trust_the_page_cache_although_no_failed_sync_is_recorded(storage):
+    log = storage.open()
+    write(storage, log, b"one", b"two")
+    for path in (SEGMENT, "data/t-0/partition.metadata"):
+        storage.memory.fail_call(1)
+        with pytest.raises(DiskError):  # the process ends before it can record this
+            storage.disk.sync_file(path)
+    storage.kill()
+    storage.crash()
+    assert storage.disk.read("data/t-0/partition.metadata").startswith(b"version")
+    assert values(storage.open()) == [b"one", b"two"]
+
+
+def test_a_replay_without_room_keeps_the_journal_for_the_next_start(storage):
+    write(storage, storage.open(), b"one", b"two")
+    heal = fail_on(storage, "append", SEGMENT, is_full=True)
+    storage.crash()
+    assert "no space left" in str(storage.failures[0][1]) and storage.open().is_offline
+    heal()
+    storage.restart()
     assert values(storage.open()) == [b"one", b"two"]
 
 
