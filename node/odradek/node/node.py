@@ -150,8 +150,9 @@ class Node:
         settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
         self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
         self.dialer = Dialer(config, listener, self.certificates)
+        private = config.process and config.process.addresses
         self._peers = Peers(
-            BrokerEndpoints(listener, self.broker),
+            private.get if private else BrokerEndpoints(listener, self.broker),
             self.dialer.connect,
             handshake_id=handshake_id_of(self.incarnation_id),
         )

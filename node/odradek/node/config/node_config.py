@@ -99,10 +99,12 @@ class SetValue(NamedTuple):
 
 class ProcessOfHost(NamedTuple):
     """What a process of `--processes` gets from its supervisor: the node ids of all processes of the host, and the
-    bound sockets of its private listeners, by listener name."""
+    bound sockets of its private listeners, by listener name. `addresses` has the private broker listener of each
+    process, if they use such listeners."""
 
     ids: tuple[int, ...]
     sockets: Mapping[str, socket]
+    addresses: Mapping[int, tuple[str, int]]
 
 
 class _Setting(Generic[T]):

@@ -6,7 +6,8 @@ the node's directories.
 
 A node without `process.roles` has neither a controller listener nor a login for other nodes. Its processes get private
 listeners on 127.0.0.1, with a user and a password that exist only in their memory. The supervisor keeps those sockets
-open, so that no other program can take the port of a dead process and be sent the password.
+open, so that no other program can take the port of a dead process and be sent the password. For the same reason the
+processes dial only these addresses: the metadata has those of the last start until a process has registered again.
 """
 
 from __future__ import annotations
@@ -66,16 +67,19 @@ def process_configs(config: NodeConfig, count: int) -> list[NodeConfig]:
     if config.is_standalone:
         controller[PRIVATE_CONTROLLER_LISTENER] = socket.create_server((_LOOPBACK, 0))
         shared |= _as_cluster(config, controller[PRIVATE_CONTROLLER_LISTENER])
+    is_private = shared.get("inter.broker.listener.name") == PRIVATE_BROKER_LISTENER
+    brokers = {node_id: socket.create_server((_LOOPBACK, 0)) for node_id in ids if is_private}
+    addresses = {node_id: bound.getsockname() for node_id, bound in brokers.items()}
     configs = []
     for number, node_id in enumerate(ids):
         settings = shared | (_of_broker(config, node_id, number) if number else {})
         sockets = {} if number else controller
-        if shared.get("inter.broker.listener.name") == PRIVATE_BROKER_LISTENER:
-            sockets = sockets | {PRIVATE_BROKER_LISTENER: socket.create_server((_LOOPBACK, 0))}
+        if is_private:
+            sockets = sockets | {PRIVATE_BROKER_LISTENER: brokers[node_id]}
         for name, bound in sockets.items():
             for setting in settings.keys() & {"listeners", "advertised.listeners"}:
                 settings[setting] += f",{name}://{format_address(*bound.getsockname())}"
-        configs.append(config.for_process(settings, ProcessOfHost(ids, sockets)))
+        configs.append(config.for_process(settings, ProcessOfHost(ids, sockets, addresses)))
     return configs
 
 

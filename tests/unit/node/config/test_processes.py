@@ -133,3 +133,10 @@ def test_the_private_password_is_new_at_each_start_and_is_never_described(standa
 def test_an_inter_broker_listener_that_the_settings_name_is_used(standalone):
     _, second = standalone("inter.broker.listener.name=PLAINTEXT")
     assert [one.name for one in second.listeners] == [second.inter_broker_listener_name] == ["PLAINTEXT"]
+
+
+def test_each_process_is_told_the_private_addresses_of_this_start(standalone):
+    configs = standalone()
+    own = {one.node_id: one.process.sockets["ODRADEK_BROKERS"].getsockname() for one in configs}
+    assert [one.process.addresses for one in configs] == [own, own]
+    assert not standalone("inter.broker.listener.name=PLAINTEXT")[0].process.addresses
