@@ -115,7 +115,7 @@ class BrokerMembership:
             return refused
         wanted = registration.broker
         is_alone = self.settings.is_alone and wanted.broker_id == self._node_id
-        if not is_alone and not await self._may_take_over(wanted.broker_id, wanted.incarnation_id):
+        if not is_alone and not await self._may_take_over(wanted):
             return _duplicate(wanted.broker_id)
 
         def register(image: MetadataImage) -> Steps[ControllerResult[RegistrationOutcome]]:
@@ -293,12 +293,12 @@ class BrokerMembership:
             is_alone=self.settings.is_alone,
         )
 
-    async def _may_take_over(self, broker_id: int, incarnation_id: bytes) -> bool:
+    async def _may_take_over(self, wanted: BrokerImage) -> bool:
         """Whether a new process may register with this broker id. May wait to see if the old process is alive."""
-        now_ms = 0
+        broker_id, incarnation_id, now_ms = wanted.broker_id, wanted.incarnation_id, 0
         while True:
             broker = self._state.image.brokers.get(broker_id)
-            if broker is None or broker.incarnation_id == incarnation_id:
+            if broker is None or broker.incarnation_id == incarnation_id or _is_restart(broker, wanted):
                 return True
             now_ms = max(now_ms, self._timer.monotonic_ms())
             decision = self._sessions.decide_takeover(broker_id, incarnation_id, now_ms)
@@ -437,6 +437,13 @@ class BrokerMembership:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             log.error("watching brokers failed", exc_info=error)
+
+
+def _is_restart(known: BrokerImage, wanted: BrokerImage) -> bool:
+    """Whether a further process of a host has the locked directories of the registered one, which is then dead.
+
+    A copy of the host has the same directory ids, but never starts such a process: its first one is refused."""
+    return wanted.first_process_id == known.first_process_id >= 0 and wanted.directories == known.directories
 
 
 def _duplicate(broker_id: int) -> RegistrationOutcome:

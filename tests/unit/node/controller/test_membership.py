@@ -326,3 +326,20 @@ async def test_a_broker_keeps_its_lease_while_its_shutdown_is_in_flight(world):
     commit()
     await world.beat(2, 3)
     assert (await world.beat(1, want_shut_down=True)).should_shut_down
+
+
+@pytest.mark.parametrize(
+    ("host", "folder", "is_at_once"), [(1, 1, True), (-1, 1, False), (1, 2, False), (2, 1, False)]
+)
+async def test_a_restarted_process_of_a_host_takes_over_at_once(world, host, folder, is_at_once):
+    def registration(incarnation, host, folder):
+        process = replace(broker(4, incarnation=incarnation), first_process_id=host)
+        return Registration(replace(process, directories=(directory(4, folder),)), "c")
+
+    await world.controller.register_broker(registration(0, min(host, 1), 1))
+    await world.beat(4)
+    asked = asyncio.ensure_future(world.controller.register_broker(registration(1, host, folder)))
+    await world.settle()
+    assert (asked.done(), 4 in world.fenced()) == (is_at_once, is_at_once)
+    await world.run_ms(750, 1, 2, 3)
+    assert (await asked).error is ErrorCode.NONE
