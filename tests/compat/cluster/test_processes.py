@@ -2,6 +2,7 @@
 
 import os
 import re
+import select
 import shutil
 import signal
 import socket
@@ -52,6 +53,13 @@ def odradek(grpc, *arguments):
     return done.stdout
 
 
+def bound(port):
+    try:
+        return socket.create_server((HOST, port))
+    except OSError:  # a killed process still has it
+        return None
+
+
 def get(port, path):
     with closing(HTTPConnection(HOST, port, timeout=30)) as connection:
         connection.request("GET", path)
@@ -92,7 +100,8 @@ def test_one_address_leads_a_client_to_all_processes(tmp_path):
         server.start()
         with server.connect() as connection:
             make_topic(connection, "t", 2, replication=1)
-            assert wire.create_topics(connection, {"u": 1}, replication=2)["u"][0] == 38
+            assert wire.create_topics(connection, {"u": 1}, replication=3)["u"][0] == 38
+            assert wire.create_topics(connection, {"u": 1}, replication=2)["u"][0] == 0
         assert sorted(replicas(server, "t")) == [(1,), (1001,)]
         assert [confluent.send(server, "t", [b"0"], partition) for partition in (0, 1)] == [[0], [0]]
         assert server.stop() == 0
@@ -176,6 +185,26 @@ def test_a_secured_node_needs_no_settings_for_its_processes(tmp_path):
             for one in private:
                 with wire.Connection(HOST, int(one), 10) as connection, pytest.raises((wire.Closed, OSError)):
                     wire.metadata(connection, [])
+
+
+@pytest.mark.long
+def test_one_host_replicates_and_never_dials_the_private_ports_of_its_last_start(tmp_path):
+    grpc = f"{HOST}:{free_port()}"
+    with Server(Odradek(), tmp_path, TWO | {"odradek.grpc.listener": grpc}) as server:
+        start(server)
+        with server.connect() as connection:
+            make_topic(connection, "t", 2, replication=2)
+        values = write_through(lambda: kill(server, 1001), server, 2)
+        with server.connect() as connection:  # so that the second process leads a partition again
+            make_topic(connection, "u", 2, replication=2)
+        listeners = odradek(grpc, "config", "get", "node:1001", "listeners")
+        (port,) = re.findall(r"ODRADEK_BROKERS://127.0.0.1:(\d+)", listeners)
+        server.kill()
+        # The metadata still has this port, and whoever listens there would be sent the new password.
+        with until(lambda: bound(int(port)), 30, server.log_tail) as other:
+            start(server)
+            assert read(server, len(values)) == values
+            assert not select.select([other], [], [], 0)[0]
 
 
 @pytest.mark.long

@@ -355,7 +355,8 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
 
 def _replication(facts: Facts) -> Iterator[DoctorFinding]:
     """Find topics with too few replicas to survive the loss of a node. A single host is not checked."""
-    if len({min((node.node_id, *node.same_host_ids)) for node in facts.nodes}) < 2:
+    hosts = {node.node_id: min((node.node_id, *node.same_host_ids)) for node in facts.nodes}
+    if len(set(hosts.values())) < 2:
         return
     single = sorted({one.topic for one in facts.partitions if len(one.replicas) == 1})
     tight = sorted({one.topic for one in facts.partitions if 1 < len(one.replicas) <= (one.min_in_sync or 1)})
@@ -372,6 +373,19 @@ def _replication(facts: Facts) -> Iterator[DoctorFinding]:
             f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
             " rejected while one of their nodes is down.",
             "Give them more replicas with `odradek cluster reassign`, or lower min.insync.replicas.",
+        )  # fmt: skip
+    together = sorted(
+        {
+            one.topic
+            for one in facts.partitions
+            if len({hosts.get(replica, replica) for replica in one.replicas}) < len(one.replicas)
+        }
+    )
+    if together:
+        yield DoctorFinding(
+            "warning", "replication", few(together),
+            f"{_topics(together)} partitions with several replicas on one host, which fail together.",
+            "Spread them over the hosts with `odradek cluster reassign`, unless they are being moved.",
         )  # fmt: skip
     if hidden := sorted({one.topic for one in facts.partitions if one.min_in_sync is None}):
         yield DoctorFinding(

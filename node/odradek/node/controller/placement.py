@@ -3,7 +3,7 @@
 Every broker holds and leads the same number of a topic's partitions, give or take one, as far as the racks allow. Ties
 go to the broker with less load in the whole cluster, so that many small topics spread too. Replicas are in as many
 racks as possible. A broker that is fenced or shutting down is chosen only when there are too few active ones, and never
-as the preferred leader. Two replicas of a partition are never on brokers that are processes of one host.
+as the preferred leader. Two replicas of a partition are on processes of one host only if no other host has a broker.
 
 Brokers without a rack share one rack. Partitions with equal replica lists share one tuple, to save memory.
 Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
@@ -28,7 +28,7 @@ _STEPS_MIN: Final = 100
 _STEPS_MAX: Final = 500
 """Bounds on how many partitions of a new topic are placed one by one; the remaining ones repeat that pattern. The
 minimum gives varied replica lists, and the maximum ends the search where unequal racks allow no even spread."""
-_ONE_ON_EACH_HOST: Final = "the processes of one host hold at most one replica of a partition"
+_ONE_ON_EACH_HOST: Final = "a host holds at most one replica of a partition while there are other hosts"
 
 
 class BrokerLoad:
@@ -58,8 +58,9 @@ def place_replicas(
     the load of the existing partitions of a growing topic, `cluster` that of all topics."""
     known = list(brokers)
     hosts = len({broker.host_id for broker in known})
-    if replication_factor > hosts:
-        limit = f"brokers, {hosts}" if hosts == len(known) else f"hosts, {hosts}: {_ONE_ON_EACH_HOST}"
+    most = len(known) if hosts == 1 else hosts
+    if replication_factor > most:
+        limit = f"brokers, {most}" if most == len(known) else f"hosts, {most}: {_ONE_ON_EACH_HOST}"
         raise PlacementError(f"replication factor {replication_factor} is larger than the number of {limit}")
     if not any(broker.is_active for broker in known):
         raise PlacementError("no broker is available to lead new partitions: all are fenced")
@@ -77,11 +78,12 @@ def place_replicas(
 
 
 def shared_host(brokers: Mapping[int, BrokerImage], replicas: Iterable[int]) -> str | None:
-    """Say which two of these registered brokers are processes of one host, or return None if no two are."""
+    """Say which two of these registered brokers must not both have a replica, or return None if all may."""
     seen: dict[int, int] = {}
     for replica in replicas:
         if (other := seen.setdefault(brokers[replica].host_id, replica)) != replica:
-            return f"names brokers {other} and {replica}: {_ONE_ON_EACH_HOST}"
+            is_only_host = len({broker.host_id for broker in brokers.values()}) == 1
+            return None if is_only_host else f"names brokers {other} and {replica}: {_ONE_ON_EACH_HOST}"
     return None
 
 
@@ -121,7 +123,9 @@ class _ReplicaPlacer:
         rest = self._random.sample(self._brokers, len(self._brokers))  # ties are broken at random
         while len(chosen) < replication_factor:
             broker = min(rest, key=lambda one: self._order(one, chosen))
-            rest = [one for one in rest if one.host_id != broker.host_id]
+            rest.remove(broker)
+            if len(self._processes) > 1:
+                rest = [one for one in rest if one.host_id != broker.host_id]
             chosen.append(broker)
             self._of_racks[broker.rack] += 1
             self._of_hosts[broker.host_id] += 1

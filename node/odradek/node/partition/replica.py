@@ -347,10 +347,13 @@ class Replica:
             for broker_id, follower in self.followers.items()
             if follower.is_joining or self.is_maximal_member(broker_id)
         ]
-        # Count hosts, because a replica that moves between two processes of a host is in the ISR twice for a while.
-        wanted = min(self.min_insync_replicas, len({*map(self.host_of, (self.node_id, *self.followers))}))
+        wanted = min(self.min_insync_replicas, len(self.followers) + 1)
+        # Count hosts too, because a replica that moves between two processes of a host is in the ISR twice for a while.
+        wanted_hosts = min(wanted, len({*map(self.host_of, (self.node_id, *self.followers))}))
         self.has_enough_replicas = (
-            len({*map(self.host_of, self.isr)}) >= wanted and not self._has_eligible_others
+            len(self.isr) >= wanted
+            and len({*map(self.host_of, self.isr)}) >= wanted_hosts
+            and not self._has_eligible_others
         )
 
     def advance(self) -> bool:

@@ -214,3 +214,14 @@ def test_one_host_is_not_advised_to_have_more_replicas():
     nodes = (NodeFact(1, True, (1001,)), NodeFact(1001, True, (1,)))
     partitions = (PartitionFact("thin", 0, 1, (1,), (1,), 1),)
     assert not diagnose(_with(nodes=nodes, partitions=partitions))
+
+
+def test_replicas_that_share_a_host_are_reported_once_there_is_another():
+    host = (NodeFact(1, True, (1001,)), NodeFact(1001, True, (1,)))
+    partitions = (
+        PartitionFact("early", 0, 1, (1, 1001), (1, 1001), 1),
+        PartitionFact("late", 0, 1, (1001, 2), (1001, 2), 1),
+    )
+    assert not diagnose(_with(nodes=host, partitions=partitions[:1]))
+    (finding,) = diagnose(_with(nodes=(*host, NodeFact(2, True)), partitions=partitions))
+    assert "Topic early has partitions with several replicas on one host" in repr(finding)

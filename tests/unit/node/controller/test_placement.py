@@ -120,3 +120,12 @@ def test_all_processes_get_a_share(make_broker, random, racks, factor):
 def test_processes_do_not_raise_the_largest_replication_factor(make_broker, random):
     with pytest.raises(PlacementError, match="larger than the number of hosts, 2"):
         finish(place_replicas(processes(make_broker, (4, 4), "ab"), 1, 3, random))
+
+
+def test_the_only_host_holds_a_replica_in_each_of_its_processes(make_broker, random):
+    brokers = processes(make_broker, (3,), [None])
+    placements = finish(place_replicas(brokers, 3, 3, random))
+    assert [sorted(one) for one in placements] == [[0, 10, 20]] * 3
+    assert {one[0] for one in placements} == {0, 10, 20}
+    with pytest.raises(PlacementError, match="larger than the number of brokers, 3"):
+        finish(place_replicas(brokers, 1, 4, random))

@@ -192,6 +192,8 @@ def test_topic_ids_are_random_uuids_that_do_not_look_like_options():
     assert all(one[6] >> 4 == 4 and one[8] >> 6 == 2 and one[0] >> 2 != 62 for one in made)
 
 
-def test_a_manual_assignment_cannot_name_two_processes_of_one_host(make_image, make_broker):
-    image = make_image(make_broker(1), replace(make_broker(2), first_process_id=1))
-    assert error_of(image, NewTopic("t", assignments=[(0, [1, 2])])) is ErrorCode.INVALID_REPLICA_ASSIGNMENT
+def test_a_manual_assignment_names_two_processes_of_a_host_only_if_there_is_no_other(make_image, make_broker):
+    host = make_broker(1), replace(make_broker(2), first_process_id=1)
+    topic = NewTopic("t", assignments=[(0, [1, 2])])
+    assert create(make_image(*host), topic)[1][0].error is ErrorCode.NONE
+    assert error_of(make_image(*host, make_broker(3)), topic) is ErrorCode.INVALID_REPLICA_ASSIGNMENT

@@ -370,9 +370,14 @@ def test_a_smaller_isr_is_trusted_only_with_the_image_that_tells_who_became_elig
 
 @pytest.mark.parametrize(
     ("replicas", "isr", "is_enough"),
-    [((11, 2, 3, 1), (1, 11), False), ((11, 2, 3, 1), (1, 2), True), ((11, 1), (1,), True)],
+    [
+        ((11, 2, 3, 1), (1, 11), False),
+        ((11, 2, 3, 1), (1, 2), True),
+        ((1, 11, 21), (1,), False),
+        ((1, 11, 21), (1, 11), True),
+    ],
 )
-def test_min_insync_replicas_counts_hosts_while_a_replica_moves_inside_one(replicas, isr, is_enough):
+def test_min_insync_replicas_counts_hosts_unless_all_replicas_share_one(replicas, isr, is_enough):
     replica = Replica(1, PartitionOffsets(), 0, 2, lambda broker_id: broker_id % 10)
     replica.become_leader(Place(isr=isr, replicas=replicas), 0)
     assert replica.has_enough_replicas == is_enough
