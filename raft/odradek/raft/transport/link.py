@@ -128,6 +128,7 @@ class PeerLink:
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
+            self.take_down()  # a handshake may have ended meanwhile
 
     def send(self, batch: Batch) -> None:
         """Send messages to the peer, or queue them. If the queue is full, the oldest are dropped."""
