@@ -30,7 +30,7 @@ from __future__ import annotations
 import operator
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from queue import SimpleQueue
@@ -88,6 +88,13 @@ class Flusher(ABC):
     def sync_then(self, target: Syncable, done: Callable[[], None]) -> None:
         """Sync `target` soon, then call `done`. The callbacks run in the order of these calls."""
         self.submit(_Callback(done), 0, 0, target)
+
+    def has_failed_after(self, paths: Container[str]) -> bool:
+        """Whether a sync has failed. Blocks until a round that syncs one of `paths` has ended. From the loop thread.
+
+        The kernel reports a failed writeback once. So another sync of these files proves nothing without this answer.
+        """
+        return self.failed
 
     @abstractmethod
     def close(self) -> None:
@@ -171,6 +178,9 @@ class SyncRound:
         self.targets[target] = None
         self.logs[log] = (end_offset, generation)
 
+    def syncs_any(self, paths: Container[str]) -> bool:
+        return any(getattr(target, "path", "") in paths for target in self.targets)
+
     def report(self) -> None:
         """Tell every log of the round its durable offset, on the loop thread.
 
@@ -201,6 +211,8 @@ class ThreadFlusher(Flusher):
         self._post = post
         self._pool: ThreadPoolExecutor | None = None
         self._thread: threading.Thread | None = None
+        self._running: SyncRound | None = None
+        self._in_round = threading.Lock()
         self._closed = False
 
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
@@ -212,6 +224,12 @@ class ThreadFlusher(Flusher):
         self._put((log, end_offset, generation, target))
         if self._thread is None:
             self._start()
+
+    def has_failed_after(self, paths: Container[str]) -> bool:
+        if (running := self._running) is not None and running.syncs_any(paths):
+            with self._in_round:
+                pass
+        return self.failed
 
     def _start(self) -> None:
         assert not self._closed, f"flusher of {self._name} is used after close"
@@ -245,7 +263,8 @@ class ThreadFlusher(Flusher):
             if self.failed or not round_.targets:
                 continue
             started_ns = perf_counter_ns()
-            self.is_syncing = True
+            self._in_round.acquire()
+            self.is_syncing, self._running = True, round_
             try:
                 self._sync(list(round_.targets))
             except Exception as error:
@@ -255,7 +274,8 @@ class ThreadFlusher(Flusher):
                 self._count(round_, perf_counter_ns() - started_ns)
                 self._post(round_.report)
             finally:
-                self.is_syncing = False
+                self.is_syncing, self._running = False, None
+                self._in_round.release()
 
     def _sync(self, targets: list[Syncable]) -> None:
         count = len(targets)

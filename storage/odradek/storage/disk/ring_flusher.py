@@ -16,6 +16,7 @@ import asyncio
 import logging
 import os
 import select
+from collections.abc import Container
 from time import perf_counter_ns
 
 from odradek.storage.disk.flusher import (
@@ -64,6 +65,14 @@ class RingFlusher(Flusher):
         if self._running is None and not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._begin)
+
+    def has_failed_after(self, paths: Container[str]) -> bool:
+        if self._held and self._running is not None and self._running.syncs_any(paths):
+            while self._left and not self.failed:
+                select.select([self._ring.event], [], [])
+                self._take_completions()
+            os.eventfd_write(self._ring.event, 1)  # the loop ends the round, as the caller expects no reports
+        return self.failed or self._thread.has_failed_after(paths)
 
     def close(self) -> None:
         """Sync and report what was submitted, blocking until that is done, and close the ring."""
@@ -151,6 +160,12 @@ class RingFlusher(Flusher):
             self._go_on()
 
     def _on_completed(self) -> None:
+        self._take_completions()
+        if not self._left:
+            self._held.clear()
+            self._go_on()
+
+    def _take_completions(self) -> None:
         failure: DiskError | None = None
         for number, result in self._ring.completed():
             target, descriptor = self._held[number]
@@ -161,9 +176,6 @@ class RingFlusher(Flusher):
                 failure = DiskSyncError(target.path, os.strerror(-result))
         if failure is not None:
             self._fail(failure)
-        if not self._left:
-            self._held.clear()
-            self._go_on()
 
     def _go_on(self) -> None:
         if self._waiting and not self.failed:

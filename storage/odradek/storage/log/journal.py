@@ -70,7 +70,7 @@ class Journal:
         self._file_bytes, self._write_bytes = limits.journal_file_bytes, limits.journal_write_bytes
         self._on_failure = on_failure
         self._marker = b""
-        self._is_failed = self._is_paused = self._is_due = False
+        self.is_failed = self._is_paused = self._is_due = False
         self._paths: list[str] = []
         """The journal's files, oldest first: one that is being checkpointed, one that is written, or both."""
         self._file: File | None = None
@@ -92,7 +92,7 @@ class Journal:
             self._flusher.before_round = self._write
 
     def on_directory_failed(self) -> None:
-        self._is_failed = True
+        self.is_failed = True
 
     # appending
 
@@ -197,28 +197,28 @@ class Journal:
             try:
                 if error is not None:
                     raise error_of_sync(self._path, error)
-                if covered is self._checkpointed and not self._is_failed:
+                if covered is self._checkpointed and not self.is_failed:
                     then(covered)
             except DiskError as failure:
                 self._on_failure(failure)
 
-        if covered is self._checkpointed and not self._is_failed:
+        if covered is self._checkpointed and not self.is_failed:
             self._worker.run(job, done)
 
     def _syncing(self, logs: Iterable[tuple[str, Iterable[int]]]) -> Steps[None]:
         for target in files_of(self._disk, self._path, logs):
-            if self._is_failed:
+            if self.is_failed:
                 return
             try:
                 target.sync()
             except DiskSyncError:
                 # At once, because a stop drops the job's result, and a second sync would succeed.
-                self._is_failed = True
+                self.is_failed = True
                 raise
             yield
 
     def _removing(self, path: str) -> Steps[None]:
-        if not self._is_failed:
+        if not self.is_failed:
             self._disk.remove(path)
             self._directory.sync()
         yield from ()
@@ -237,7 +237,7 @@ class Journal:
         try:
             if len(logs) <= MANY_SYNCS or not self._disk.sync_volume(self._path):
                 finish(self._syncing(logs))
-            self._check_online()
+            self._check_online(logs)
             self._close_file()
             for path in self._paths:
                 finish(self._removing(path))
@@ -246,8 +246,12 @@ class Journal:
         self._paths, self._covered, self._checkpointed, self._entries = [], {}, None, bytearray()
         self._frame += 1  # the flusher may still report the frame that was not written
 
-    def _check_online(self) -> None:
-        if self._is_failed or self._flusher.failed:
+    def _check_online(self, synced: Iterable[tuple[str, Iterable[int]]] = ()) -> None:
+        """Raise if a sync has failed, also one by the flusher that took the error of a segment just `synced`."""
+        segments = {
+            f"{self._path}/{name}/{segment_name(base)}.log" for name, bases in synced for base in bases
+        }
+        if self._flusher.has_failed_after(segments) or self.is_failed:
             raise DiskSyncError(self._path, "the journal is kept, because the directory has failed")
 
     # revoking
@@ -266,7 +270,7 @@ class Journal:
         self._write()
         last_frame = self._frame - 1
         yield from in_worker(self._path, self._syncing(logs.items()))
-        self._check_online()
+        self._check_online(logs.items())
         self._revoke(logs, last_frame)
         yield from self._sync_files()
         for covered in self._covered, self._checkpointed or {}:

@@ -314,6 +314,8 @@ class LocalLog:
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
         """Advance the flushed offset to what the flusher reports, unless the log was truncated since the submission."""
+        if self.log_dir.journal.is_failed:
+            return  # a checkpoint may have taken the error that this sync should have got
         if generation == self.segments.generation and end_offset > self.offsets.durable_end:
             self.offsets.durable_end = end_offset
             self.on_flush()

@@ -23,7 +23,8 @@ from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskLockedError
 from odradek.storage.disk.worker import Post
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
-from odradek.storage.log.log_dir import LogDirectory, log_name_of_future
+from odradek.storage.log.checkpoints import PARTITION_METADATA, decode_partition_metadata
+from odradek.storage.log.log_dir import STRAY_SUFFIX, LogDirectory, log_name_of_future
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.clean_stop import close_directory
@@ -224,6 +225,9 @@ class LogDirs:
         chosen = max(found_in, key=lambda log_dir: sizes[log_dir])
         paths = ", ".join(f"{log_dir.path} ({sizes[log_dir]} bytes)" for log_dir in found_in)
         log.error("%s is in several log directories, %s: the one in %s is used", name, paths, chosen.path)
+        for other in found_in:
+            if other is not chosen and other.error is None:
+                _set_aside_if_copy(other, chosen, name)
         return chosen
 
     def _choose(self, path: str | None) -> LogDirectory:
@@ -430,3 +434,17 @@ class LogDirs:
 def _key(name: str) -> tuple[str, int]:
     topic, _, partition = name.rpartition("-")
     return topic, int(partition)
+
+
+def _set_aside_if_copy(unused: LogDirectory, used: LogDirectory, name: str) -> None:
+    """Rename an unused copy of the same topic's log, which could be the larger one after retention."""
+    try:
+        topic_id, used_id = (
+            decode_partition_metadata(one.disk.read(f"{one.path}/{name}/{PARTITION_METADATA}"))
+            for one in (unused, used)
+        )
+        if topic_id is not None and topic_id == used_id:
+            log.warning("the unused copy is kept as %s", unused.move_away(name, topic_id.hex(), STRAY_SUFFIX))
+            unused.forget(name)
+    except DiskError as error:
+        log.warning("the unused copy of %s in %s stays: %s", name, unused.path, error)

@@ -1,19 +1,25 @@
 """The journal: what a round syncs, what a replay restores, and what it must leave alone."""
 
 import asyncio
+import os
+import threading
+import time
+from contextlib import suppress
 from random import Random
 
 import pytest
 from tests.support.in_process.compacting import COMPACT, compact, seal
 from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch, produce
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_records
 from odradek.storage.disk.flusher import ThreadFlusher
-from odradek.storage.disk.os_disk import OsDisk
-from odradek.storage.disk.port import DiskError, DiskFullError
-from odradek.storage.disk.ring_flusher import ring_or_thread
-from odradek.storage.log.journal_format import journal_files
+from odradek.storage.disk.io_uring import SyncRing
+from odradek.storage.disk.os_disk import OsDisk, OsFile
+from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
+from odradek.storage.disk.ring_flusher import RingFlusher, ring_or_thread
+from odradek.storage.log.journal_format import journal_files, read_journal
 from odradek.storage.log.journal_replay import replay
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
@@ -416,3 +422,87 @@ async def test_real_flushers_write_the_journal_before_they_report(tmp_path, kind
     second, restored = start()
     assert values(restored) == [b"one", b"two"]
     log.unload(), first.dirs[0].flusher.close(), second.close()
+
+
+@pytest.mark.parametrize("kind", ["ring", "thread"])
+@pytest.mark.parametrize("action", ["truncate", "empty"])
+async def test_entries_stay_if_the_flusher_has_taken_the_error_of_their_segment(
+    tmp_path, monkeypatch, kind, action
+):
+    loop, flushed = asyncio.get_running_loop(), asyncio.Queue()
+    flusher = ring_or_thread(loop) if kind == "ring" else ThreadFlusher
+    dirs = LogDirs(OsDisk(), [str(tmp_path)], loop.call_soon_threadsafe, flusher=flusher)
+    dirs.start(NOW_MS)
+    dirs.enable_journals(Random(0).randbytes)
+    log, log_dir = dirs.open("t", 0, bytes(16), LogConfig()), dirs.dirs[0]
+    log.flush_listener = flushed.put_nowait
+    for value in (bytes(20_000), b"one", b"two"):
+        append(log, value=value)
+        await asyncio.wait_for(flushed.get(), 30)
+    began, is_synced, completed = threading.Event(), threading.Event(), SyncRing.completed
+
+    def fail_late(file):
+        """The kernel has told this sync of the failed writeback, so it tells the journal's own sync nothing."""
+        began.set(), is_synced.wait(30), time.sleep(0.2)
+        raise DiskSyncError(file.path, "I/O error")
+
+    monkeypatch.setattr(OsFile, "sync", fail_late)
+    monkeypatch.setattr(SyncRing, "completed", lambda ring: [(number, -5) for number, _ in completed(ring)])
+    monkeypatch.setattr(OsDisk, "sync_file", lambda *_: is_synced.set())
+    append(log, value=bytes(20_000))
+    if isinstance(log_dir.flusher, RingFlusher):
+        log_dir.flusher._begin()
+    else:
+        assert began.wait(30)
+    if action == "truncate":
+        log.truncate_to(3)
+    else:
+        with suppress(DiskError):
+            log_dir.journal.empty()
+    paths = [tmp_path / name for name in journal_files(os.listdir(tmp_path))]
+    kept = read_journal({str(path): path.read_bytes() for path in paths})
+    log_dir.flusher.close(), log.unload(), dirs.release_locks()
+    assert [len(one.writes) for one in kept.values()] == [2]
+
+
+def test_nothing_is_acknowledged_once_a_checkpoint_has_taken_the_error_of_a_segment(storage):
+    log = storage.open()
+    write(storage, log, b"one")
+    storage.dirs.run_maintenance(MINUTE_LATER)
+    append(log, value=LARGE)
+    heal = fail_on(storage, "sync", SEGMENT)
+    with pytest.raises(DiskError):  # the worker's thread, whose result has not reached the event loop
+        finish(log.log_dir.journal._syncing([(log.name, [0])]))
+    heal()  # a descriptor that is opened now learns nothing of it
+    storage.flush()
+    assert log.flushed_offset == 1
+
+
+@pytest.mark.parametrize("kind", ["ring", "thread"])
+async def test_a_round_that_a_truncation_has_waited_for_is_reported_later(tmp_path, kind):
+    loop, flushed = asyncio.get_running_loop(), asyncio.Queue()
+    flusher = (ring_or_thread(loop) if kind == "ring" else ThreadFlusher)(
+        "d", loop.call_soon_threadsafe, None
+    )
+    file = OsDisk().open(str(tmp_path / "segment"), create=True)
+    for number in range(3):
+        flusher.sync_then(file, lambda number=number: flushed.put_nowait(number))
+        if isinstance(flusher, RingFlusher):
+            flusher._begin()
+        assert not flusher.has_failed_after({file.path}) and flushed.empty()
+        assert await asyncio.wait_for(flushed.get(), 30) == number
+    flusher.close(), file.close()
+
+
+def test_what_a_replay_restores_of_a_log_that_was_moved_by_hand_never_replaces_it():
+    storage = Storage(paths=("a", "b"), journal_bytes=1 << 20)
+    log = storage.open()
+    write(storage, log, *[b"old"] * 5, LARGE)
+    storage.disk.rename(log.path, "b/t-0")
+    storage.kill()
+    moved = storage.open()
+    assert moved.path == "b/t-0" and values(moved) == [*[b"old"] * 5, LARGE]
+    moved.truncate_fully_to(50)  # now it is the smaller one, as after retention
+    write(storage, moved, b"new")
+    storage.restart()
+    assert values(storage.open()) == [b"new"]
