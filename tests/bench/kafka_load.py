@@ -28,7 +28,7 @@ MEASURED_S = 1.5
 BULK_S = 2.5
 TOOL_HEAP = "512m"
 BULK_PROPERTIES = {"log.segment.delete.delay.ms": "100", "log.initial.task.delay.ms": "0"}
-"""For the nodes, so that they remove the topic of a turn at once."""
+"""The properties with which nodes remove the topic of a turn at once."""
 PROMPT_GROUPS = {"group.initial.rebalance.delay.ms": "0"}
 _PRODUCER = ["acks=all", "linger.ms=10", "batch.size=131072", "buffer.memory=67108864"]
 _OFFSET_COMMIT, _INIT_PRODUCER_ID = 8, 22
@@ -37,7 +37,7 @@ _bulk_rates = {}
 
 @cache
 def kept_topic(stage, partitions):
-    """The same topic in every turn."""
+    """Return a topic that all turns share."""
     return stage.new_topic(partitions)
 
 

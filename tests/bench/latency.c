@@ -4,7 +4,7 @@
  *
  * The schedule does not wait for responses, so a stall counts for every record that it delays. Like Kafka's producer
  * without linger, this one has at most five requests in flight, and batches the records that become due meanwhile.
- * Nobody else writes to the partition, so the offset of a record tells when it was due.
+ * This program is the partition's only producer, so the offset of a record tells when it was due.
  */
 #include "wire.h"
 

@@ -18,7 +18,7 @@ from odradek.client.serializers import converter_of, serialized
 Checked: TypeAlias = tuple[str, int | None, Entry, int]
 """A validated record: its topic, partition, content, and size in bytes."""
 CheckedList: TypeAlias = tuple[str, int | None, EntryList, int]
-"""The same for a list of records."""
+"""A validated list of records: their topic, partition, content, and size in bytes."""
 
 _TIMESTAMP_MAX: Final = (1 << 62) - 1
 """The largest timestamp, chosen so that the delta between any two fits the 64 bits of the batch format."""

@@ -72,7 +72,7 @@ def begin(steps: Steps[None], unpaused: int) -> asyncio.Future[None] | None:
 
 
 async def run_if_long(steps: Steps[T], unpaused: int = 0) -> T:
-    """Like `begin`, for a coroutine that needs the result. Short work then costs no future and no time slice."""
+    """Run steps for a coroutine that needs the result. Short work costs no future and no time slice."""
     try:
         while unpaused >= 0:
             next(steps)

@@ -63,7 +63,7 @@ class Pipeline(NamedTuple):
     durations: Durations
     connection: KafkaConnection
     route: Any
-    """For the request class."""
+    """The node and the session's route, with which a request has the session send its response."""
 
 
 def new_request(pipeline: Pipeline, acks: int, response: bytearray, batch_count: int, now_ns: int) -> Any:

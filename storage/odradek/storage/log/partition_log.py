@@ -446,7 +446,7 @@ class PartitionLog:
         if checked is None:
             checked = validate(batch, config, offset, leader_epoch, now_ms, version)
         elif isinstance(checked, Validated):
-            checked.at(offset, leader_epoch)
+            checked.assign(offset, leader_epoch)
         if isinstance(checked, Rejected):
             return AppendResult(
                 checked.error, record_errors=checked.record_errors, error_message=checked.message

@@ -104,10 +104,9 @@ class Validated:
         """The header in `records`, with the assigned offset and leader epoch."""
         return parse_header(self.records)
 
-    def at(self, base_offset: int, leader_epoch: int) -> Validated:
+    def assign(self, base_offset: int, leader_epoch: int) -> None:
         """Assign offset and leader epoch again, because the log may have changed while the batch was validated."""
         stamp(self.records, 0, base_offset, leader_epoch)
-        return self
 
 
 class ValidatedReplica(NamedTuple):

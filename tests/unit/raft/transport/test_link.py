@@ -359,3 +359,21 @@ async def test_a_request_that_fails_says_whether_it_may_be_done_and_costs_no_con
     with pytest.raises(error, match=words):
         await one.transport.ask(2, b"", 10_000)
     assert one.record.events == ["found 2"]
+
+
+async def test_a_handshake_that_ends_while_the_link_stops_leaves_it_down():
+    owner, using = Owner(), asyncio.Event()
+
+    async def use(connection):
+        using.set()
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        link._begin(connection, RESPONSE)
+
+    async with peer(lambda caller: caller.read()) as port:
+        link = owner.link(port)
+        link._use = use
+        link.start()
+        await using.wait()
+        await link.stop()
+    assert not link.is_up

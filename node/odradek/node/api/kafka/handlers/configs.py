@@ -38,7 +38,7 @@ from odradek.proto.kafka.schema import Message
 
 SHARED_ENTRIES_MAX: Final = 256
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
-"""Like `findings.SETTING`, no setting but a report for `odradek doctor`. It is described only if asked for alone."""
+"""The name by which `odradek doctor` asks why a node runs in pure Python. It is described only if asked for alone."""
 
 Refusal = tuple[ErrorCode, str]
 _ROOT_LOGGER: Final = ConfigEntry(
