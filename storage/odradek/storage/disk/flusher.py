@@ -10,6 +10,8 @@ since its last round, syncs each file once, and reports the durable end offset o
 * A log increments its *generation* number when it is truncated, and ignores reports for older generations.
 * A failed sync is never retried: its round is not reported, `on_failure` is called once, and later submissions are
   dropped.
+* The kernel reports a failed writeback once, and not to a descriptor that is opened later. So a round is reported only
+  when the other syncs of its files have ended (`sync_beside`).
 
 The logs decide when to submit, and the node decides which requests a report completes.
 
@@ -38,7 +40,14 @@ from time import perf_counter_ns
 from typing import Final, Protocol
 
 from odradek.common.durations import SUM, Durations, new_durations
-from odradek.storage.disk.port import Disk, DiskError, MissingFileError, Syncable, error_of_sync
+from odradek.storage.disk.port import (
+    Disk,
+    DiskError,
+    DiskSyncError,
+    MissingFileError,
+    Syncable,
+    error_of_sync,
+)
 from odradek.storage.disk.worker import Post
 
 PARALLEL_FROM: Final = 3
@@ -75,6 +84,7 @@ class Flusher(ABC):
         It submits nothing. A DiskError from it counts as a failed sync.
         """
         self._ended_syncs = 0
+        self._beside: dict[_RunningSync, str] = {}  # with its path
 
     @property
     def progress(self) -> int:
@@ -95,6 +105,23 @@ class Flusher(ABC):
         The kernel reports a failed writeback once. So another sync of these files proves nothing without this answer.
         """
         return self.failed
+
+    def sync_beside(self, target: PathSync) -> None:
+        """Sync a file that a round may sync too, in the calling thread. If that fails, so does the flusher."""
+        running = _RunningSync()
+        self._beside[running] = target.path
+        try:
+            target.sync()
+        except DiskSyncError:
+            self.failed = True
+            raise
+        finally:
+            del self._beside[running]
+            running.end()
+
+    def _syncs_beside(self, ended: SyncRound) -> list[Syncable]:
+        """The running syncs that may have taken an error from this round. Ask before reading `failed`."""
+        return [one for one, path in self._beside.copy().items() if ended.syncs_any((path,))]
 
     @abstractmethod
     def close(self) -> None:
@@ -127,6 +154,19 @@ class _Callback:
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
         self._done()
+
+
+class _RunningSync:
+    """A sync in another thread. To `sync` this is to wait for its end."""
+
+    def __init__(self) -> None:
+        self._ended = threading.Event()
+
+    def end(self) -> None:
+        self._ended.set()
+
+    def sync(self) -> None:
+        self._ended.wait()
 
 
 class PathSync:
@@ -267,12 +307,15 @@ class ThreadFlusher(Flusher):
             self.is_syncing, self._running = True, round_
             try:
                 self._sync(list(round_.targets))
+                if self._beside:
+                    sync_each(self._syncs_beside(round_))
             except Exception as error:
                 self.failed = True
                 self._post(partial(self._on_failure, error_of_sync(self._name, error)))
             else:
                 self._count(round_, perf_counter_ns() - started_ns)
-                self._post(round_.report)
+                if not self.failed:
+                    self._post(round_.report)
             finally:
                 self.is_syncing, self._running = False, None
                 self._in_round.release()

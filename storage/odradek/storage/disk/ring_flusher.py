@@ -16,7 +16,7 @@ import asyncio
 import logging
 import os
 import select
-from collections.abc import Container
+from collections.abc import Collection, Container
 from time import perf_counter_ns
 
 from odradek.storage.disk.flusher import (
@@ -94,6 +94,7 @@ class RingFlusher(Flusher):
             self._thread.close()  # waits for a round that runs in the thread
         if self._running is not None and not self._thread.failed:
             self._left = 0
+            sync_each(self._syncs_beside(self._running))
             self._finish_running()
 
     def _end_next(self) -> None:
@@ -106,7 +107,9 @@ class RingFlusher(Flusher):
         except DiskError as error:
             self._fail(error)
             return
-        last.report()
+        sync_each(self._syncs_beside(last))
+        if not self.failed:
+            last.report()
 
     # -- a round
 
@@ -128,7 +131,7 @@ class RingFlusher(Flusher):
             self._waiting = held
             self._submit_some()
         else:
-            self._begin_in_thread(running)
+            self._begin_in_thread(running.targets)
 
     def _submit_some(self) -> None:
         running, waiting = self._running, self._waiting
@@ -141,7 +144,7 @@ class RingFlusher(Flusher):
                     if self._held:
                         break  # the syncs under way will free their descriptors
                     self._waiting = []
-                    self._begin_in_thread(running)  # a thread can wait for a descriptor
+                    self._begin_in_thread(running.targets)  # a thread can wait for a descriptor
                     return
                 target = waiting.pop()
                 if descriptor >= 0:
@@ -180,6 +183,8 @@ class RingFlusher(Flusher):
     def _go_on(self) -> None:
         if self._waiting and not self.failed:
             self._submit_some()
+        elif self._beside and self._running is not None and (others := self._syncs_beside(self._running)):
+            self._begin_in_thread(others)
         else:
             self._finish_running()
 
@@ -197,16 +202,16 @@ class RingFlusher(Flusher):
                 self._scheduled = True
                 self._loop.call_soon(self._begin)
 
-    def _begin_in_thread(self, running: SyncRound) -> None:
-        self._left = len(running.targets)
-        for number, target in enumerate(running.targets):
+    def _begin_in_thread(self, targets: Collection[Syncable]) -> None:
+        self._left = len(targets)
+        for number, target in enumerate(targets):
             self._thread.submit(self, number + 1, 0, target)
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
         """Called when the fallback thread has synced the first `end_offset` targets of the running round."""
         if self._running is not None and end_offset == self._left:
             self._left = 0
-            self._finish_running()
+            self._go_on()
 
     def _fail(self, error: DiskError) -> None:
         if not self.failed:

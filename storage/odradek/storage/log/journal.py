@@ -210,7 +210,7 @@ class Journal:
             if self.is_failed:
                 return
             try:
-                target.sync()
+                self._flusher.sync_beside(target)
             except DiskSyncError:
                 # At once, because a stop drops the job's result, and a second sync would succeed.
                 self.is_failed = True
@@ -291,7 +291,7 @@ class Journal:
     def _sync_files(self) -> MaintenanceSteps:
         def syncing(paths: list[str]) -> Steps[None]:
             for path in paths:
-                PathSync(self._disk, path).sync()
+                self._flusher.sync_beside(PathSync(self._disk, path))
                 yield
             self._directory.sync()
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from odradek.storage.disk.failed_sync import clear_failed_sync
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.disk.port import DiskFullError, replace_file
+from odradek.storage.disk.port import DiskFullError, DiskSyncError, replace_file
 from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN
 from odradek.storage.log.log_dir import SYNCED, LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
@@ -45,8 +45,10 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
                 full = full or error
     finally:
         log_dir.flusher.close()
-    if log_dir.error is not None or log_dir.flusher.failed:
+    if log_dir.error is not None:
         return
+    if log_dir.flusher.failed:  # perhaps in the worker, which reports nothing now
+        raise DiskSyncError(log_dir.path, "a sync has failed")
     if is_together:
         log_dir.disk.sync_volume(log_dir.path)
     log_dir.journal.empty()

@@ -4,7 +4,7 @@ import asyncio
 import os
 import threading
 import time
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from random import Random
 
 import pytest
@@ -14,6 +14,7 @@ from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append,
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_records
+from odradek.storage.disk.failed_sync import has_failed_sync
 from odradek.storage.disk.flusher import ThreadFlusher
 from odradek.storage.disk.io_uring import SyncRing
 from odradek.storage.disk.os_disk import OsDisk, OsFile
@@ -357,6 +358,7 @@ def test_a_failed_checkpoint_counts_although_a_stop_drops_the_job(storage):
     storage.work(1)
     heal()  # the kernel reports a failed writeback once
     storage.restart()
+    assert has_failed_sync(storage.disk, "data")
     storage.crash()
     assert values(storage.open()) == [b"one", b"two"]
 
@@ -506,3 +508,66 @@ def test_what_a_replay_restores_of_a_log_that_was_moved_by_hand_never_replaces_i
     write(storage, moved, b"new")
     storage.restart()
     assert values(storage.open()) == [b"new"]
+
+
+@asynccontextmanager
+async def on_a_real_disk(path, kind):
+    """Yields a log with two records in the journal, and the queue of its flush reports."""
+    loop, flushed = asyncio.get_running_loop(), asyncio.Queue()
+    flusher = ring_or_thread(loop) if kind == "ring" else ThreadFlusher
+    dirs = LogDirs(OsDisk(), [str(path)], loop.call_soon_threadsafe, flusher=flusher)
+    dirs.start(NOW_MS)
+    dirs.enable_journals(Random(0).randbytes)
+    log = dirs.open("t", 0, bytes(16), LogConfig())
+    log.flush_listener = flushed.put_nowait
+    for value in (bytes(20_000), b"one", b"two"):
+        append(log, value=value)
+        await asyncio.wait_for(flushed.get(), 30)
+    try:
+        yield log, flushed
+    finally:
+        log.log_dir.worker.close(), log.log_dir.flusher.close(), log.unload(), dirs.release_locks()
+
+
+@pytest.mark.parametrize("kind", ["ring", "thread"])
+@pytest.mark.parametrize("file", ["segment", "journal"])
+@pytest.mark.parametrize("fails", [True, False])
+async def test_a_round_waits_for_the_worker_that_may_have_taken_the_error_of_its_file(
+    tmp_path, monkeypatch, kind, file, fails
+):
+    began, may_end, ended = threading.Event(), threading.Event(), asyncio.Queue()
+
+    def end_late(disk, path):
+        """The kernel has told this sync the result, and tells no descriptor that is opened from now on."""
+        began.set(), may_end.wait(30)
+        if fails:
+            raise DiskSyncError(path, "I/O error")
+
+    async with on_a_real_disk(tmp_path, kind) as (log, flushed):
+        log_dir, steps = log.log_dir, log.log_dir.journal.release([log.name])
+        job = next(steps).job
+        if file == "journal":
+            finish(job)
+            job = next(steps).job
+        monkeypatch.setattr(OsDisk, "sync_file", end_late)
+        log_dir.worker.run(job, ended.put_nowait)
+        assert began.wait(30)
+        append(log, value=bytes(20_000) if file == "segment" else b"three")
+        await asyncio.sleep(0.2)
+        early_offset = log.flushed_offset
+        may_end.set()
+        await asyncio.wait_for(ended.get(), 30)
+        await (asyncio.sleep(0.1) if fails else asyncio.wait_for(flushed.get(), 30))
+        assert (early_offset, log.flushed_offset) == (3, 3 if fails else 4)
+
+
+@pytest.mark.parametrize("kind", ["ring", "thread"])
+async def test_a_checkpoint_does_not_delay_what_the_journal_makes_durable(tmp_path, monkeypatch, kind):
+    began, may_end = threading.Event(), threading.Event()
+    async with on_a_real_disk(tmp_path, kind) as (log, flushed):
+        monkeypatch.setattr(OsDisk, "sync_file", lambda *_: (began.set(), may_end.wait(30)))
+        log.log_dir.worker.run(next(log.log_dir.journal.release([log.name])).job, lambda error: None)
+        assert began.wait(30)
+        append(log, value=b"three")
+        await asyncio.wait_for(flushed.get(), 10)
+        may_end.set()
