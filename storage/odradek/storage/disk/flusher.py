@@ -100,10 +100,11 @@ class Flusher(ABC):
         self.submit(_Callback(done), 0, 0, target)
 
     def has_failed_after(self, paths: Container[str]) -> bool:
-        """Whether a sync has failed. Blocks until a round that syncs one of `paths` has ended. From the loop thread.
+        """Whether a sync has failed. Blocks until the running syncs of `paths` have ended. From the loop thread.
 
         The kernel reports a failed writeback once. So another sync of these files proves nothing without this answer.
         """
+        sync_each([one for one, path in self._beside.copy().items() if path in paths])
         return self.failed
 
     def sync_beside(self, target: PathSync) -> None:
@@ -269,7 +270,7 @@ class ThreadFlusher(Flusher):
         if (running := self._running) is not None and running.syncs_any(paths):
             with self._in_round:
                 pass
-        return self.failed
+        return super().has_failed_after(paths)
 
     def _start(self) -> None:
         assert not self._closed, f"flusher of {self._name} is used after close"

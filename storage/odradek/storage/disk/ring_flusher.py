@@ -72,7 +72,7 @@ class RingFlusher(Flusher):
                 select.select([self._ring.event], [], [])
                 self._take_completions()
             os.eventfd_write(self._ring.event, 1)  # the loop ends the round, as the caller expects no reports
-        return self.failed or self._thread.has_failed_after(paths)
+        return self.failed or self._thread.has_failed_after(paths) or super().has_failed_after(paths)
 
     def close(self) -> None:
         """Sync and report what was submitted, blocking until that is done, and close the ring."""

@@ -237,7 +237,7 @@ class Journal:
         try:
             if len(logs) <= MANY_SYNCS or not self._disk.sync_volume(self._path):
                 finish(self._syncing(logs))
-            self._check_online(logs)
+            self._check_online(files_of(self._disk, self._path, logs))
             self._close_file()
             for path in self._paths:
                 finish(self._removing(path))
@@ -246,12 +246,9 @@ class Journal:
         self._paths, self._covered, self._checkpointed, self._entries = [], {}, None, bytearray()
         self._frame += 1  # the flusher may still report the frame that was not written
 
-    def _check_online(self, synced: Iterable[tuple[str, Iterable[int]]] = ()) -> None:
-        """Raise if a sync has failed, also one by the flusher that took the error of a segment just `synced`."""
-        segments = {
-            f"{self._path}/{name}/{segment_name(base)}.log" for name, bases in synced for base in bases
-        }
-        if self._flusher.has_failed_after(segments) or self.is_failed:
+    def _check_online(self, synced: Iterable[PathSync]) -> None:
+        """Raise if a sync has failed, also one in another thread that took the error of a file just `synced`."""
+        if self._flusher.has_failed_after({target.path for target in synced}) or self.is_failed:
             raise DiskSyncError(self._path, "the journal is kept, because the directory has failed")
 
     # revoking
@@ -270,7 +267,7 @@ class Journal:
         self._write()
         last_frame = self._frame - 1
         yield from in_worker(self._path, self._syncing(logs.items()))
-        self._check_online(logs.items())
+        self._check_online(files_of(self._disk, self._path, logs.items()))
         self._revoke(logs, last_frame)
         yield from self._sync_files()
         for covered in self._covered, self._checkpointed or {}:
@@ -289,15 +286,15 @@ class Journal:
             self._write_and_submit()
 
     def _sync_files(self) -> MaintenanceSteps:
-        def syncing(paths: list[str]) -> Steps[None]:
-            for path in paths:
-                self._flusher.sync_beside(PathSync(self._disk, path))
+        def syncing() -> Steps[None]:
+            for file in files:
+                self._flusher.sync_beside(file)
                 yield
             self._directory.sync()
 
-        frame = self._frame - 1
-        yield from in_worker(self._path, syncing(self._paths.copy()))
-        self._check_online()
+        frame, files = self._frame - 1, [PathSync(self._disk, path) for path in self._paths]
+        yield from in_worker(self._path, syncing())
+        self._check_online(files)
         self.on_flushed(frame, 0)
         self._write_and_submit()  # so that a corrupt revocation is not taken for a torn one
 

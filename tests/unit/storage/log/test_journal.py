@@ -571,3 +571,38 @@ async def test_a_checkpoint_does_not_delay_what_the_journal_makes_durable(tmp_pa
         append(log, value=b"three")
         await asyncio.wait_for(flushed.get(), 10)
         may_end.set()
+
+
+@pytest.mark.parametrize("action", ["truncate", "empty"])
+async def test_entries_stay_if_a_running_checkpoint_has_taken_the_error_of_their_segment(
+    tmp_path, monkeypatch, action
+):
+    began, is_synced = threading.Event(), threading.Event()
+
+    def fail_late_in_the_worker(disk, path):
+        if threading.current_thread() is threading.main_thread():
+            return is_synced.set()
+        began.set(), is_synced.wait(30), time.sleep(0.2)
+        raise DiskSyncError(path, "I/O error")
+
+    async with on_a_real_disk(tmp_path, "ring") as (log, _):
+        monkeypatch.setattr(OsDisk, "sync_file", fail_late_in_the_worker)
+        log.log_dir.journal.checkpoint()
+        assert began.wait(30)
+        if action == "truncate":
+            log.truncate_to(2)
+        else:
+            with suppress(DiskError):
+                log.log_dir.journal.empty()
+    paths = [tmp_path / name for name in journal_files(os.listdir(tmp_path))]
+    kept = read_journal({str(path): path.read_bytes() for path in paths})
+    assert [len(one.writes) for one in kept.values()] == [2]
+
+
+@pytest.mark.parametrize("part", ["partition.metadata", "journal"])
+def test_no_truncation_if_the_flusher_has_taken_the_error_of_another_file_that_it_needs(storage, part):
+    log = storage.open()
+    write(storage, log, b"one", b"two")
+    failing = {*journals(storage)} if part == "journal" else {f"{log.path}/{part}"}
+    log.log_dir.flusher.has_failed_after = lambda paths: any(path in paths for path in failing)
+    assert log.truncate_to(1) is ErrorCode.KAFKA_STORAGE_ERROR
