@@ -1,8 +1,10 @@
 """Connections whose small Produce requests take the shortcut, and what ends that."""
 
+import weakref
 from random import Random
 
 import pytest
+from tests.support.garbage import left_in_cycles
 from tests.support.in_process.data_path import at, batch, fetch_request, produce_request
 from tests.support.in_process.metered import Node, row
 
@@ -79,6 +81,17 @@ async def test_the_records_of_a_client_that_has_left_are_appended(node, client):
     client.connection.connection_lost(None)
     await node.pass_time()
     assert node.world.partition().log.log_end_offset == 3 and len(client.responses) == 2
+
+
+@pytest.mark.parametrize("version", [12, 9])
+async def test_a_session_needs_no_garbage_collector_whatever_versions_it_has_served(node, client, version):
+    session = weakref.ref(client.connection._handler)
+    with left_in_cycles():
+        client.send(produce(), version=version)
+        await node.pass_time()
+        client.close()
+        await node.pass_time()
+        assert session() is None
 
 
 async def test_an_error_without_acks_closes_the_connection(node, client):

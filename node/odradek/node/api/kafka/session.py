@@ -226,6 +226,8 @@ class KafkaSession:
             header.client_id == CLIENT_ID and self._may_be_node(),
         )
         if api.fast_path is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
+            if (old := self._routes.get(key)) is not None:
+                old.fast_path = old.shortcut = None  # breaks its reference cycles
             self._routes[key] = route
             if new_fast_path is not None:
                 route.fast_path = new_fast_path(route)
