@@ -10,6 +10,7 @@ calls `append_all` before it appends anything.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable
@@ -154,6 +155,15 @@ class ProduceRuns:
                 log.exception("bug: an append to %s failed", run.partition)
                 run.result = AppendResult(ErrorCode.UNKNOWN_SERVER_ERROR)
                 self._call_soon(run.answer)
+
+    async def drain(self) -> None:
+        """Wait until all Produce requests that were taken are answered. An answer may release a held request."""
+        while True:
+            self.append_all()
+            await asyncio.sleep(0)  # for the runs that need no sync
+            await self._produce.drain()
+            if not self.open:
+                return
 
     def _new_run(self, key: PartitionKey, terms: Terms, version: int) -> Run | None:
         topic, index = key

@@ -294,10 +294,9 @@ class Server:
         await self._close_grpc_listener()
         self._maintenance.stop()
         self._cleaner.stop()
-        self._node.produce_runs.append_all()
         try:
             async with asyncio.timeout(DRAIN_TIMEOUT_S):
-                await self._node.produce.drain()
+                await self._node.produce_runs.drain()
         except TimeoutError:
             log.warning(
                 "shutting down, although the disk did not complete all writes within %d s", DRAIN_TIMEOUT_S

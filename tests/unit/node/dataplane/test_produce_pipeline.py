@@ -1,5 +1,6 @@
 """Connections whose small Produce requests take the shortcut, and what ends that."""
 
+import asyncio
 import weakref
 from random import Random
 
@@ -12,6 +13,7 @@ from odradek.common.durations import SUM
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.net.listener import KafkaConnection
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.log_config import LogConfig
 
 
 def produce(records=None, index=0, **fields):
@@ -92,6 +94,29 @@ async def test_a_session_needs_no_garbage_collector_whatever_versions_it_has_ser
         client.close()
         await node.pass_time()
         assert session() is None
+
+
+@pytest.mark.parametrize(("flush_messages", "count"), [(1000, 1), (1, 129)])
+async def test_a_stop_waits_for_the_responses_of_all_requests_that_were_taken(
+    node, client, flush_messages, count
+):
+    """A run that needs no sync is answered in a later turn. The 129th request is held until others are answered."""
+    world, loop = node.world, asyncio.get_running_loop()
+    world.partition().log.update_config(LogConfig(flush_messages=flush_messages))
+    for _ in range(count):
+        client.send(produce())
+    node.listener.stop_reading()
+    world.node.produce_runs._call_soon = loop.call_soon
+
+    async def stop_and_close():
+        await world.node.produce_runs.drain()
+        node.listener.close_connections()
+
+    stop = loop.create_task(stop_and_close())
+    while not stop.done():
+        await asyncio.sleep(0)
+        world.flusher.step()
+    assert results(client) == list(range(2 + count))
 
 
 async def test_an_error_without_acks_closes_the_connection(node, client):
