@@ -16,7 +16,8 @@ Invariants:
 4. An entry never lies over old bytes that a power cut could bring back. After a truncation a log bypasses the journal
    until it has been synced (`LocalLog`). A deleted log's name is used again only when the revocation and the renaming
    of its folder are durable.
-5. After a failed write or sync in the directory, no journal file is removed until the next start has replayed it.
+5. After a failed write or sync in the directory, no journal file is removed until the next start has replayed it. The
+   kernel reports such a failure once, so a sync counts only when the other running syncs of its file have ended.
 6. The journal needs no free space. On a full disk it syncs all that it covers, removes its files, and stays unused
    until the next checkpoint. A clean stop removes them in the same way, so the logs are then complete without it.
 """
