@@ -139,11 +139,11 @@ class _Load:
             sent = 0
             while self.error is None and (self._count is None or sent < self._count):
                 now = clock()
-                if self._duration_s is not None and now - begun >= self._duration_s:
-                    break
                 if self._rate is not None and (ahead_s := sent / self._rate - (now - begun)) > 0:
                     await asyncio.sleep(ahead_s)
                     now = clock()
+                if self._duration_s is not None and now - begun >= self._duration_s:
+                    break
                 # With --rate, latency counts from the time when the record was due, not when it was sent.
                 due = now if self._rate is None else begun + sent / self._rate
                 future: asyncio.Future[Any]

@@ -18,6 +18,11 @@ def test_lists_end_at_the_given_number(odradek):
     assert json.loads(odradek("bench", "consume", "b-lists", "-o", "json").out)["records"] == 251
 
 
+def test_no_list_is_sent_after_the_duration(odradek):
+    arguments = "b-late", "--list", "100", "--rate", "200", "--duration", "300ms", "-o", "json"
+    assert json.loads(odradek("bench", "produce", *arguments).out)["records"] == 100
+
+
 def test_a_given_rate_for_a_given_time(odradek):
     arguments = (
         "b-rate",
