@@ -135,7 +135,9 @@ class Node:
             self._peers,
         )
         self._make_data_path(config, log_dirs, ports, new_timer)
-        self.cluster = BrokerAddresses(config.node_id, config.advertised_listeners, lambda: self.image)
+        self.cluster = BrokerAddresses(
+            config.node_id, config.listeners, config.advertised_listeners, lambda: self.image
+        )
         self.publish = PublishService(
             self.router, self.access, self.controller, self.auto_topics, self.log_config, ports.random
         )

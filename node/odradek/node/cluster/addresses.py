@@ -1,17 +1,19 @@
 """Chooses the address of each broker that a client is given, for example in Metadata responses.
 
 Another broker has the address that it registered for the client's listener. This node has that of its
-`advertised.listeners`, or else the one that the client dialled, which works with port forwards and wildcard listeners.
+`advertised.listeners`, or else that of `listeners`. For a wildcard listener, it has the one that the client dialled
+while it is the only host, and otherwise the registered one: librdkafka reconnects whenever a broker's address changes.
 The other processes of this node's host get the same host name, each with its own port.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from odradek.node.config import ListenerConfig, listeners
+from odradek.node.config.bootstrap import EVERYWHERE
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
 
@@ -36,10 +38,17 @@ class BrokerAddresses:
     """Lists the brokers with their addresses for the listener on which a client is connected."""
 
     def __init__(
-        self, node_id: int, advertised: Mapping[str, ListenerConfig], image: Callable[[], MetadataImage]
+        self,
+        node_id: int,
+        bound: Iterable[ListenerConfig],
+        advertised: Mapping[str, ListenerConfig],
+        image: Callable[[], MetadataImage],
     ) -> None:
         self._node_id = node_id
         self._advertised = advertised
+        self._hosts = {
+            one.name: one.host for one in (*bound, *advertised.values()) if one.host not in EVERYWHERE
+        }
         self._image = image
 
     @property
@@ -66,12 +75,19 @@ class BrokerAddresses:
         return BrokerAddress(broker_id, address[0], address[1], broker.rack, broker.fenced)
 
     def _address(self, context: RequestContext, broker: BrokerImage) -> tuple[str, int] | None:
-        advertised = self._advertised.get(context.listener)
-        host = (advertised and advertised.host) or context.local_host
         if broker.broker_id == self._node_id:
-            return host, (advertised and advertised.port) or context.local_port
+            advertised = self._advertised.get(context.listener)
+            return self._own_host(context, broker), (advertised and advertised.port) or context.local_port
         if (endpoint := broker.endpoints.get(context.listener)) is None:
             return None
-        return host if broker.host_id == self._image().host_of(
-            self._node_id
-        ) else endpoint.host, endpoint.port
+        is_here = broker.host_id == self._image().host_of(self._node_id)
+        return self._own_host(context, broker) if is_here else endpoint.host, endpoint.port
+
+    def _own_host(self, context: RequestContext, broker: BrokerImage) -> str:
+        """The host name of `broker`, which is this node or another process of its host."""
+        if context.listener in self._hosts:
+            return self._hosts[context.listener]
+        endpoint = broker.endpoints.get(context.listener)
+        if endpoint and any(other.host_id != broker.host_id for other in self._image().brokers.values()):
+            return endpoint.host
+        return context.local_host

@@ -26,7 +26,7 @@ class RequestContext:
     """The client of a request: its principal, client id, listener and addresses.
 
     `local_host` and `local_port` are the address that the client connected to; Metadata and FindCoordinator return it
-    if `advertised.listeners` is unset. `connected_ms` is the event loop's time when a Kafka connection was accepted.
+    for the only host's wildcard listener. `connected_ms` is the event loop's time when a Kafka connection was accepted.
     `is_token_login` means a login with a delegation token. `is_node` skips authorization, because a node made the
     request or has already authorized it. `liveness` tells whether a client of this node is still connected. Only a
     forwarded request has `received_by`, the node that the client is connected to, and `stamp`, a time at which the

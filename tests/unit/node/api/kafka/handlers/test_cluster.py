@@ -44,7 +44,7 @@ async def test_brokers_are_described_as_the_client_can_reach_them(kafka):
     full = await kafka.ask(
         "DESCRIBE_CLUSTER", include_fenced_brokers=True, include_cluster_authorized_operations=True
     )
-    assert pick(plain.brokers, "broker_id host port") == [(1, "dialled", 19092)]
+    assert pick(plain.brokers, "broker_id host port") == [(1, "127.0.0.1", 19092)]
     assert pick(full.brokers[1:], "broker_id port rack is_fenced") == [(2, kafka.closed_port, "r", True)]
     assert pick([plain, full], "cluster_authorized_operations") == [NOT_ASKED, 8096]
     assert pick(plain, "cluster_id controller_id") == (kafka.node.image.cluster_id, 1)
@@ -60,8 +60,10 @@ async def test_this_node_is_where_the_listener_of_the_client_is_advertised(kafka
         "A": ListenerConfig("A", "outside", 0, "PLAINTEXT"),
         "B": ListenerConfig("B", "", 9093, "PLAINTEXT"),
     }
-    kafka.node.cluster = BrokerAddresses(1, advertised, lambda: kafka.node.image)
-    for listener, address in (("A", ("outside", 19092)), ("B", ("dialled", 9093))):
+    hosts = {"A": "inside", "B": "0.0.0.0", "C": "named"}
+    bound = [ListenerConfig(name, host, 0, "PLAINTEXT") for name, host in hosts.items()]
+    kafka.node.cluster = BrokerAddresses(1, bound, advertised, lambda: kafka.node.image)
+    for listener, address in (("A", ("outside", 19092)), ("B", ("dialled", 9093)), ("C", ("named", 19092))):
         response = await kafka.ask("DESCRIBE_CLUSTER", context={"listener": listener})
         assert pick(response.brokers, "host port") == [address]
 
@@ -100,11 +102,11 @@ async def test_an_upgrade_needs_every_node_even_one_that_is_down(kafka):
         assert reason in (response.error_message or "") and (ELR in kafka.node.image.features) == (not reason)
 
 
-async def test_the_other_processes_of_this_host_are_at_the_host_that_the_client_dialled(kafka):
-    await kafka.register(2)
+async def test_a_wildcard_listener_is_where_the_client_dialled_until_another_host_joins(kafka):
+    kafka.node.cluster = BrokerAddresses(1, (), {}, lambda: kafka.node.image)
+    await kafka.register(1)
     await kafka.register(1001, first_process_id=1)
     brokers = (await kafka.ask("DESCRIBE_CLUSTER")).brokers
-    assert pick(brokers[1:], "host port") == [
-        ("127.0.0.1", kafka.closed_port),
-        ("dialled", kafka.closed_port),
-    ]
+    assert pick(brokers, "host port") == [("dialled", 19092), ("dialled", kafka.closed_port)]
+    await kafka.register(2)
+    assert pick((await kafka.ask("DESCRIBE_CLUSTER")).brokers, "host") == ["127.0.0.1"] * 3

@@ -32,7 +32,7 @@ async def stable(kafka, version=3, **fields):
 async def test_the_coordinator_is_found_for_one_key_or_several(kafka, monkeypatch):
     one = await kafka.ask("FIND_COORDINATOR", 3, key="g")
     several = (await kafka.ask("FIND_COORDINATOR", 4, coordinator_keys=["g", ""])).coordinators
-    assert pick([one, *several], "error_code node_id host port") == [(0, 1, "dialled", 19092)] * 3
+    assert pick([one, *several], "error_code node_id host port") == [(0, 1, "127.0.0.1", 19092)] * 3
     assert pick(several, "key") == ["g", ""]
     monkeypatch.setattr(kafka.node.coordinators, "leader_of", Mock(return_value=None))
     assert error(await kafka.ask("FIND_COORDINATOR", 0, key="g")) == "COORDINATOR_NOT_AVAILABLE"

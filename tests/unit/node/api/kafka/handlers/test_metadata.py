@@ -27,7 +27,7 @@ async def test_brokers_topics_and_operations(kafka):
         response = await kafka.ask("METADATA", 10, topics=None, **flags)
         operations = response.topics[2].topic_authorized_operations, response.cluster_authorized_operations
         assert operations == ((3576, 8096) if is_asked else (NOT_ASKED, NOT_ASKED))
-    assert pick(response.brokers, "node_id host port rack") == [(1, "dialled", 19092, None)]
+    assert pick(response.brokers, "node_id host port rack") == [(1, "127.0.0.1", 19092, None)]
     assert pick(response, "controller_id cluster_id") == (1, kafka.node.image.cluster_id)
     listed = [("__consumer_offsets", True), ("__transaction_state", True), ("t", False)]
     assert pick(response.topics, "name is_internal") == listed
