@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from odradek.client.cli.main import CommandParser, mount
+from odradek.common.version import VERSION
 
 if TYPE_CHECKING:
     from odradek.node.config import LoadedConfig, NodeConfig
@@ -131,19 +132,8 @@ class _ShowVersion(argparse.Action):
         super().__init__(option_strings, dest, nargs=0, help="show the version and exit")
 
     def __call__(self, parser: argparse.ArgumentParser, *_: Any) -> None:
-        sys.stdout.write(f"odradek {version()}\n")
+        sys.stdout.write(f"odradek {VERSION}\n")
         parser.exit(EXIT_CLEAN)
-
-
-def version() -> str:
-    """The version of the installed distribution."""
-    from importlib.metadata import PackageNotFoundError
-    from importlib.metadata import version as installed_version
-
-    try:
-        return installed_version("odradek")
-    except PackageNotFoundError:
-        return "0 (not installed)"
 
 
 def _start(options: argparse.Namespace) -> int:
@@ -360,7 +350,7 @@ def announcement(
     server = f"localhost:{port}" if host in _EVERYWHERE else where
     listed = ", ".join(ports if len(ports) < 5 else [*ports[:2], "...", ports[-1]])
     first = (
-        f"odradek {version()} ({core}): node {config.node_id} is listening on {', '.join(addresses)}"
+        f"odradek {VERSION} ({core}): node {config.node_id} is listening on {', '.join(addresses)}"
         f"{f', for gRPC on {grpc}' if grpc else ''},"
         f" data in {', '.join(os.path.abspath(directory) for directory in config.log_dirs)}"
         f"{f', with {len(ports)} processes on the ports {listed}' if ports else ''}\n"

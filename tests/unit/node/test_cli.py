@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager
+from importlib.metadata import version
 
 import pytest
 
@@ -146,11 +147,11 @@ def test_unknown_arguments_are_usage():
     assert without_command.value.code == EXIT_USAGE
 
 
-def test_version(capsys):
+def test_the_version_is_that_of_the_distribution(capsys):
     with pytest.raises(SystemExit) as stopped:
         main(["--version"])
     assert stopped.value.code == EXIT_CLEAN
-    assert capsys.readouterr().out.startswith("odradek ")
+    assert capsys.readouterr().out == f"odradek {version('odradek')}\n"
 
 
 def test_python_without_assertions_is_refused():

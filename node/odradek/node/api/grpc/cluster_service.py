@@ -5,11 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Iterable
-from functools import cache
-from importlib import metadata
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, in_order, release, run
+from odradek.common.version import VERSION
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
@@ -71,7 +70,7 @@ def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
         under_replicated_partition_count=under_replicated,
         under_min_in_sync_partition_count=under_min_in_sync,
         answered_by=node.node_id,
-        version=_version(),
+        version=VERSION,
         time_ms=node.wall_ms(),
     )
     hosts: dict[int, list[int]] = {}
@@ -277,11 +276,3 @@ def _add_outcomes(
         result = by_partition.pop((topic, index))
         outcomes.add(topic=topic, partition=index, error=error_of(result.error_code, result.error_message))
         yield
-
-
-@cache
-def _version() -> str:
-    try:
-        return metadata.version("odradek")
-    except metadata.PackageNotFoundError:
-        return "unknown"

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from importlib import metadata
 from typing import Final
 
 from prometheus_client import PLATFORM_COLLECTOR, PROCESS_COLLECTOR, Metric
 
 from odradek.common.durations import SUM
 from odradek.common.native import COMPILED
+from odradek.common.version import VERSION
 from odradek.node.api.http.groups import write_groups
 from odradek.node.api.http.partitions import PartitionFamilies
 from odradek.node.api.http.sources import Sources
@@ -25,11 +25,6 @@ from odradek.node.runtime import long_turns
 from odradek.proto.kafka.api import ApiKey
 
 _TOPICS: Final = "kafka_server_brokertopicmetrics_"
-
-try:
-    _VERSION = metadata.version("odradek")
-except metadata.PackageNotFoundError:
-    _VERSION = "unknown"
 
 
 def write_all(page: Page, sources: Sources) -> Iterator[None]:
@@ -58,7 +53,7 @@ def _process(page: Page, sources: Sources) -> None:
     info = page.family(
         Metric("odradek_node", "This node, its release, and whether its core is compiled", "info")
     )
-    info.add(1, labels(node_id=sources.node.node_id, version=_VERSION, core="c" if COMPILED else "python"))
+    info.add(1, labels(node_id=sources.node.node_id, version=VERSION, core="c" if COMPILED else "python"))
     page.gauge("odradek_node_ready", "1 if the node serves clients").add(int(not sources.why_not_ready()))
     lag = page.histogram("odradek_event_loop_lag_seconds", "Delay of timers on the event loop")
     lag.add_durations(sources.loop_lag.durations)
