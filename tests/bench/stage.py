@@ -63,7 +63,8 @@ class Stage:
 
         def look():
             led, found = {}, []
-            for part in self.cluster.view([topic]).topics[topic]:
+            view = self.cluster.maybe_view([topic], self.cluster.running[0])
+            for part in view.topics[topic] if view else ():
                 led.setdefault(part.leader, []).append(part.partition)
             if not led or not led.keys() <= set(self.cluster.running):
                 return None
