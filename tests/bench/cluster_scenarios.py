@@ -97,7 +97,7 @@ def _kill_all(stage):
 
 def _many_partitions(stage):
     """Seconds until a new topic is in sync, and from the kill of a node until all partitions answer again."""
-    cluster, count, began = stage.cluster, stage.scaled(9000), time.monotonic()
+    cluster, count, began = stage.cluster, stage.scaled(3000), time.monotonic()
     cluster.create_topic("many", count)
     cluster.await_in_sync({"many": count}, 3, PATIENCE_S)
     stage.records_in("many")
@@ -159,8 +159,8 @@ FAULTS = [
 MANY_PARTITIONS = _once(
     "partitions",
     _many_partitions,
-    Line("Create 9,000 partitions, until each is in sync and answers", "s", 1),
-    Line("A node that leads 3,000 is killed: until all answer again", "s", bound=2),
+    Line("Create 3,000 partitions, until each is in sync and answers", "s", 1),
+    Line("A node that leads 1,000 is killed: until all answer again", "s", bound=1),
 )
 BULK = [_bulk("100", "100 B", 100), _bulk("1k", "1 KiB", 1024)]
 SCENARIOS = [
