@@ -24,6 +24,7 @@ from odradek.storage.log.checkpoints import (
     decode_partition_metadata,
     encode_partition_metadata,
 )
+from odradek.storage.log.folder_names import STRAY_SUFFIX, name_aside
 from odradek.storage.log.journal import FOLDER, MANY_SYNCS, files_of
 from odradek.storage.log.journal_format import JournaledLog, Write, read_journal
 from odradek.storage.segment.segment import segment_name
@@ -35,7 +36,7 @@ def replay(disk: Disk, path: str, files: Sequence[str]) -> None:
     """Apply and remove the journal `files`, oldest first, of the log directory `path`. Raises DiskError."""
     logs = read_journal({f"{path}/{name}": disk.read(f"{path}/{name}") for name in files})
     disk.remove(f"{path}/{CLEAN_SHUTDOWN}")  # only a release that does not know the journal leaves both
-    restored = sum(_restore_log(disk, f"{path}/{name}", log) for name, log in logs.items())
+    restored = sum(_restore_log(disk, path, name, log) for name, log in logs.items())
     if restored:
         logger.info("%s: %d bytes of records were restored from the journal", path, restored)
     if len(logs) <= MANY_SYNCS or has_failed_sync(disk, path) or not disk.sync_volume(path):
@@ -46,19 +47,25 @@ def replay(disk: Disk, path: str, files: Sequence[str]) -> None:
 
 
 def _segments(writes: list[Write]) -> list[int]:
-    bases = sorted({write.base_offset for write in writes})
-    return bases if writes and all(write.position for write in writes) else [FOLDER, *bases]
+    return [FOLDER, *sorted({write.base_offset for write in writes})]
 
 
-def _restore_log(disk: Disk, folder: str, log: JournaledLog) -> int:
+def _restore_log(disk: Disk, path: str, name: str, log: JournaledLog) -> int:
     """Write a log's entries to its segments, and return how many bytes these lacked."""
+    folder = f"{path}/{name}"
     (topic_id, writes), metadata, found = log, f"{folder}/{PARTITION_METADATA}", None
     with suppress(MissingFileError):
         found = decode_partition_metadata(disk.read(metadata))
-    if found not in (None, topic_id):
-        return 0
     # Only a log's first append can precede the sync of its folder. An older folder was taken away by an operator.
     is_new = any(write.base_offset == write.position == 0 for write in writes)
+    if found is not None and found != topic_id:
+        if not is_new:
+            return 0
+        # A power cut can leave any bytes in a file that was not synced. The journal then has all acknowledged records.
+        stray, found = f"{path}/{name_aside(name, found.hex(), STRAY_SUFFIX)}", None
+        disk.remove_tree(stray)
+        disk.rename(folder, stray)
+        logger.warning("%s names another topic than the journal, and is kept as %s", folder, stray)
     if found is None and is_new:
         disk.makedirs(folder)
     # Also without writes: if a power cut has undone a deletion, the topic id tells whose records these are.
@@ -70,8 +77,7 @@ def _restore_log(disk: Disk, folder: str, log: JournaledLog) -> int:
     restored = 0
     for base_offset, group in groupby(writes, attrgetter("base_offset")):
         with suppress(MissingFileError):  # see `_restore_segment`
-            path = f"{folder}/{segment_name(base_offset)}.log"
-            restored += _restore_segment(disk, path, list(group))
+            restored += _restore_segment(disk, f"{folder}/{segment_name(base_offset)}.log", list(group))
     return restored
 
 

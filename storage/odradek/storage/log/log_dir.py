@@ -47,6 +47,7 @@ from odradek.storage.log.checkpoints import (
     RECOVERY_POINTS,
     OffsetFile,
 )
+from odradek.storage.log.folder_names import DELETE_SUFFIX, FUTURE_SUFFIX, log_name_of_future, name_aside
 from odradek.storage.log.journal import Journal
 from odradek.storage.log.journal_format import journal_files
 from odradek.storage.segment.segment import CorruptSegmentError
@@ -55,9 +56,6 @@ logger = logging.getLogger(__name__)
 
 LOCK_FILE: Final = ".lock"
 CHECKED_BYTES: Final = 64 << 20  # checked for bit rot after a crash: half a second if batches are small
-DELETE_SUFFIX: Final = "-delete"
-STRAY_SUFFIX: Final = "-stray"
-FUTURE_SUFFIX: Final = "-future"
 MOVED: Final = ".odradek-moved"
 """The file that marks a future log (KIP-113) as fully copied, so that it may replace the log once that is gone."""
 SYNCED: Final = " synced"
@@ -65,7 +63,6 @@ SYNCED: Final = " synced"
 RETRY_MS: Final = 1000
 """The delay before a checkpoint that found the disk full is tried again."""
 _FILES_PER_JOB: Final = 256
-_MAX_NAME: Final = 255
 
 
 class LogDirectory:
@@ -348,10 +345,7 @@ class LogDirectory:
 
     def move_away(self, name: str, unique: str, suffix: str) -> str:
         """Rename a log's directory with `suffix`, which frees its name, and return the new path. Raises DiskError."""
-        ending = f".{unique}{suffix}"
-        topic, _, partition = name.rpartition("-")
-        keep = _MAX_NAME - len(ending) - len(partition) - 1
-        moved = f"{self.path}/{topic[:keep]}-{partition}{ending}"
+        moved = f"{self.path}/{name_aside(name, unique, suffix)}"
         if self.disk.exists(moved):
             if suffix == DELETE_SUFFIX:  # the worker may be removing it
                 return self.move_away(name, f"{int(unique, 16) + 1:032x}", suffix)
@@ -461,8 +455,3 @@ class LogDirectory:
                         found[file] = self.disk.stat(f"{path}/{file}")
                 yield
         return (found[min(found)].modified_ms if found else 0), sum(entry.size for entry in found.values())
-
-
-def log_name_of_future(directory: str) -> str:
-    """Return the name of the log (`topic-3`) for the directory name of its future log."""
-    return directory.rpartition(".")[0]

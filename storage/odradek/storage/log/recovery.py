@@ -42,8 +42,9 @@ from odradek.storage.log.cleaner_checkpoint import (
     read_cleaner_checkpoint,
 )
 from odradek.storage.log.damage import find_bit_rot, find_gaps, scan_checked
+from odradek.storage.log.folder_names import STRAY_SUFFIX
 from odradek.storage.log.leader_epoch_cache import CorruptCheckpoint, LeaderEpochCache, decode
-from odradek.storage.log.log_dir import STRAY_SUFFIX, LogDirectory
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.producer_replay import load_producers
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint, read_purge_point
 from odradek.storage.producers.producer_state import ProducerState
@@ -156,7 +157,7 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
     found = decode_partition_metadata(log_dir.disk.read(metadata)) if PARTITION_METADATA in files else None
     if found is None:  # a later topic of that name must not get these records
         with suppress(DiskFullError):
-            replace_file(log_dir.disk, metadata, encode_partition_metadata(topic_id), sync=False)
+            replace_file(log_dir.disk, metadata, encode_partition_metadata(topic_id))
     elif found != topic_id:
         moved = log_dir.move_away(name, found.hex(), STRAY_SUFFIX)
         log.warning(

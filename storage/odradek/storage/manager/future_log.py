@@ -23,8 +23,9 @@ from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError, File, MissingFileError, NotCachedError, replace_file
 from odradek.storage.log.checkpoints import LEADER_EPOCHS, PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT
+from odradek.storage.log.folder_names import FUTURE_SUFFIX
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.log_dir import FUTURE_SUFFIX, MOVED, LogDirectory
+from odradek.storage.log.log_dir import MOVED, LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PURGE_POINT
 from odradek.storage.log.recovery import SEGMENT_FILES

@@ -24,7 +24,8 @@ from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskLocked
 from odradek.storage.disk.worker import Post
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
 from odradek.storage.log.checkpoints import PARTITION_METADATA, decode_partition_metadata
-from odradek.storage.log.log_dir import STRAY_SUFFIX, LogDirectory, log_name_of_future
+from odradek.storage.log.folder_names import STRAY_SUFFIX, log_name_of_future
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.clean_stop import close_directory

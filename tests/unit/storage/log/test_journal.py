@@ -18,8 +18,9 @@ from odradek.storage.disk.failed_sync import has_failed_sync
 from odradek.storage.disk.flusher import ThreadFlusher
 from odradek.storage.disk.io_uring import SyncRing
 from odradek.storage.disk.os_disk import OsDisk, OsFile
-from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
+from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError, write_file
 from odradek.storage.disk.ring_flusher import RingFlusher, ring_or_thread
+from odradek.storage.log.checkpoints import PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.journal_format import journal_files, read_journal
 from odradek.storage.log.journal_replay import replay
 from odradek.storage.log_config import LogConfig
@@ -100,6 +101,37 @@ def test_a_replay_survives_the_next_power_cut(storage, count):
     assert not journals(storage)
     storage.crash()
     assert values(storage.open()) == [b"v"]
+
+
+def overwrite_metadata(storage, content):
+    write_file(storage.disk, f"data/t-0/{PARTITION_METADATA}", content, sync=True)
+    storage.disk.sync_dir("data/t-0")
+
+
+def garble_the_topic_id_unless_synced(storage):
+    """Cut the power. Bytes that were not synced may be anything afterwards, even another valid id."""
+    storage.memory.crash()
+    metadata = f"data/t-0/{PARTITION_METADATA}"
+    if not storage.disk.exists(metadata) or not storage.disk.read(metadata):
+        overwrite_metadata(storage, encode_partition_metadata(b"x" * 16))
+    storage.crash()
+
+
+def test_a_new_log_is_restored_although_its_unsynced_folder_names_another_topic(storage):
+    write(storage, storage.open(), b"one", b"two")
+    storage.disk.sync_dir("data")
+    garble_the_topic_id_unless_synced(storage)
+    assert values(storage.open()) == [b"one", b"two"]
+    assert f"t-0.{b'x'.hex() * 16}-stray" in storage.disk.listdir("data")
+
+
+def test_a_topic_id_that_is_written_again_is_synced(storage):
+    write(storage, storage.open(), LARGE)
+    overwrite_metadata(storage, b"")
+    storage.crash()
+    storage.open().load()
+    garble_the_topic_id_unless_synced(storage)
+    assert values(storage.open()) == [LARGE]
 
 
 def test_a_large_append_is_written_once_and_takes_the_new_folder_along(storage):
