@@ -349,10 +349,15 @@ class ReplicaChecks:
         return True
 
     def is_kept_without(self, lost: Node) -> bool:
-        """The records of relaxed topics outlive a power cut of this machine."""
+        """The records of relaxed topics outlive a power cut of this machine.
+
+        Not if `min_insync` members of the ISR have lost their cache unnoticed: the controller would drop the others
+        from the ISR without keeping them eligible (KIP-966)."""
         others = [node for node in self._cluster.nodes if node is not lost]
+        emptied = {lost.node_id, *(node.node_id for node in others if node.lost_its_cache)}
         return all(
             self._is_on(others, (topic.name, index), place)
+            and len(emptied.intersection(place.isr)) < self.min_insync
             for topic in ([] if self._image is None else _topics(self._image))
             if topic.name in self.relaxed
             for index, place in enumerate(topic.partitions)
