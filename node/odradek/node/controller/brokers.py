@@ -331,7 +331,8 @@ def _leave_isrs(
         others_unknown = rest and not any(
             member in heard and eligible_brokers.may_lead_partition(member, before) for member in rest
         )
-        target = PartitionTarget() if others_unknown else PartitionTarget(isr=rest)
+        active = tuple(filter(eligible_brokers.is_active, rest))  # without those that were kept before
+        target = PartitionTarget() if others_unknown else PartitionTarget(isr=active)
         return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
     topics = (topic for topic in image.topics_by_id.values() if topic.topic_id not in but)

@@ -257,6 +257,17 @@ def test_a_member_with_a_new_disk_does_not_push_the_others_out_of_the_isr(order)
     assert world.at("t").leader == 1
 
 
+def test_a_fenced_member_that_was_kept_leaves_the_isr_when_it_next_shrinks():
+    world = ImageWorld()
+    world.create("t", (1, 3, 2))
+    world.heard = frozenset()
+    world.fence(1)
+    assert world.at("t").isr == (1, 3, 2)
+    world.heard = frozenset((2,))
+    world.register(broker(3, incarnation=1))
+    assert world.at("t").isr == (2,), "or the controller rejects every ISR that the leader proposes"
+
+
 def test_a_broker_that_registers_anew_says_again_what_is_full():
     world = ImageWorld()
     fill(world, 1)
