@@ -193,8 +193,10 @@ class MemoryFile:
         assert offset + len(data) <= len(node.data), (
             f"{offset}+{len(data)} beyond {len(node.data)} in {self.path}"
         )
-        node.data[offset : offset + len(data)] = data
-        node.changed_from(offset)
+        where = slice(offset, offset + len(data))
+        if not node.data[where] == node.durable[where] == data:  # else no crash can tell old from new
+            node.data[where] = data
+            node.changed_from(offset)
 
     def truncate(self, size: int) -> None:
         self._touch("truncate")
