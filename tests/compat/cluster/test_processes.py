@@ -200,7 +200,7 @@ def test_one_host_replicates_and_never_dials_the_private_ports_of_its_last_start
         listeners = odradek(grpc, "config", "get", "node:1001", "listeners")
         (port,) = re.findall(r"ODRADEK_BROKERS://127.0.0.1:(\d+)", listeners)
         server.kill()
-        # The metadata still has this port, and whoever listens there would be sent the new password.
+        # The metadata still has this port. The first process must not send its new password to a program there.
         with until(lambda: bound(int(port)), 30, server.log_tail) as other:
             start(server)
             assert read(server, len(values)) == values
