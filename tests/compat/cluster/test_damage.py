@@ -1,4 +1,4 @@
-"""A bit has changed on the leader's disk: a new replica and a consumer get all records, and the leader is repaired."""
+"""Bytes have changed on the leader's disk: a consumer still gets all records, and the leader is repaired."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from tests.support.processes.clusters import Cluster, OdradekFromFile, until
 from tests.support.processes.presets import OF_THREE
 
 from odradek.proto.kafka.record_batch import iter_headers
+from odradek.storage.log.checkpoints import encode_partition_metadata
 
 TOPIC = "orders"
 PAIRS = [(b"key", b"%3000d" % number) for number in range(300)]  # more than a Fetch copies
@@ -45,5 +46,26 @@ def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
             file.write(bytes([whole[position] ^ 128]))
         cluster.start([new])
         until(are_whole, 60, cluster.log_tails)
+        cluster.await_in_sync({TOPIC: 1}, 3)
+        assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
+
+
+@pytest.mark.long
+@pytest.mark.timeout(180)
+def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_records(tmp_path):
+    with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
+        cluster.start()
+        cluster.create_topic(TOPIC, 1, 3, {"min.insync.replicas": "2"})
+        cluster.await_in_sync({TOPIC: 1}, 3)
+        put(cluster, TOPIC, PAIRS)
+        leader = cluster.leader_of(TOPIC)
+        outdated, eligible = (node for node in cluster.nodes if node != leader)
+        for node in outdated, eligible, leader:
+            cluster.stop(node)
+        folder = cluster.nodes[leader].folder / "data" / f"{TOPIC}-0"
+        (folder / "partition.metadata").write_bytes(encode_partition_metadata(b"?" * 16))
+        cluster.start([outdated, leader])
+        until(lambda: any(folder.parent.glob("*-stray")), 60, cluster.log_tails)
+        cluster.start([eligible])
         cluster.await_in_sync({TOPIC: 1}, 3)
         assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS

@@ -7,6 +7,7 @@
 3. If no other replica is in either set, the damaged one is the best, so it leads and serves what it has. Its log start
    offset stays, so that followers with the older records keep them. When one of them is in sync, rule 1 holds.
 4. The only replica of a partition moves its log start offset past records that are missing at its beginning.
+5. The empty log of a topic that was created while the broker ran is not damaged: what it lacks was an older topic's.
 
 The controller never removes the last electable replica, because several replicas may be damaged at once."""
 

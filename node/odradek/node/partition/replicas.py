@@ -176,7 +176,10 @@ class Replicas:
         if log.is_offline or (not log.is_blank and log.load(self._ports.clock()) is None):
             # Tried again by the next request, unless the directory failed.
             return ErrorCode.KAFKA_STORAGE_ERROR
-        if partition_image.replicas == (self.node_id,) and log.damaged_offset >= 0:
+        if log.damaged_offset >= 0 and (
+            partition_image.replicas == (self.node_id,)
+            or (topic_image.topic_id in self._created and not log.log_end_offset)
+        ):
             log.give_up_lost_start()
         replica = Replica(
             self.node_id, log.offsets, log.high_watermark, log.config.min_insync_replicas, self._ports.host_of

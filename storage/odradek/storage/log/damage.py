@@ -7,10 +7,12 @@ left, and reports the first lost offset (`PartitionLog.damaged_offset`). The cas
 * A segment in the middle is missing: its index or snapshot files remain. The log keeps the segments after it.
 * The end of the log is missing: the recovery point is higher. New records are appended at the recovery point.
 * The log's directory is missing: the checkpoint files still name it. The log is empty.
+* The log's directory names another topic id, which may be corrupt. It is set aside, and the log is empty.
 * Bytes below the recovery point are corrupt: after a crash, the newest 64 MiB of each log directory are checked.
 * Other bytes are corrupt or missing: a read finds no batch or batches out of order (`batch_order`), or a follower
   rejects what it fetched. In these two cases the log keeps its files as they are.
-* Indexes, leader epochs, producer snapshots or topic ids are missing or contradict the batches: they are rebuilt.
+* Indexes, leader epochs or producer snapshots are missing or contradict the batches, or the topic id is missing or
+  unreadable: they are rebuilt.
 
 A read of lost records gives CORRUPT_MESSAGE. These checks add no reads to the start of a node.
 

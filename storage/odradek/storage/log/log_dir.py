@@ -107,7 +107,7 @@ class LogDirectory:
         self.synced_names: set[str] = set()
         """Logs that a clean shutdown synced but left to recovery, and that have not been touched since."""
         self.lost_names: set[str] = set()
-        """The logs that the checkpoint files named at startup, but whose directories are missing."""
+        """The logs whose directories are missing although the checkpoint files named them, or were set aside."""
         self.suspects: set[str] = set()
         """Logs not loaded yet whose bytes may be only in the page cache, because an fsync failed before the restart."""
         self.has_lost_names = False
@@ -281,12 +281,18 @@ class LogDirectory:
             self.on_error(error)
 
     def forget(self, name: str) -> None:
-        """Forget a log that is deleted or belonged to another topic. The checkpoint files are rewritten soon."""
+        """Forget a log that is deleted or set aside. The checkpoint files are rewritten soon."""
         self.names.discard(name)
         self.suspects.discard(name)
         self.clean_names.discard(name)
         self.synced_names.discard(name)
         self._forget_offsets(name)
+
+    def note_lost(self, name: str) -> None:
+        """Count a log whose directory was set aside as lost. The recovery point keeps that known after a restart."""
+        self.forget(name)
+        self.lost_names.add(name)
+        self.recovery_points[name] = 0
 
     def _forget_offsets(self, name: str) -> None:
         for offsets in (self.recovery_points, self.log_start_offsets, self.high_watermarks):

@@ -309,8 +309,13 @@ class PartitionLog:
 
     def give_up_lost_start(self) -> None:
         """Move the log start offset to the first segment, because no replica has the lost records before it."""
+        self.log_dir.lost_names.discard(self.name)
+        if self.name not in self.log_dir.names:
+            self.log_dir.forget(self.name)
         if (local := self._found()) is not None:
             self.advance_log_start_offset(local.segments[0].base_offset)
+            if local.damaged_offset == local.end_offset:
+                local.damaged_offset = -1
 
     def update_config(self, config: LogConfig) -> None:
         self._configure(config)

@@ -113,12 +113,13 @@ def load_log(
     """
     path = f"{log_dir.path}/{name}"
     log_dir.synced_names.discard(name)
+    is_missing = name in log_dir.lost_names
     listing = yield from _list(log_dir, name, topic_id)
     start = log_dir.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:
         end = start if listing is None else max(start, log_dir.recovery_points.get(name, 0))
         is_damaged = name in log_dir.lost_names or end > start
-        if is_damaged:
+        if is_missing or end > start:
             log.error(
                 "%s: the files from offset %d on are missing; the log continues at offset %d",
                 path,
@@ -166,7 +167,7 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
             found.hex(),
             moved,
         )
-        log_dir.forget(name)
+        log_dir.note_lost(name)  # the id may be corrupt, and only the caller can know that the topic is new
         return None
     for mark in [file for file in files if re.fullmatch(rf"[0-9]+\.[0-9]+\{SWAP_MARK}", file)]:
         files = _complete_swap(log_dir.disk, path, mark, files)

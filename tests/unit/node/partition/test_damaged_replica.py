@@ -6,6 +6,9 @@ from tests.support.in_process.replication_world import ClusterWorld, Place, batc
 from odradek.node.metadata.image import LOST_DIRECTORY
 from odradek.node.partition.damaged_replica import must_leave_isr
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.disk.maintenance_steps import do_now
+from odradek.storage.disk.port import write_file
+from odradek.storage.log.checkpoints import encode_partition_metadata
 
 DIRECTORY, OTHER = b"d" * 16, b"x" * 16
 FIRST = "d/t-0/00000000000000000000.log"
@@ -122,3 +125,49 @@ async def test_a_leader_whose_batch_a_follower_cannot_take_steps_aside(cluster, 
     cluster.elect(2, (2,))
     await cluster.until(lambda: len(cluster.partition_image().isr) == 3, ms_per_turn=5)
     assert [node.content() for node in cluster.nodes.values()] == [whole] * 3
+
+
+def _with_another_topic_id(cluster):
+    """Node 3 has all its records, but its `partition.metadata` holds another valid id."""
+    cluster.disks[3].remove(FIRST.replace("00.log", "06.log"))
+    write_file(cluster.disks[3], FIRST, cluster.disks[1].read(FIRST))
+    write_file(cluster.disks[3], "d/t-0/partition.metadata", encode_partition_metadata(b"?" * 16))
+
+
+@pytest.mark.parametrize("restarts", [1, 2])
+async def test_a_replica_whose_log_is_set_aside_does_not_make_the_others_truncate(cluster, restarts):
+    whole = cluster.nodes[1].content()
+    _with_another_topic_id(cluster)
+    cluster.elect(3, (1, 2, 3))
+    node = cluster.restart(3)
+    if restarts == 2:  # before the controller has heard of it
+        log = node.replicas.find_log("t", 0)
+        log.load()
+        do_now(log.log_dir.write_checkpoints())
+        cluster.crash(3)
+        node = cluster.restart(3)
+    assert node.replicas.find("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert {told[3] for told in cluster.told} == {LOST_DIRECTORY}
+    await cluster.settle()
+    cluster.change(leader=1, isr=(1, 2), directories=(OTHER, OTHER, LOST_DIRECTORY))
+    cluster.change(directories=(OTHER, OTHER, DIRECTORY))
+    await cluster.until(lambda: 3 in cluster.partition_image().isr, ms_per_turn=1)
+    assert [node.content() for node in cluster.nodes.values()] == [whole] * 3
+    assert node.partition().log.damaged_offset == -1
+
+
+@pytest.mark.parametrize("why", ["the only replica", "a new topic"])
+async def test_a_log_that_is_set_aside_is_no_damage_if_no_other_replica_can_have_more(cluster, why):
+    _with_another_topic_id(cluster)
+    for other in 1, 2:
+        cluster.crash(other)
+    if why == "the only replica":
+        cluster.change(replicas=(3,), isr=(3,), leader=3, directories=(DIRECTORY,))
+    else:
+        cluster.elect(3, (1, 2, 3))
+    node = cluster.restart(3)
+    if why == "a new topic":
+        node.replicas.on_topics_created([node.replicas.find_log("t", 0).topic_id])
+    log = node.replicas.find("t", 0).log
+    assert (log.log_end_offset, log.damaged_offset, cluster.told) == (0, -1, [])
+    assert not log.log_dir.lost_names and "t-0" not in log.log_dir.recovery_points

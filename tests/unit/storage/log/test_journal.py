@@ -247,7 +247,7 @@ def test_a_log_whose_deletion_a_power_cut_has_undone_is_not_taken_by_a_new_topic
     storage.dirs.delete("t", 0)
     storage.disk.sync_file(journals(storage)[0])
     storage.crash()
-    assert values(storage.dirs.open("t", 0, bytes(16), SMALL)) == []
+    assert storage.dirs.open("t", 0, bytes(16), SMALL).log_end_offset == 0
 
 
 def test_segments_that_retention_has_deleted_stay_deleted(storage):
