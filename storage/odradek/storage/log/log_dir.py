@@ -288,6 +288,14 @@ class LogDirectory:
         self.synced_names.discard(name)
         self._forget_offsets(name)
 
+    def before_loss(self, name: str) -> None:
+        """Before a log is set aside, have a checkpoint name it, so that the next start misses it. Raises DiskError."""
+        if name not in self.recovery_points:
+            # One write serves all partitions of a topic.
+            self.recovery_points.update(dict.fromkeys(sorted(self.names.difference(self.recovery_points)), 0))
+            with suppress(DiskFullError):
+                do_now(self.recovery_points.write())
+
     def note_lost(self, name: str) -> None:
         """Count a log whose directory was set aside as lost. The recovery point keeps that known after a restart."""
         self.forget(name)

@@ -160,6 +160,7 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
         with suppress(DiskFullError):
             replace_file(log_dir.disk, metadata, encode_partition_metadata(topic_id))
     elif found != topic_id:
+        log_dir.before_loss(name)
         moved = log_dir.move_away(name, found.hex(), STRAY_SUFFIX)
         log.warning(
             "%s has the log of another topic with the same name (id %s), which is kept as %s",

@@ -134,16 +134,18 @@ def _with_another_topic_id(cluster):
     write_file(cluster.disks[3], "d/t-0/partition.metadata", encode_partition_metadata(b"?" * 16))
 
 
-@pytest.mark.parametrize("restarts", [1, 2])
-async def test_a_replica_whose_log_is_set_aside_does_not_make_the_others_truncate(cluster, restarts):
+@pytest.mark.parametrize("cut_after", [None, "the renaming", "a checkpoint"])
+async def test_a_replica_whose_log_is_set_aside_does_not_make_the_others_truncate(cluster, cut_after):
     whole = cluster.nodes[1].content()
     _with_another_topic_id(cluster)
     cluster.elect(3, (1, 2, 3))
     node = cluster.restart(3)
-    if restarts == 2:  # before the controller has heard of it
+    if cut_after:  # before the controller has heard of it
         log = node.replicas.find_log("t", 0)
         log.load()
-        do_now(log.log_dir.write_checkpoints())
+        cluster.disks[3].sync_dir("d")
+        if cut_after == "a checkpoint":
+            do_now(log.log_dir.write_checkpoints())
         cluster.crash(3)
         node = cluster.restart(3)
     assert node.replicas.find("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
