@@ -302,6 +302,13 @@ class LogDirectory:
         self.lost_names.add(name)
         self.recovery_points[name] = 0
 
+    def forget_loss(self, name: str) -> None:
+        """Stop counting a log as lost, also after a restart: it is being fetched again, or its records are given up."""
+        if name in self.lost_names:
+            self.lost_names.remove(name)
+            if name not in self.names:
+                self._forget_offsets(name)
+
     def _forget_offsets(self, name: str) -> None:
         for offsets in (self.recovery_points, self.log_start_offsets, self.high_watermarks):
             if offsets.pop(name, None) is not None:

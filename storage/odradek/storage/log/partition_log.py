@@ -295,7 +295,7 @@ class PartitionLog:
 
     def repair(self) -> bool:
         """Truncate the log at its first corrupt or lost record, to fetch the rest again. Returns whether it did."""
-        self.log_dir.lost_names.discard(self.name)
+        self.log_dir.forget_loss(self.name)
         local = self._found()
         if local is None or local.damaged_offset < 0:
             return False
@@ -309,9 +309,7 @@ class PartitionLog:
 
     def give_up_lost_start(self) -> None:
         """Move the log start offset to the first segment, because no replica has the lost records before it."""
-        self.log_dir.lost_names.discard(self.name)
-        if self.name not in self.log_dir.names:
-            self.log_dir.forget(self.name)
+        self.log_dir.forget_loss(self.name)
         if (local := self._found()) is not None:
             self.advance_log_start_offset(local.segments[0].base_offset)
             if local.damaged_offset == local.end_offset:

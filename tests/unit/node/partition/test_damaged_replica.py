@@ -173,3 +173,14 @@ async def test_a_log_that_is_set_aside_is_no_damage_if_no_other_replica_can_have
     log = node.replicas.find("t", 0).log
     assert (log.log_end_offset, log.damaged_offset, cluster.told) == (0, -1, [])
     assert not log.log_dir.lost_names and "t-0" not in log.log_dir.recovery_points
+
+
+async def test_a_repaired_log_that_stays_empty_is_not_lost_at_the_next_start(cluster):
+    _with_another_topic_id(cluster)
+    cluster.elect(1, (1, 2))
+    log = cluster.restart(3).replicas.find_log("t", 0)
+    log.load()
+    assert log.repair()
+    do_now(log.log_dir.write_checkpoints())
+    cluster.crash(3)
+    assert not cluster.restart(3).dirs.is_lost("t", 0)
