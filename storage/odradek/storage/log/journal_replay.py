@@ -57,15 +57,19 @@ def _restore_log(disk: Disk, path: str, name: str, log: JournaledLog) -> int:
     with suppress(MissingFileError):
         found = decode_partition_metadata(disk.read(metadata))
     # Only a log's first append can precede the sync of its folder. An older folder was taken away by an operator.
-    is_new = any(write.base_offset == write.position == 0 for write in writes)
+    first = next((data for _, base, position, data in writes if base == position == 0), None)
+    is_new = first is not None
     if found is not None and found != topic_id:
-        if not is_new:
+        if first is None:
             return 0
-        # A power cut can leave any bytes in a file that was not synced. The journal then has all acknowledged records.
-        stray, found = f"{path}/{name_aside(name, found.hex(), STRAY_SUFFIX)}", None
-        disk.remove_tree(stray)
-        disk.rename(folder, stray)
-        logger.warning("%s names another topic than the journal, and is kept as %s", folder, stray)
+        # A power cut can leave any bytes in a folder that was not synced. The journal then has all acknowledged
+        # records. A folder that was synced may have more, and is known by its first batch.
+        if not _begins_with(disk, f"{folder}/{segment_name(0)}.log", first):
+            stray = f"{path}/{name_aside(name, found.hex(), STRAY_SUFFIX)}"
+            disk.remove_tree(stray)
+            disk.rename(folder, stray)
+            logger.warning("%s names another topic than the journal, and is kept as %s", folder, stray)
+        found = None
     if found is None and is_new:
         disk.makedirs(folder)
     # Also without writes: if a power cut has undone a deletion, the topic id tells whose records these are.
@@ -79,6 +83,12 @@ def _restore_log(disk: Disk, path: str, name: str, log: JournaledLog) -> int:
         with suppress(MissingFileError):  # see `_restore_segment`
             restored += _restore_segment(disk, f"{folder}/{segment_name(base_offset)}.log", list(group))
     return restored
+
+
+def _begins_with(disk: Disk, path: str, data: bytes) -> bool:
+    with suppress(MissingFileError), closing(disk.open(path)) as file:
+        return file.pread(0, len(data)) == data
+    return False
 
 
 def _restore_segment(disk: Disk, path: str, writes: list[Write]) -> int:

@@ -125,6 +125,13 @@ def test_a_new_log_is_restored_although_its_unsynced_folder_names_another_topic(
     assert f"t-0.{b'x'.hex() * 16}-stray" in storage.disk.listdir("data")
 
 
+def test_a_young_log_whose_synced_topic_id_is_corrupt_keeps_what_the_journal_lacks(storage):
+    write(storage, storage.open(), b"one", LARGE, b"three")
+    overwrite_metadata(storage, encode_partition_metadata(b"x" * 16))
+    storage.crash()
+    assert values(storage.open()) == [b"one", LARGE, b"three"]
+
+
 def test_a_topic_id_that_is_written_again_is_synced(storage):
     write(storage, storage.open(), LARGE)
     overwrite_metadata(storage, b"")
