@@ -397,6 +397,7 @@ class LogDirs:
             raise
         self._futures.pop(key)
         future.stop()
+        damaged_offset = source.damaged_offset
         source.release()
         try:
             delay_ms = source.config.file_delete_delay_ms
@@ -411,7 +412,8 @@ class LogDirs:
             target.fail(error)
         target.clean_names.add(name)
         moved = self._replace(source, target)
-        moved.load(now_ms)
+        if (local := moved.load(now_ms)) is not None and damaged_offset >= 0:
+            local.note_loss(damaged_offset)  # the load checks nothing
         return moved
 
     def on_move_failed(self, future: FutureLog, error: DiskError) -> None:

@@ -70,6 +70,12 @@ def test_everything_is_there_afterwards(budget):
     assert storage.dirs.future("t", 0) is None
 
 
+def test_a_damaged_log_is_still_known_as_damaged_after_a_move():
+    storage, log = filled()
+    log.load().note_loss(4)
+    assert move(storage, log).damaged_offset == 4
+
+
 def test_the_moved_log_goes_on_where_it_was():
     storage, log = filled()
     moved = move(storage, log)
