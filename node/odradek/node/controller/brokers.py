@@ -175,7 +175,7 @@ def register_broker(
         if known is not None and not known.fenced:
             records += yield from _leave_isrs(image, fresh, rules_of, heard, registration.shortened)
         if registration.shortened:
-            records += yield from _leave_shortened(image, fresh, rules_of, registration.shortened)
+            records += yield from _leave_shortened(image, fresh, rules_of, heard, registration.shortened)
     elif known is not None and not known.is_active:
         records += yield from _elect_where_leaderless(image, fresh, rules_of)
     return ControllerResult(records, RegistrationOutcome())
@@ -311,8 +311,20 @@ def _partition_changes(
     if after.is_active and not before.is_active:
         return (yield from _elect_where_leaderless(image, after, rules_of))
     if after.is_active and after.directories != before.directories:
-        return (yield from _leave_directories(image, before, after, rules_of))
+        return (yield from _leave_directories(image, before, after, rules_of, heard))
     return []
+
+
+def _isr_without(
+    partition: PartitionImage, broker_id: int, eligible_brokers: EligibleBrokers, heard: Container[int]
+) -> tuple[tuple[int, ...], bool]:
+    """Return the ISR without a broker, and whether another member is known to be able to lead.
+
+    If one is, the inactive members that were kept before are left out too."""
+    rest = tuple(member for member in partition.isr if member != broker_id)
+    if any(member in heard and eligible_brokers.may_lead_partition(member, partition) for member in rest):
+        return tuple(filter(eligible_brokers.is_active, rest)), True
+    return rest, False
 
 
 def _leave_isrs(
@@ -327,12 +339,8 @@ def _leave_isrs(
     broker_id = gone.broker_id
 
     def leave(before: PartitionImage, rules: TopicRules) -> PartitionImage:
-        rest = tuple(member for member in before.isr if member != broker_id)
-        others_unknown = rest and not any(
-            member in heard and eligible_brokers.may_lead_partition(member, before) for member in rest
-        )
-        active = tuple(filter(eligible_brokers.is_active, rest))  # without those that were kept before
-        target = PartitionTarget() if others_unknown else PartitionTarget(isr=active)
+        rest, is_known = _isr_without(before, broker_id, eligible_brokers, heard)
+        target = PartitionTarget(isr=rest) if is_known or not rest else PartitionTarget()
         return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
     topics = (topic for topic in image.topics_by_id.values() if topic.topic_id not in but)
@@ -340,7 +348,11 @@ def _leave_isrs(
 
 
 def _leave_shortened(
-    image: MetadataImage, back: BrokerImage, rules_of: RulesOf, shortened: Container[bytes]
+    image: MetadataImage,
+    back: BrokerImage,
+    rules_of: RulesOf,
+    heard: Container[int],
+    shortened: Container[bytes],
 ) -> Steps[list[Record]]:
     """Remove a restarted broker from the ISRs and ELRs of the topics in which it may have lost committed records."""
     eligible_brokers = EligibleBrokers.of(image, back)
@@ -350,7 +362,7 @@ def _leave_shortened(
         eligible = before.eligible_leader_replicas if eligible_brokers.uses_elr else ()
         if broker_id not in before.isr and broker_id not in eligible:
             return before
-        isr = tuple(member for member in before.isr if member != broker_id)
+        isr, _ = _isr_without(before, broker_id, eligible_brokers, heard)
         has_others = any(member != broker_id for member in (*isr, *eligible))
         target = PartitionTarget(isr=isr, ineligible=broker_id if has_others else None)
         return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
@@ -379,7 +391,7 @@ def _elect_where_leaderless(
 
 
 def _leave_directories(
-    image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf
+    image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf, heard: Container[int]
 ) -> Steps[list[Record]]:
     """Remove a broker from the ISRs of the replicas whose log directory has just failed."""
     eligible_brokers = EligibleBrokers.of(image, after)
@@ -389,7 +401,7 @@ def _leave_directories(
     def leave(partition: PartitionImage, rules: TopicRules) -> PartitionImage:
         if not _is_in(partition, broker_id, lost):
             return partition
-        rest = tuple(member for member in partition.isr if member != broker_id)
+        rest, _ = _isr_without(partition, broker_id, eligible_brokers, heard)
         return next_state(
             partition, eligible_brokers, rules, PartitionTarget(isr=rest), unclean_if_allowed(rules)
         )

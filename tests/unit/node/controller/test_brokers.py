@@ -257,14 +257,21 @@ def test_a_member_with_a_new_disk_does_not_push_the_others_out_of_the_isr(order)
     assert world.at("t").leader == 1
 
 
-def test_a_fenced_member_that_was_kept_leaves_the_isr_when_it_next_shrinks():
-    world = ImageWorld()
+@pytest.mark.parametrize("cause", ["restart", "power cut", "failed disk"])
+def test_a_fenced_member_that_was_kept_leaves_the_isr_when_it_next_shrinks(cause):
+    world = ImageWorld(directories=2)
     world.create("t", (1, 3, 2))
+    world.put("t", 0, directories=(directory(1), directory(3), directory(2)))
     world.heard = frozenset()
     world.fence(1)
     assert world.at("t").isr == (1, 3, 2)
     world.heard = frozenset((2,))
-    world.register(broker(3, incarnation=1))
+    if cause == "failed disk":
+        world.heartbeat(3, offline_directories=[directory(3)])
+    else:
+        shortened = frozenset(world.image.topics_by_id if cause == "power cut" else ())
+        asked = Registration(broker(3, incarnation=1), "c", shortened=shortened)
+        world.run(lambda image: register_broker(image, asked, world.rules_of, heard=world.heard))
     assert world.at("t").isr == (2,), "or the controller rejects every ISR that the leader proposes"
 
 
