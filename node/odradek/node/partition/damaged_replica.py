@@ -6,6 +6,7 @@
    on (`CatchUp.repair`). Then it joins the ISR like any other follower.
 3. If no other replica is in either set, the damaged one is the best, so it leads and serves what it has. Its log start
    offset stays, so that followers with the older records keep them. When one of them is in sync, rule 1 holds.
+   But if its whole log is gone, it begins at offset 0, and the followers truncate theirs as after an unclean election.
 4. The only replica of a partition moves its log start offset past records that are missing at its beginning.
 5. The empty log of a topic that was created while the broker ran is not damaged: what it lacks was an older topic's.
 
