@@ -291,10 +291,14 @@ class LogDirectory:
     def before_loss(self, name: str) -> None:
         """Before a log is set aside, have a checkpoint name it, so that the next start misses it. Raises DiskError."""
         if name not in self.recovery_points:
-            # One write serves all partitions of a topic.
-            self.recovery_points.update(dict.fromkeys(sorted(self.names.difference(self.recovery_points)), 0))
-            with suppress(DiskFullError):
+            young = sorted(self.names.difference(self.recovery_points))  # one write serves a whole topic
+            self.recovery_points.update(dict.fromkeys(young, 0))
+            try:
                 do_now(self.recovery_points.write())
+            except DiskFullError:
+                for unwritten in young:  # so that the next load tries again
+                    del self.recovery_points[unwritten]
+                raise
 
     def note_lost(self, name: str) -> None:
         """Count a log whose directory was set aside as lost. The recovery point keeps that known after a restart."""

@@ -158,6 +158,24 @@ async def test_a_replica_whose_log_is_set_aside_does_not_make_the_others_truncat
     assert node.partition().log.damaged_offset == -1
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_log_on_a_full_disk_is_not_set_aside_before_a_checkpoint_names_it(cluster, restarts):
+    _with_another_topic_id(cluster)
+    cluster.elect(3, (1, 2, 3))
+    disk = cluster.disks[3]
+    node = cluster.restart(3)
+    disk.capacity = 0
+    for _ in range(2):
+        node.replicas.find_log("t", 0).load()
+    assert isinstance(node.replicas.find("t", 0), ErrorCode)
+    disk.sync_dir("d")
+    disk.capacity = None
+    if restarts:
+        cluster.crash(3)
+        node = cluster.restart(3)
+    assert node.replicas.find("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
 @pytest.mark.parametrize("why", ["the only replica", "a new topic"])
 async def test_a_log_that_is_set_aside_is_no_damage_if_no_other_replica_can_have_more(cluster, why):
     _with_another_topic_id(cluster)
