@@ -63,7 +63,7 @@ class FutureLog:
         self._sizes: dict[int, int] = {}  # bytes copied, by the base offset of the segment
         self._whole: set[int] = set()  # closed segments that are copied with their small files
         self._file: File | None = None  # the copy of the segment that is being copied
-        self._layout = -1
+        self._layout: tuple[LocalLog, int] | None = None  # a reloaded log counts from 0 again
         self._caught_up_at = 0  # where the log ended when the copy had all of it
         self._total = 0
         self._submitted = 0
@@ -86,7 +86,7 @@ class FutureLog:
     def is_ready(self) -> bool:
         """Whether the copy is synced and near enough to the log end to complete. Raises SourceGoneError, DiskError."""
         local = self._local()
-        is_current = self.is_synced and local.layout == self._layout
+        is_current = self.is_synced and (local, local.layout) == self._layout
         is_near = len(local.segments) - len(self._whole) <= _SEGMENTS_PER_STEP
         return is_current and is_near and self.lag_bytes() <= TAIL_BYTES_MAX
 
@@ -137,7 +137,7 @@ class FutureLog:
         Raises SourceGoneError, DiskError, and NotCachedError unless it `may_block`.
         """
         local = self._local()
-        if local.layout != self._layout:
+        if (local, local.layout) != self._layout:
             self._begin_anew(local)
         self._drop_what_retention_dropped(local)
         copied = 0
@@ -175,7 +175,7 @@ class FutureLog:
         self._sizes.clear()
         self._whole.clear()
         self._caught_up_at = 0
-        self._layout = local.layout
+        self._layout = local, local.layout
         self._attempt += 1
 
     def _drop_what_retention_dropped(self, local: LocalLog) -> None:

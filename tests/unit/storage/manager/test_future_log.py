@@ -127,6 +127,20 @@ def test_a_log_that_is_cut_off_and_grows_again_is_copied_anew():
     assert moved.log_end_offset == 34
 
 
+def test_a_log_that_is_repaired_meanwhile_is_copied_anew():
+    storage, log = filled()
+    storage.restart()
+    log = storage.open()
+    future = begin(storage, log)
+    future.step(700)
+    log.load().note_loss(2)
+    assert log.repair()
+    fetched = batch(2, value=b"w" * 60, base_offset=2, leader_epoch=4)
+    assert log.append_as_follower(bytearray(fetched), NOW_MS).error is ErrorCode.NONE
+    copy(storage, future)
+    assert bytes(storage.dirs.finish_move(future, NOW_MS).read(2, 10_000, 4)) == fetched
+
+
 def test_a_truncation_makes_a_copy_that_was_ready_unready():
     storage, log = filled()
     future = begin(storage, log)
