@@ -5,9 +5,10 @@ from __future__ import annotations
 import shutil
 
 import pytest
+from tests.support.clients import confluent
 from tests.support.clients.compacted import put, read_table
 from tests.support.processes.clusters import Cluster, OdradekFromFile, until
-from tests.support.processes.presets import OF_THREE
+from tests.support.processes.presets import OF_THREE, PROPERTIES
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log.checkpoints import encode_partition_metadata
@@ -69,3 +70,27 @@ def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_rec
         cluster.start([eligible])
         cluster.await_in_sync({TOPIC: 1}, 3)
         assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
+
+
+@pytest.mark.long
+def test_a_disk_comes_back_with_an_older_topic_of_the_same_name(tmp_path):
+    first, second, away = tmp_path / "first", tmp_path / "second", tmp_path / "away"
+    with Cluster(OdradekFromFile(), tmp_path, 1, PROPERTIES | {"log.dirs": f"{first},{second}"}) as cluster:
+        cluster.start()
+        cluster.create_topic(TOPIC, 2, 1)
+        for partition in 0, 1:
+            put(cluster, TOPIC, PAIRS, partition)
+        cluster.stop()
+        partition = int(next(second.glob(f"{TOPIC}-?")).name[-1])
+        second.rename(away)
+        second.touch()  # no directory: it cannot be opened
+        cluster.start()
+        admin = confluent.admin(cluster)
+        admin.delete_topics([TOPIC])[TOPIC].result(20)
+        cluster.create_topic(TOPIC, 2, 1)
+        put(cluster, TOPIC, PAIRS[:3], partition)
+        cluster.stop()
+        second.unlink()
+        away.rename(second)
+        cluster.start()
+        assert len(read_table(cluster, TOPIC, partition)) == 3

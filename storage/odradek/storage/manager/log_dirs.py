@@ -14,6 +14,7 @@ from __future__ import annotations
 import itertools
 import logging
 from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from odradek.common.slices import Steps, finish, in_order
@@ -200,17 +201,20 @@ class LogDirs:
                 return found
             self.delete(topic, partition, 0)
         name = f"{topic}-{partition}"
-        log_dir = self._log_dir_of(name)
-        if log_dir is None:
-            unknown = None if is_new else next((log_dir for log_dir in self.dirs if log_dir.is_unknown), None)
+        log_dir = self._log_dir_of(name, topic_id)
+        unknown = None if is_new else next((one for one in self.dirs if one.is_unknown), None)
+        if log_dir is None or (unknown and _topic_id_in(log_dir, name) not in (topic_id, None)):
             log_dir = unknown or self._choose(path)
         opened = PartitionLog(log_dir, topic, partition, topic_id, config, self._scheduler)
         log_dir.log_count += 1
         self._logs[key] = opened
         return opened
 
-    def _log_dir_of(self, name: str) -> LogDirectory | None:
-        """Return the log directory that has the log, or None. Of several, pick the online one with the most bytes."""
+    def _log_dir_of(self, name: str, topic_id: bytes | None = None) -> LogDirectory | None:
+        """Return the log directory that has the log, or None.
+
+        Of several, pick the online one with the most bytes, but avoid one whose log is not of the topic `topic_id`.
+        """
         if self.deleted_topics.inherited:
             self.deleted_topics.discard(name)
         found_in = [log_dir for log_dir in self.dirs if name in log_dir.names]
@@ -223,12 +227,14 @@ class LogDirs:
             except DiskError as error:
                 log_dir.fail(error)
                 sizes[log_dir] = -1
-        chosen = max(found_in, key=lambda log_dir: sizes[log_dir])
+        ids = {log_dir: _topic_id_in(log_dir, name) for log_dir in found_in}
+        fitting = [log_dir for log_dir in found_in if topic_id and ids[log_dir] in (topic_id, None)]
+        chosen = max(fitting or found_in, key=lambda log_dir: sizes[log_dir])
         paths = ", ".join(f"{log_dir.path} ({sizes[log_dir]} bytes)" for log_dir in found_in)
         log.error("%s is in several log directories, %s: the one in %s is used", name, paths, chosen.path)
-        for other in found_in:
-            if other is not chosen and other.error is None:
-                _set_aside_if_copy(other, chosen, name)
+        for other, other_id in ids.items():
+            if other is not chosen and other_id and ids[chosen] in (other_id, topic_id or other_id):
+                _set_aside(other, name, other_id)
         return chosen
 
     def _choose(self, path: str | None) -> LogDirectory:
@@ -439,15 +445,18 @@ def _key(name: str) -> tuple[str, int]:
     return topic, int(partition)
 
 
-def _set_aside_if_copy(unused: LogDirectory, used: LogDirectory, name: str) -> None:
-    """Rename an unused copy of the same topic's log, which could be the larger one after retention."""
+def _topic_id_in(log_dir: LogDirectory, name: str) -> bytes | None:
+    """Return the topic id in the folder of the log `name`, or None if it cannot be read."""
+    if log_dir.error is None:
+        with suppress(DiskError):
+            return decode_partition_metadata(log_dir.disk.read(f"{log_dir.path}/{name}/{PARTITION_METADATA}"))
+    return None
+
+
+def _set_aside(unused: LogDirectory, name: str, topic_id: bytes) -> None:
+    """Rename an unused copy of a log, which could be the larger one after retention."""
     try:
-        topic_id, used_id = (
-            decode_partition_metadata(one.disk.read(f"{one.path}/{name}/{PARTITION_METADATA}"))
-            for one in (unused, used)
-        )
-        if topic_id is not None and topic_id == used_id:
-            log.warning("the unused copy is kept as %s", unused.move_away(name, topic_id.hex(), STRAY_SUFFIX))
-            unused.forget(name)
+        log.warning("the unused copy is kept as %s", unused.move_away(name, topic_id.hex(), STRAY_SUFFIX))
+        unused.forget(name)
     except DiskError as error:
         log.warning("the unused copy of %s in %s stays: %s", name, unused.path, error)

@@ -176,6 +176,27 @@ def test_a_log_in_two_directories_is_the_larger_one(caplog):
     assert "several log directories" in caplog.text
 
 
+def test_a_larger_log_of_an_older_topic_in_another_directory_is_set_aside():
+    """As when its directory was offline while the topic was deleted and created again."""
+    storage = Storage(paths=("a",))
+    append(storage.dirs.open("t", 0, b"o" * 16, SMALL), 5)
+    storage.dirs.close()
+    other = Storage(storage.disk, paths=("b",))
+    append(other.open())
+    other.dirs.close()
+    storage.memory.rename("b", "elsewhere")
+    storage.memory.open("b", create=True).close()  # no directory: it cannot be opened
+    half = Storage(storage.disk, paths=("a", "b"))
+    assert half.open().is_offline, "the older topic's log does not stand in for the one in b"
+    half.dirs.close()
+    storage.memory.remove("b")
+    storage.memory.rename("elsewhere", "b")
+    both = Storage(storage.disk, paths=("a", "b"))
+    log = both.open()
+    assert (log.log_dir.path, log.log_end_offset, log.damaged_offset) == ("b", 1, -1)
+    assert f"t-0.{'6f' * 16}-stray" in storage.disk.listdir("a")
+
+
 def test_logs_nobody_uses_are_visited_and_their_old_data_goes():
     storage = Storage()
     config = LogConfig(retention_ms=1000, segment_bytes=1000, file_delete_delay_ms=0)
