@@ -129,6 +129,8 @@ class LogDirsService:
             return ErrorCode.NONE
         if source.is_offline or any(log_dir.error is not None for log_dir in self._log_dirs.dirs):
             return ErrorCode.KAFKA_STORAGE_ERROR  # the replica might be in the offline directory
+        if source.name in source.log_dir.lost_names:
+            return ErrorCode.KAFKA_STORAGE_ERROR  # after a restart, the target would not know of the loss
         if source.is_blank:
             self._replace(self._log_dirs.relocate_blank(source, target))
             return ErrorCode.NONE

@@ -152,7 +152,8 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
     try:
         files = yield from collect(log_dir.disk.scandir(path))
     except MissingFileError:
-        log_dir.forget(name)
+        log.error("%s was removed while the node was running", path)
+        log_dir.note_lost(name)
         return None
     metadata = f"{path}/{PARTITION_METADATA}"
     found = decode_partition_metadata(log_dir.disk.read(metadata)) if PARTITION_METADATA in files else None

@@ -143,6 +143,12 @@ async def test_moves_that_are_refused():
     assert move("nowhere", "x" * 240, 0) is ErrorCode.INVALID_TOPIC_EXCEPTION
 
 
+async def test_a_lost_log_does_not_move_because_only_its_directory_knows_of_the_loss():
+    world = filled()
+    directory(world, world.log_dir()).lost_names.add("t-0")
+    assert world.service.move(world.other(), "t", 0) is ErrorCode.KAFKA_STORAGE_ERROR
+
+
 async def test_nothing_moves_while_a_directory_is_offline():
     world = filled()
     here, other = world.log_dir(), directory(world, world.other())

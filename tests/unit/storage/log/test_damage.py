@@ -110,6 +110,13 @@ def _end(storage, how, lose):
     return storage.open(SMALL)
 
 
+def test_a_directory_that_goes_between_the_start_and_the_load_is_a_loss():
+    log = _end(storage := _filled(), "stop", lambda disk: None)
+    storage.memory.remove_tree(FOLDER)
+    log.load()
+    assert log.damaged_offset == 0
+
+
 ROWS = [(name, how) for name in LOSSES for how in ("kill", "stop", "cut")]
 ROWS += [(name, how) for name in CRASHES for how in ("kill", "cut")]
 
