@@ -129,11 +129,13 @@ def test_a_log_that_is_cut_off_and_grows_again_is_copied_anew():
 
 def test_a_log_that_is_repaired_meanwhile_is_copied_anew():
     storage, log = filled()
+    second = len(log.read(0, 1, 24))
     storage.restart()
+    storage.memory.flip_bit(f"a/t-0/{0:020}.log", second + 100)
     log = storage.open()
     future = begin(storage, log)
     future.step(700)
-    log.load().note_loss(2)
+    log.load().check(2)
     assert log.repair()
     fetched = batch(2, value=b"w" * 60, base_offset=2, leader_epoch=4)
     assert log.append_as_follower(bytearray(fetched), NOW_MS).error is ErrorCode.NONE
