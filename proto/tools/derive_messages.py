@@ -88,6 +88,22 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "taggedVersions": "0+",
             "tag": 10_001,
         },
+        {
+            "name": "FirstProcessId",
+            "type": "int32",
+            "versions": "0+",
+            "taggedVersions": "0+",
+            "tag": 10_002,
+            "default": "-1",
+        },
+        # The partition of each element of `ShortenedTopics`, or -1 for all. Without it, all are meant.
+        {
+            "name": "ShortenedPartitions",
+            "type": "[]int32",
+            "versions": "0+",
+            "taggedVersions": "0+",
+            "tag": 10_003,
+        },
     ],
     "BrokerRegistrationResponse": [
         {

@@ -94,3 +94,20 @@ def test_a_disk_comes_back_with_an_older_topic_of_the_same_name(tmp_path):
         away.rename(second)
         cluster.start()
         assert len(read_table(cluster, TOPIC, partition)) == 3
+
+
+@pytest.mark.long
+@pytest.mark.timeout(180)
+def test_each_node_has_lost_another_partition_of_a_topic(tmp_path):
+    with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
+        cluster.start()
+        cluster.create_topic(TOPIC, 3, 3, {"min.insync.replicas": "3"})
+        cluster.await_in_sync({TOPIC: 3}, 3)
+        for partition in range(3):
+            put(cluster, TOPIC, PAIRS, partition)
+        cluster.stop()
+        for partition, node in enumerate(cluster.nodes.values()):
+            shutil.rmtree(node.folder / "data" / f"{TOPIC}-{partition}")
+        cluster.start()
+        cluster.await_in_sync({TOPIC: 3}, 3)
+        assert [len(read_table(cluster, TOPIC, partition)) for partition in range(3)] == [len(PAIRS)] * 3

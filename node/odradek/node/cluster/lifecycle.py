@@ -115,6 +115,7 @@ class BrokerLifecycle:
                     self.broker_epoch = answer.broker_epoch
                     self._registration.previous_broker_epoch = answer.broker_epoch
                     self._registration.shortened_topics = []  # reported only at the first registration
+                    self._registration.shortened_partitions = []
                     return answer.broker_epoch
                 if error_code is ErrorCode.INCONSISTENT_CLUSTER_ID:
                     raise RegistrationRefusedError(

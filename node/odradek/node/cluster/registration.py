@@ -10,10 +10,10 @@ from odradek.proto.kafka.messages.controller import BrokerRegistrationRequest
 
 
 def registration_request(
-    cluster_id: str, broker: BrokerImage, shortened_topics: Sequence[bytes] = ()
+    cluster_id: str, broker: BrokerImage, shortened: Sequence[tuple[bytes, int]]
 ) -> BrokerRegistrationRequest:
     """Build the BrokerRegistration request for `broker`, whose `epoch` (or -1) is sent as the previous broker epoch.
-    `shortened_topics` are the ids of the topics of which this broker may have lost acknowledged records."""
+    `shortened` has topic id and partition (-1 for all) of the logs that may have lost acknowledged records."""
     return BrokerRegistrationRequest(
         broker_id=broker.broker_id,
         cluster_id=cluster_id,
@@ -30,7 +30,8 @@ def registration_request(
         rack=broker.rack,
         log_dirs=list(broker.directories),
         previous_broker_epoch=broker.epoch,
-        shortened_topics=list(shortened_topics),
+        shortened_topics=[topic_id for topic_id, _ in shortened],
+        shortened_partitions=[partition for _, partition in shortened],
         coordinator_settings=list(broker.coordinator_settings),
         first_process_id=broker.first_process_id,
     )

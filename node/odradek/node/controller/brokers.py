@@ -21,7 +21,7 @@ Source: KIP-631, KIP-841, KIP-858, KIP-966; Kafka 4.3 ClusterControlManager, for
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -59,12 +59,15 @@ class Registration:
     """A starting broker's request to register. The epoch and the fencing state in `broker` are ignored.
 
     `features` has the lowest and highest supported level of each feature, and is not checked if empty. `shortened` has
-    the ids of the topics in which a power cut may have lost records that the broker acknowledged."""
+    topic id and partition (-1 for all) of the logs that may lack records which the broker acknowledged."""
 
     broker: BrokerImage
     cluster_id: str
     features: Mapping[str, tuple[int, int]] = field(default_factory=dict)
-    shortened: frozenset[bytes] = frozenset()
+    shortened: frozenset[tuple[bytes, int]] = frozenset()
+
+    def is_shortened(self, topic_id: bytes, partition: int) -> bool:
+        return (topic_id, -1) in self.shortened or (topic_id, partition) in self.shortened
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,9 +176,11 @@ def register_broker(
     records = [RegisterBrokerRecord.of(fresh)]
     if not is_alone:
         if known is not None and not known.fenced:
-            records += yield from _leave_isrs(image, fresh, rules_of, heard, registration.shortened)
+            records += yield from _leave_isrs(
+                image, fresh, rules_of, heard, lambda *key: not registration.is_shortened(*key)
+            )
         if registration.shortened:
-            records += yield from _leave_shortened(image, fresh, rules_of, heard, registration.shortened)
+            records += yield from _leave_shortened(image, fresh, rules_of, heard, registration.is_shortened)
     elif known is not None and not known.is_active:
         records += yield from _elect_where_leaderless(image, fresh, rules_of)
     return ControllerResult(records, RegistrationOutcome())
@@ -332,9 +337,9 @@ def _leave_isrs(
     gone: BrokerImage,
     rules_of: RulesOf,
     heard: Container[int],
-    but: Container[bytes] = frozenset(),
+    where: Callable[[bytes, int], bool] | None = None,
 ) -> Steps[list[Record]]:
-    """Remove the inactive broker `gone` from all ISRs and leaderships, except in the topics `but`."""
+    """Remove the inactive broker `gone` from all ISRs and leaderships, or from those that `where` picks."""
     eligible_brokers = EligibleBrokers.of(image, gone)
     broker_id = gone.broker_id
 
@@ -343,8 +348,8 @@ def _leave_isrs(
         target = PartitionTarget(isr=rest) if is_known or not rest else PartitionTarget()
         return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
-    topics = (topic for topic in image.topics_by_id.values() if topic.topic_id not in but)
-    return (yield from change_partitions(topics, rules_of, leave, member=broker_id))
+    topics = image.topics_by_id.values()
+    return (yield from change_partitions(topics, rules_of, leave, member=broker_id, where=where))
 
 
 def _leave_shortened(
@@ -352,9 +357,9 @@ def _leave_shortened(
     back: BrokerImage,
     rules_of: RulesOf,
     heard: Container[int],
-    shortened: Container[bytes],
+    is_shortened: Callable[[bytes, int], bool],
 ) -> Steps[list[Record]]:
-    """Remove a restarted broker from the ISRs and ELRs of the topics in which it may have lost committed records."""
+    """Remove a restarted broker from the ISRs and ELRs of the partitions in which it may have lost records."""
     eligible_brokers = EligibleBrokers.of(image, back)
     broker_id = back.broker_id
 
@@ -367,8 +372,7 @@ def _leave_shortened(
         target = PartitionTarget(isr=isr, ineligible=broker_id if has_others else None)
         return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
-    topics = (topic for topic in image.topics_by_id.values() if topic.topic_id in shortened)
-    return (yield from change_partitions(topics, rules_of, leave))
+    return (yield from change_partitions(image.topics_by_id.values(), rules_of, leave, where=is_shortened))
 
 
 def _elect_where_leaderless(

@@ -221,9 +221,11 @@ def change_partitions(
     change: Callable[[PartitionImage, TopicRules], PartitionImage],
     *,
     member: int | None = None,
+    where: Callable[[bytes, int], bool] | None = None,
 ) -> Steps[list[Record]]:
-    """Apply `change` to all partitions of `topics`, or only to those that have `member` in the ISR. `change` must
-    depend on its arguments alone, because it is called once for equal partitions that share one object."""
+    """Apply `change` to all partitions of `topics`, or only to those that have `member` in the ISR and for whose topic
+    id and number `where` holds. `change` must depend on its arguments alone, because it is called once for equal
+    partitions that share one object."""
     collected = PartitionChanges()
     answers: dict[TopicRules, dict[int, PartitionImage]] = {}
     for topic in topics:
@@ -233,6 +235,8 @@ def change_partitions(
             if number % PARTITIONS_PER_STEP == 0:
                 yield
             if member is not None and member not in before.isr:
+                continue
+            if where is not None and not where(topic.topic_id, number):
                 continue
             after = known.get(id(before))
             if after is None:

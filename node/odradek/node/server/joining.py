@@ -24,7 +24,7 @@ from odradek.node.log_dirs.identity import (
     join_cluster,
     random_uuid,
 )
-from odradek.node.log_dirs.lost_records import topics_that_may_lack_records
+from odradek.node.log_dirs.lost_records import logs_that_may_lack_records
 from odradek.node.log_dirs.missing_logs import look_for_missing_logs
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, ListenerEndpoint, MetadataImage
@@ -102,7 +102,7 @@ async def register_broker(
         coordinator_settings=settings_to_register(config),
         first_process_id=-1 if config.host_id == node.node_id else config.host_id,
     )
-    shortened = topics_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
+    shortened = logs_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
 
     def begin_lifecycle() -> BrokerLifecycle:
         node.controller.expect_others()

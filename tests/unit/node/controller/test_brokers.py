@@ -1,4 +1,5 @@
 from dataclasses import replace
+from functools import partial
 
 import pytest
 from tests.support.in_process.image_world import ImageWorld, broker, directory, encode_records
@@ -91,8 +92,22 @@ def test_a_heartbeat_that_changes_nothing_writes_nothing():
 def after_a_power_cut(world, broker_id):
     """The broker registers anew, and may lack records of topic t."""
     topic_id = world.image.topics_by_name["t"].topic_id
-    back = Registration(broker(broker_id, incarnation=9), "c", shortened=frozenset((topic_id,)))
+    back = Registration(broker(broker_id, incarnation=9), "c", shortened=frozenset([(topic_id, -1)]))
     world.run(lambda image: register_broker(image, back, world.rules_of, heard=world.heard))
+
+
+@pytest.mark.parametrize("elr", [False, True])
+def test_a_lost_log_does_not_cost_the_broker_its_other_partitions(elr):
+    world = ImageWorld((1, 2), elr=elr)
+    world.heard = frozenset()
+    topic_id = world.create("t", (1, 2), (2, 1)).topic_id
+    for broker_id, lost in (1, 0), (2, 1):
+        back = Registration(broker(broker_id, incarnation=1), "c", shortened=frozenset([(topic_id, lost)]))
+        world.run(partial(register_broker, registration=back, rules_of=world.rules_of, heard=world.heard))
+        world.heard |= {broker_id}
+    world.unfence(1)
+    world.unfence(2)
+    assert (world.at("t", 0).leader, world.at("t", 1).leader) == (2, 1)
 
 
 @pytest.mark.parametrize("elr", [False, True])
@@ -269,7 +284,7 @@ def test_a_fenced_member_that_was_kept_leaves_the_isr_when_it_next_shrinks(cause
     if cause == "failed disk":
         world.heartbeat(3, offline_directories=[directory(3)])
     else:
-        shortened = frozenset(world.image.topics_by_id if cause == "power cut" else ())
+        shortened = frozenset((one, -1) for one in world.image.topics_by_id if cause == "power cut")
         asked = Registration(broker(3, incarnation=1), "c", shortened=shortened)
         world.run(lambda image: register_broker(image, asked, world.rules_of, heard=world.heard))
     assert world.at("t").isr == (2,), "or the controller rejects every ISR that the leader proposes"

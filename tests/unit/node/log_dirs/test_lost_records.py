@@ -1,6 +1,6 @@
 from tests.support.in_process.replication_world import NOW_MS, Place, Topic, batch
 
-from odradek.node.log_dirs.lost_records import topics_that_may_lack_records
+from odradek.node.log_dirs.lost_records import logs_that_may_lack_records
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
@@ -27,12 +27,12 @@ def test_after_a_power_cut_topics_of_this_node_that_do_not_flush_each_record():
     dirs = started(disk)
     dirs.on_losses_known()
     dirs.release_locks()
-    assert topics_that_may_lack_records(started(disk), topics, 3, configs.__getitem__) == []
+    assert logs_that_may_lack_records(started(disk), topics, 3, configs.__getitem__) == []
     disk.crash()
-    assert topics_that_may_lack_records(started(disk), topics, 3, configs.__getitem__) == [b"r" * 16]
+    assert logs_that_may_lack_records(started(disk), topics, 3, configs.__getitem__) == [(b"r" * 16, -1)]
 
 
-def test_topics_of_which_a_partition_lost_its_directory():
+def test_partitions_that_lost_their_directory():
     disk = MemoryDisk()
     dirs = started(disk)
     for name in ("lost", "whole", "deleted"):
@@ -41,6 +41,8 @@ def test_topics_of_which_a_partition_lost_its_directory():
     dirs.close()
     for name in ("lost", "deleted"):
         disk.remove_tree(f"data/{name}-0")
-    topics = [Topic(name, name.encode().ljust(16), (Place((1, 2), (1, 2), 1),)) for name in ("lost", "whole")]
-    found = topics_that_may_lack_records(started(disk), topics, 1, lambda name: LogConfig())
-    assert found == [b"lost".ljust(16)]
+    topics = [
+        Topic(name, name.encode().ljust(16), (Place((1, 2), (1, 2), 1),) * 2) for name in ("lost", "whole")
+    ]
+    found = logs_that_may_lack_records(started(disk), topics, 1, lambda name: LogConfig())
+    assert found == [(b"lost".ljust(16), 0)]

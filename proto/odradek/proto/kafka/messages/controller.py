@@ -90,6 +90,7 @@ class BrokerRegistrationRequest(Message, key=62, versions="0-4", flexible="0+"):
     shortened_topics: list[bytes] = array(uuid, "0+", tag=10000)
     coordinator_settings: list[str] = array(string, "0+", tag=10001)
     first_process_id: int = int32("0+", default=-1, tag=10002)
+    shortened_partitions: list[int] = array(int32, "0+", tag=10003)
 
     class Listener(Struct):
         name: str = string("0+")

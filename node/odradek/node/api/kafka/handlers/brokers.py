@@ -2,10 +2,12 @@
 
 Brokers send them to the controller listener, or in an earlier release to the inter-broker listener. Cordoned log
 directories (BrokerHeartbeat 2) are not implemented. The previous broker epoch is ignored: instead, a broker lists the
-topics in which it may have lost records in `shortened_topics`, a tagged field of Odradek.
+logs that may have lost records in `shortened_topics` and `shortened_partitions`, tagged fields of Odradek.
 """
 
 from __future__ import annotations
+
+from itertools import chain, repeat
 
 from odradek.common import slices
 from odradek.common.slices import Steps, collect, release
@@ -151,7 +153,9 @@ def _registration(request: BrokerRegistrationRequest) -> Registration:
         feature.name: (feature.min_supported_version, feature.max_supported_version)
         for feature in request.features
     }
-    return Registration(broker, request.cluster_id, features, frozenset(request.shortened_topics))
+    partitions = chain(request.shortened_partitions, repeat(-1))  # an earlier release names only topics
+    shortened = frozenset(zip(request.shortened_topics, partitions, strict=False))
+    return Registration(broker, request.cluster_id, features, shortened)
 
 
 def _protocol(number: int) -> str:
