@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 
 import pytest
+from confluent_kafka.admin import NewTopic
 from tests.support.clients import confluent
 from tests.support.clients.compacted import put, read_table
 from tests.support.processes.clusters import Cluster, OdradekFromFile, until
@@ -111,3 +112,36 @@ def test_each_node_has_lost_another_partition_of_a_topic(tmp_path):
         cluster.start()
         cluster.await_in_sync({TOPIC: 3}, 3)
         assert [len(read_table(cluster, TOPIC, partition)) for partition in range(3)] == [len(PAIRS)] * 3
+
+
+@pytest.mark.long
+@pytest.mark.timeout(150)
+@pytest.mark.parametrize("why", ["an older topic's folder", "a corrupt id"])
+def test_another_topic_id_beside_an_offline_directory_ends_the_leadership(tmp_path, why):
+    first, second = tmp_path / "first", tmp_path / "second"
+    own = {1: {"log.dirs": f"{first},{second}"}}
+    with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE, own=own) as cluster:
+        cluster.start()
+        admin = confluent.admin(cluster)
+        topic = NewTopic(TOPIC, 2, replica_assignment=[[1, 3], [1, 3]], config={"min.insync.replicas": "2"})
+        admin.create_topics([topic])[TOPIC].result(20)
+        cluster.await_in_sync({TOPIC: 2}, 2)
+        for partition in 0, 1:
+            put(cluster, TOPIC, PAIRS, partition)
+        cluster.stop(3)
+        cluster.stop(1)
+        folder = next((first if why == "a corrupt id" else second).glob(f"{TOPIC}-?"))
+        partition = int(folder.name[-1])
+        if folder.parent == second:
+            shutil.copytree(folder, first / folder.name)
+        (first / folder.name / "partition.metadata").write_bytes(encode_partition_metadata(b"?" * 16))
+        second.rename(tmp_path / "away")
+        second.touch()  # no directory: it cannot be opened
+        cluster.start([1])
+        cluster.start([3])
+
+        def leader():
+            return {one.partition: one.leader for one in cluster.view([TOPIC], 2).topics[TOPIC]}[partition]
+
+        until(lambda: leader() == 3, 35, "node 3, which has all records, leads")
+        assert len(read_table(cluster, TOPIC, partition)) == len(PAIRS)

@@ -53,7 +53,7 @@ class DirectoryAssignments:
         if not ids or (len(ids) == 1 and assigned in ids.values()):
             return True
         is_assigned_here = assigned in ids.values()
-        found = self._find(topic.name, index, may_wait=is_assigned_here or assigned == UNASSIGNED_DIRECTORY)
+        found = self._find(topic, index, may_wait=is_assigned_here or assigned == UNASSIGNED_DIRECTORY)
         actual = None if found is None else ids.get(found[0])
         if found is None or actual is None:
             return True
@@ -65,10 +65,10 @@ class DirectoryAssignments:
         self._ports.report_directory(topic.topic_id, index, told)
         return assigned == UNASSIGNED_DIRECTORY
 
-    def _find(self, topic: str, index: int, *, may_wait: bool) -> tuple[str, bool] | None:
+    def _find(self, topic: TopicImage, index: int, *, may_wait: bool) -> tuple[str, bool] | None:
         """Return the log's directory and whether it has data. Unless `may_wait`, choose one for a log without any."""
-        found = self._logs.where(topic, index)
+        found = self._logs.where(topic.name, index, topic.topic_id)
         if found is None and not may_wait:
-            log = self._replicas.find_log(topic, index)
+            log = self._replicas.find_log(topic.name, index)
             return None if log is None else (log.log_dir.path, False)
         return found

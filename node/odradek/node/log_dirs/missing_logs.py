@@ -135,7 +135,7 @@ def compare(
     topics: Iterable[TopicImage],
     node_id: int,
     ids: Mapping[str, bytes],
-    where: Callable[[str, int], tuple[str, bool] | None],
+    where: Callable[[str, int, bytes], tuple[str, bool] | None],
     noted: Mapping[str, KnownLog] | None,
 ) -> tuple[list[KnownLog], list[KnownLog]]:
     """Return this node's logs that are on disk, and those whose log directory is missing."""
@@ -147,7 +147,7 @@ def compare(
             if node_id not in partition_image.replicas:
                 continue
             name = f"{topic.name}-{index}"
-            at = where(topic.name, index)
+            at = where(topic.name, index, topic.topic_id)
             if at is not None and at[1]:
                 found.append(KnownLog(name, topic.topic_id, ids.get(at[0], UNASSIGNED_DIRECTORY)))
                 continue

@@ -167,13 +167,24 @@ class LogDirs:
         """Topic and partition of every log that has a directory, opened or not."""
         return (_key(name) for log_dir in self.dirs if log_dir.error is None for name in list(log_dir.names))
 
-    def where(self, topic: str, partition: int) -> tuple[str, bool] | None:
+    def where(self, topic: str, partition: int, topic_id: bytes | None = None) -> tuple[str, bool] | None:
         """Return the path of a log's log directory and whether the log has files there, or None for an unknown log."""
         found = self._logs.get((topic, partition))
         if found is not None:
             return found.log_dir.path, not found.is_blank
-        log_dir = self._log_dir_of(f"{topic}-{partition}")
-        return None if log_dir is None else (log_dir.path, True)
+        name = f"{topic}-{partition}"
+        log_dir = self._log_dir_of(name, topic_id)
+        return (
+            None
+            if log_dir is None or self._may_be_elsewhere(log_dir, name, topic_id)
+            else (log_dir.path, True)
+        )
+
+    def _may_be_elsewhere(self, log_dir: LogDirectory, name: str, topic_id: bytes | None) -> bool:
+        """Whether the folder `name` is of another topic, and a directory that could not be listed may have the log."""
+        if topic_id is None or not any(one.is_unknown for one in self.dirs):
+            return False
+        return _topic_id_in(log_dir, name) not in (topic_id, None)
 
     def logs_in(self, log_dir: LogDirectory) -> list[PartitionLog]:
         return [entry for entry in self._logs.values() if entry.log_dir is log_dir]
@@ -203,7 +214,9 @@ class LogDirs:
         name = f"{topic}-{partition}"
         log_dir = self._log_dir_of(name, topic_id)
         unknown = None if is_new else next((one for one in self.dirs if one.is_unknown), None)
-        if log_dir is None or (unknown and _topic_id_in(log_dir, name) not in (topic_id, None)):
+        if log_dir is None or (
+            unknown and log_dir.path != path and self._may_be_elsewhere(log_dir, name, topic_id)
+        ):
             log_dir = unknown or self._choose(path)
         opened = PartitionLog(log_dir, topic, partition, topic_id, config, self._scheduler)
         log_dir.log_count += 1
@@ -271,6 +284,10 @@ class LogDirs:
         """Whether a checkpoint file names the partition's log, but no log directory has it."""
         name = f"{topic}-{partition}"
         return any(name in log_dir.lost_names for log_dir in self.dirs) and self._log_dir_of(name) is None
+
+    def is_absent(self, topic: str, partition: int) -> bool:
+        """Whether all log directories were listed, and none has the partition's log."""
+        return not any(log_dir.is_unknown or f"{topic}-{partition}" in log_dir.names for log_dir in self.dirs)
 
     def on_losses_known(self) -> None:
         """Record that the controller was told of the lost unsynced writes, so the next start does not report them."""

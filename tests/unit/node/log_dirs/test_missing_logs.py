@@ -23,7 +23,7 @@ def test_without_notes_the_directories_of_the_metadata_count():
     shared = Place((1, 3), (1, 3), 1, directories=(OLD, OLD))
     topic = Topic("t", TOPIC_ID, (*mine, shared, Place((1,), (1,), 1, directories=(OLD,))))
     found, lost = compare(
-        [topic], 3, {"d": HERE}, lambda topic, index: ("d", True) if index == 1 else None, None
+        [topic], 3, {"d": HERE}, lambda topic, index, _: ("d", True) if index == 1 else None, None
     )
     assert found == [KnownLog("t-1", TOPIC_ID, HERE)]
     assert lost == [KnownLog("t-0", TOPIC_ID, OLD, is_only=True), KnownLog("t-6", TOPIC_ID, OLD)]

@@ -187,11 +187,18 @@ def test_a_larger_log_of_an_older_topic_in_another_directory_is_set_aside():
     storage.memory.rename("b", "elsewhere")
     storage.memory.open("b", create=True).close()  # no directory: it cannot be opened
     half = Storage(storage.disk, paths=("a", "b"))
+    assert half.dirs.where("t", 0, TOPIC_ID) is None
     assert half.open().is_offline, "the older topic's log does not stand in for the one in b"
+    half.dirs.close()
+    half = Storage(storage.disk, paths=("a", "b"))
+    assert not half.dirs.open("t", 0, TOPIC_ID, SMALL, "a").is_offline, (
+        "the controller knows that it is not in b"
+    )
     half.dirs.close()
     storage.memory.remove("b")
     storage.memory.rename("elsewhere", "b")
     both = Storage(storage.disk, paths=("a", "b"))
+    assert both.dirs.where("t", 0, TOPIC_ID) == ("b", True)
     log = both.open()
     assert (log.log_dir.path, log.log_end_offset, log.damaged_offset) == ("b", 1, -1)
     assert f"t-0.{'6f' * 16}-stray" in storage.disk.listdir("a")
