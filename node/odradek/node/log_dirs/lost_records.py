@@ -34,12 +34,14 @@ def logs_that_may_lack_records(
         return [index for index, partition in enumerate(topic.partitions) if node_id in partition.replicas]
 
     topics = list(topics)
-    # By partition: the intact logs of such a topic may be the only ones left.
+    # By partition: the intact logs of such a topic may be the only ones left. One without a folder may have been lost
+    # too, before a checkpoint named it.
     lost = [
         (topic, index)
         for topic in (topics if has_lost_logs else ())
+        if any(log_dirs.is_lost(topic.name, index) for index in here(topic))
         for index in here(topic)
-        if log_dirs.is_lost(topic.name, index)
+        if log_dirs.is_lost(topic.name, index) or log_dirs.is_absent(topic.name, index)
     ]
     if lost:
         log.error(

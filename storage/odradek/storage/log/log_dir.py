@@ -351,6 +351,7 @@ class LogDirectory:
         self.disk.rename(f"{self.path}/{directory}", f"{self.path}/{name}")
         self.disk.sync_dir(self.path)
         self.names.add(name)
+        self.lost_names.discard(name)
         self.disk.remove(f"{self.path}/{name}/{MOVED}")
 
     def discard_future(self, directory: str, now_ms: int) -> None:

@@ -153,6 +153,7 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
         files = yield from collect(log_dir.disk.scandir(path))
     except MissingFileError:
         log.error("%s was removed while the node was running", path)
+        log_dir.before_loss(name)
         log_dir.note_lost(name)
         return None
     metadata = f"{path}/{PARTITION_METADATA}"

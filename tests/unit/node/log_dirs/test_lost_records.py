@@ -36,13 +36,16 @@ def test_partitions_that_lost_their_directory():
     disk = MemoryDisk()
     dirs = started(disk)
     for name in ("lost", "whole", "deleted"):
-        log = dirs.open(name, 0, name.encode().ljust(16), LogConfig())
-        assert log.append_as_leader(batch(1), 0, NOW_MS).error is ErrorCode.NONE
+        for index in 0, 1:
+            log = dirs.open(name, index, name.encode().ljust(16), LogConfig())
+            assert log.append_as_leader(batch(1), 0, NOW_MS).error is ErrorCode.NONE
     dirs.close()
     for name in ("lost", "deleted"):
         disk.remove_tree(f"data/{name}-0")
     topics = [
-        Topic(name, name.encode().ljust(16), (Place((1, 2), (1, 2), 1),) * 2) for name in ("lost", "whole")
+        Topic(name, name.encode().ljust(16), (Place((1, 2), (1, 2), 1),) * 3) for name in ("lost", "whole")
     ]
     found = logs_that_may_lack_records(started(disk), topics, 1, lambda name: LogConfig())
-    assert found == [(b"lost".ljust(16), 0)]
+    assert found == [(b"lost".ljust(16), 0), (b"lost".ljust(16), 2)], (
+        "2 may have been too young for a checkpoint"
+    )

@@ -149,6 +149,15 @@ async def test_a_lost_log_does_not_move_because_only_its_directory_knows_of_the_
     assert world.service.move(world.other(), "t", 0) is ErrorCode.KAFKA_STORAGE_ERROR
 
 
+async def test_a_log_that_returns_to_a_directory_that_missed_it_can_move_again():
+    """A kill soon after a move leaves the log's name in the checkpoints of its old directory."""
+    world = filled()
+    directory(world, world.other()).lost_names.add("t-0")
+    for _ in range(2):
+        assert world.service.move(world.other(), "t", 0) is ErrorCode.NONE
+        await world.settle()
+
+
 async def test_nothing_moves_while_a_directory_is_offline():
     world = filled()
     here, other = world.log_dir(), directory(world, world.other())

@@ -117,6 +117,18 @@ def test_a_directory_that_goes_between_the_start_and_the_load_is_a_loss():
     assert log.damaged_offset == 0
 
 
+def test_the_loss_of_a_directory_that_no_checkpoint_named_is_known_after_a_kill():
+    storage = Storage()
+    append(storage.open())
+    storage.flush()
+    storage.kill()
+    storage.memory.remove_tree(FOLDER)
+    storage.open().load()
+    storage.kill()
+    (log := storage.open()).load()
+    assert log.damaged_offset == 0
+
+
 ROWS = [(name, how) for name in LOSSES for how in ("kill", "stop", "cut")]
 ROWS += [(name, how) for name in CRASHES for how in ("kill", "cut")]
 
