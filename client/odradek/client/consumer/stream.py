@@ -39,6 +39,8 @@ _EXPIRED: Final = "the login has expired"
 """The error message with which a node ends a stream when the client's credentials expire."""
 _EXPIRIES_MAX: Final = 8
 """Retries in a row after an expired login, about 3 s: a program may get its next token a moment late."""
+_WRITE_FAILED: Final = "Internal error from Core"
+"""What `grpc.aio` reports, as INTERNAL and in place of the real status, if a stream ends just before a write."""
 _AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
 _FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT_FOUND", "DATA_LOSS"})
 
@@ -162,6 +164,8 @@ class ReconnectingStream:
                 self._on_change()
             return unavailable("the node ended the stream")
         except grpc.aio.AioRpcError as failed:
+            if failed.details() == _WRITE_FAILED:
+                return unavailable("the stream ended during a write")
             return await self._connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
             # gRPC raises these for a stream that failed before anything could be written to it.

@@ -1,5 +1,8 @@
 import asyncio
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -7,13 +10,14 @@ from tests.unit.client.fake_node import FakeLog, FakeNode, refuse
 from tests.unit.client.fake_stream import Streams
 from tests.unit.client.responses import assigned, records
 
-from odradek.client.connection import ClusterConnection
+from odradek.client.connection import ClusterConnection, Rpc
 from odradek.client.consumer import stream as consumer_stream
 from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.consumer.stream import RETRIES_MAX, ReconnectingStream
 from odradek.client.errors import NodeUnavailableError, UnknownTopicError
 from odradek.client.records import TopicPartition
+from odradek.v1 import record_service_pb2 as pb
 
 
 class Learning(ClusterConnection):
@@ -119,8 +123,43 @@ async def test_some_failures_are_given_a_few_chances(monkeypatch):
         streams = Streams(node)
         async with keeping(node) as one:
             for _ in range(RETRIES_MAX + 1):
-                (await streams.opened()).end(grpc.StatusCode.NOT_FOUND, "UNKNOWN_TOPIC_OR_PARTITION")
+                end = await streams.opened()
+                await end.hears("subscribe")
+                end.end(grpc.StatusCode.NOT_FOUND, "UNKNOWN_TOPIC_OR_PARTITION")
             assert isinstance(await one.failed(), UnknownTopicError)
+
+
+async def test_streams_that_end_just_before_a_write_are_retried_without_a_limit(monkeypatch):
+    monkeypatch.setattr(ClusterConnection, "backoff_ms", lambda *_: 0)
+    ends, enough = [], asyncio.Event()
+
+    def stopping(_requests, context):
+        context.abort(grpc.StatusCode.UNAVAILABLE, "stopping")
+
+    def serialize_late(request):
+        time.sleep(0.03)  # blocks the loop, so gRPC's core knows of the end and Python does not
+        ends.append(request)
+        if len(ends) > 2 * RETRIES_MAX:
+            enough.set()
+        return request.SerializeToString()
+
+    late = Rpc("RecordService/Consume", SimpleNamespace(SerializeToString=serialize_late), pb.ConsumeResponse)
+    monkeypatch.setattr(consumer_stream, "CONSUME", late)
+    server = grpc.server(ThreadPoolExecutor(1))
+    methods = {"Consume": grpc.stream_stream_rpc_method_handler(stopping)}
+    server.add_generic_rpc_handlers(
+        [grpc.method_handlers_generic_handler("odradek.v1.RecordService", methods)]
+    )
+    node = SimpleNamespace(address=f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}")
+    server.start()
+    try:
+        async with keeping(node) as one:
+            waits = [asyncio.create_task(enough.wait()), asyncio.create_task(one.failed())]
+            for task in (await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED))[1]:
+                task.cancel()
+            assert one.keeper.failure is None
+    finally:
+        server.stop(None).wait()
 
 
 async def test_a_cluster_that_never_answers_is_not_there(monkeypatch, caplog):
