@@ -116,8 +116,11 @@ def test_each_node_has_lost_another_partition_of_a_topic(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.timeout(150)
-@pytest.mark.parametrize("why", ["an older topic's folder", "a corrupt id"])
-def test_another_topic_id_beside_an_offline_directory_ends_the_leadership(tmp_path, why):
+@pytest.mark.parametrize(
+    ("why", "is_unmounted"),
+    [("an older topic's folder", False), ("an older topic's folder", True), ("a corrupt id", False)],
+)
+def test_another_topic_id_beside_an_offline_directory_ends_the_leadership(tmp_path, why, is_unmounted):
     first, second = tmp_path / "first", tmp_path / "second"
     own = {1: {"log.dirs": f"{first},{second}"}}
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE, own=own) as cluster:
@@ -136,7 +139,10 @@ def test_another_topic_id_beside_an_offline_directory_ends_the_leadership(tmp_pa
             shutil.copytree(folder, first / folder.name)
         (first / folder.name / "partition.metadata").write_bytes(encode_partition_metadata(b"?" * 16))
         second.rename(tmp_path / "away")
-        second.touch()  # no directory: it cannot be opened
+        if is_unmounted:
+            second.mkdir()
+        else:
+            second.touch()  # no directory: it cannot be opened
         cluster.start([1])
         cluster.start([3])
 

@@ -11,9 +11,11 @@ import pytest
 from tests.support.clients import confluent
 from tests.support.clients.audit import assert_exactly_once_in_order
 from tests.support.clients.load import PARTITIONS, Load
-from tests.support.processes.clusters import Cluster
-from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka, replicated_topic
+from tests.support.processes.clusters import Cluster, OdradekFromFile
+from tests.support.processes.presets import OF_THREE, PROPERTIES, cluster_flavour, on_kafka, replicated_topic
 from tests.support.processes.servers import ServerFailed
+
+from odradek.storage.log.checkpoints import encode_partition_metadata
 
 pytestmark = [
     pytest.mark.timeout(180),
@@ -111,3 +113,29 @@ def test_the_only_replica_is_not_begun_anew_while_its_disk_is_not_mounted(nodes:
     away.rename(data)
     nodes.start([2])
     assert confluent.send(nodes, "alone", [b"next"], index) == [1]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("before", ["it could not be listed", "the other disk got an older topic's folder"])
+def test_a_disk_that_is_not_mounted_is_missed(tmp_path: Path, before: str) -> None:
+    first, second = tmp_path / "first", tmp_path / "second"
+    properties = PROPERTIES | {"log.dirs": f"{first},{second}"}
+    with Cluster(OdradekFromFile(), tmp_path, 1, properties) as cluster:
+        cluster.start()
+        cluster.create_topic("alone", 2, replication=1)
+        for index in 0, 1:
+            confluent.send(cluster, "alone", [b"kept"], index)
+        cluster.stop()
+        (folder,) = second.glob("alone-?")
+        if before == "it could not be listed":
+            (second / ".lock").unlink(missing_ok=True)
+            (second / ".lock").mkdir()
+            cluster.start()
+            cluster.stop()
+        else:
+            older = shutil.copytree(folder, first / folder.name)
+            (older / "partition.metadata").write_bytes(encode_partition_metadata(b"?" * 16))
+        second.rename(tmp_path / "away")
+        second.mkdir()
+        with pytest.raises(ServerFailed, match=rf"only replica of {folder.name}, .* Mount its disk"):
+            cluster.start()

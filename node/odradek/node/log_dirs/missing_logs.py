@@ -57,7 +57,10 @@ def look_for_missing_logs(
     is_all_here = noted == {} and all(
         ids.get(log_dir.path, UNASSIGNED_DIRECTORY) == own or not log_dir.names for log_dir in log_dirs.dirs
     )
-    found, missing = compare(() if is_all_here else topics, node_id, ids, log_dirs.where, noted)
+    is_all_listed = not any(log_dir.is_unknown for log_dir in log_dirs.dirs)
+    found, missing = compare(
+        () if is_all_here else topics, node_id, ids, log_dirs.where, noted, is_all_listed
+    )
     if identity.failed:
         found += missing  # they may be in the directory that cannot be read, and are offline
     elif missing:
@@ -135,10 +138,13 @@ def compare(
     topics: Iterable[TopicImage],
     node_id: int,
     ids: Mapping[str, bytes],
-    where: Callable[[str, int, bytes], tuple[str, bool] | None],
+    where: Callable[[str, int, bytes, bool], tuple[str, bool] | None],
     noted: Mapping[str, KnownLog] | None,
+    is_all_listed: bool = True,
 ) -> tuple[list[KnownLog], list[KnownLog]]:
-    """Return this node's logs that are on disk, and those whose log directory is missing."""
+    """Return this node's logs that are on disk, and those whose log directory is missing.
+
+    Unless `is_all_listed`, a log that is not found still counts as being in its directory."""
     found: list[KnownLog] = []
     missing: list[KnownLog] = []
     present = {UNASSIGNED_DIRECTORY, LOST_DIRECTORY, *ids.values()}
@@ -147,17 +153,18 @@ def compare(
             if node_id not in partition_image.replicas:
                 continue
             name = f"{topic.name}-{index}"
-            at = where(topic.name, index, topic.topic_id)
-            if at is not None and at[1]:
-                found.append(KnownLog(name, topic.topic_id, ids.get(at[0], UNASSIGNED_DIRECTORY)))
-                continue
             directory_id = assigned_directory(partition_image, node_id)
             if noted is not None:
                 note = noted.get(name)
                 directory_id = (
                     note.directory_id if note and note.topic_id == topic.topic_id else UNASSIGNED_DIRECTORY
                 )
-            if directory_id not in present:
+            at = where(topic.name, index, topic.topic_id, directory_id not in present)
+            if at is not None and at[1]:
+                found.append(KnownLog(name, topic.topic_id, ids.get(at[0], UNASSIGNED_DIRECTORY)))
+            elif not is_all_listed and directory_id in ids.values():
+                found.append(KnownLog(name, topic.topic_id, directory_id))
+            elif directory_id not in present:
                 missing.append(
                     KnownLog(name, topic.topic_id, directory_id, len(partition_image.replicas) == 1)
                 )

@@ -167,24 +167,22 @@ class LogDirs:
         """Topic and partition of every log that has a directory, opened or not."""
         return (_key(name) for log_dir in self.dirs if log_dir.error is None for name in list(log_dir.names))
 
-    def where(self, topic: str, partition: int, topic_id: bytes | None = None) -> tuple[str, bool] | None:
-        """Return the path of a log's log directory and whether the log has files there, or None for an unknown log."""
+    def where(
+        self, topic: str, partition: int, topic_id: bytes | None = None, may_be_unmounted: bool = False
+    ) -> tuple[str, bool] | None:
+        """Return the path of a log's log directory and whether the log has files there, or None for an unknown log.
+
+        A folder of another topic id does not count if the log `may_be_unmounted`, or a directory could not be listed.
+        """
         found = self._logs.get((topic, partition))
         if found is not None:
             return found.log_dir.path, not found.is_blank
         name = f"{topic}-{partition}"
         log_dir = self._log_dir_of(name, topic_id)
-        return (
-            None
-            if log_dir is None or self._may_be_elsewhere(log_dir, name, topic_id)
-            else (log_dir.path, True)
-        )
-
-    def _may_be_elsewhere(self, log_dir: LogDirectory, name: str, topic_id: bytes | None) -> bool:
-        """Whether the folder `name` is of another topic, and a directory that could not be listed may have the log."""
-        if topic_id is None or not any(one.is_unknown for one in self.dirs):
-            return False
-        return _topic_id_in(log_dir, name) not in (topic_id, None)
+        may_be_elsewhere = may_be_unmounted or any(one.is_unknown for one in self.dirs)
+        if log_dir is None or (topic_id and may_be_elsewhere and _is_of_other_topic(log_dir, name, topic_id)):
+            return None
+        return log_dir.path, True
 
     def logs_in(self, log_dir: LogDirectory) -> list[PartitionLog]:
         return [entry for entry in self._logs.values() if entry.log_dir is log_dir]
@@ -215,7 +213,7 @@ class LogDirs:
         log_dir = self._log_dir_of(name, topic_id)
         unknown = None if is_new else next((one for one in self.dirs if one.is_unknown), None)
         if log_dir is None or (
-            unknown and log_dir.path != path and self._may_be_elsewhere(log_dir, name, topic_id)
+            unknown and log_dir.path != path and _is_of_other_topic(log_dir, name, topic_id)
         ):
             log_dir = unknown or self._choose(path)
         opened = PartitionLog(log_dir, topic, partition, topic_id, config, self._scheduler)
@@ -468,6 +466,10 @@ def _topic_id_in(log_dir: LogDirectory, name: str) -> bytes | None:
         with suppress(DiskError):
             return decode_partition_metadata(log_dir.disk.read(f"{log_dir.path}/{name}/{PARTITION_METADATA}"))
     return None
+
+
+def _is_of_other_topic(log_dir: LogDirectory, name: str, topic_id: bytes) -> bool:
+    return _topic_id_in(log_dir, name) not in (topic_id, None)
 
 
 def _set_aside(unused: LogDirectory, name: str, topic_id: bytes) -> None:

@@ -23,7 +23,7 @@ def test_without_notes_the_directories_of_the_metadata_count():
     shared = Place((1, 3), (1, 3), 1, directories=(OLD, OLD))
     topic = Topic("t", TOPIC_ID, (*mine, shared, Place((1,), (1,), 1, directories=(OLD,))))
     found, lost = compare(
-        [topic], 3, {"d": HERE}, lambda topic, index, _: ("d", True) if index == 1 else None, None
+        [topic], 3, {"d": HERE}, lambda topic, index, *_: ("d", True) if index == 1 else None, None
     )
     assert found == [KnownLog("t-1", TOPIC_ID, HERE)]
     assert lost == [KnownLog("t-0", TOPIC_ID, OLD, is_only=True), KnownLog("t-6", TOPIC_ID, OLD)]
@@ -35,6 +35,15 @@ def test_with_notes_a_log_was_written_only_if_it_was_noted():
     assert missing(topic, noted) == [KnownLog("t-1", TOPIC_ID, OLD, is_only=True)]
     assert not missing(topic, {"t-1": KnownLog("t-1", b"another topic id", OLD)}), "the topic was made again"
     assert not missing(topic, {"t-1": KnownLog("t-1", TOPIC_ID, HERE)}), "its directory is here"
+
+
+def test_a_note_stays_while_a_directory_cannot_be_listed():
+    note = KnownLog("t-0", TOPIC_ID, HERE)
+    topic = Topic("t", TOPIC_ID, (OF_THIS_NODE, OF_THIS_NODE))
+    assert compare([topic], 3, {"d": HERE}, lambda *_: None, {"t-0": note}, is_all_listed=False) == (
+        [note],
+        [],
+    )
 
 
 def test_notes_outlive_a_power_cut():
