@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import re
 from fnmatch import fnmatch
+from functools import cache
+from unittest.mock import patch
 
 import pytest
 from tests.support.places import ROOT
@@ -12,6 +14,8 @@ from tests.support.places import ROOT
 from odradek.node.config.definitions import broker_definition, broker_names
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.row import Support
+from odradek.node.coordinator.config import CoordinatorConfig
+from odradek.node.metadata.image import EMPTY_IMAGE
 from odradek.storage.log_config import topic_definitions
 
 #: Settings that `NodeConfig` itself turns into roles, listeners, directories and identity.
@@ -78,11 +82,24 @@ _BUILT = [re.sub(r"\{\w+\}", "*", text) for text in re.findall(r'f"((?:ssl|sasl)
 _OF_TOPICS = {synonym for definition in topic_definitions().values() for synonym in definition.synonyms}
 
 
+@cache
+def _settings_of_groups() -> set[str]:
+    """The settings that are read to resolve those of a consumer group and a streams group."""
+    config = CoordinatorConfig(NodeConfig(), EMPTY_IMAGE)
+    with patch.object(NodeConfig, "value", autospec=True, side_effect=NodeConfig.value) as value:
+        for kind in ("consumer", "streams"):
+            config.of_group(EMPTY_IMAGE, kind, "group")
+    return {call.args[1] for call in value.call_args_list}
+
+
 @pytest.mark.parametrize("name", _acted_on())
 def test_it_is_read(name: str) -> None:
     if name in _READ_BY_NODE_CONFIG or name in _OF_TOPICS or f'"{name}"' in _SOURCES:
         return
     if any(fnmatch(name, pattern) for pattern in _BUILT):
+        return
+    if name.startswith(("group.consumer.", "group.streams.")):
+        assert name in _settings_of_groups(), f"{name} is marked as acted on, but no group depends on it"
         return
     attribute = _attributes().get(name)
     assert attribute is not None, f"{name} is marked as acted on, but NodeConfig has no attribute for it"

@@ -372,8 +372,8 @@ class Node:
         if len(self.consume) and (delta.changed_topics or delta.deleted_topics):
             topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
             self.consume.on_image({topic.name for topic in topics})
-        if delta.changed_brokers:
-            self.coordinator_config.follow(self.config, image)
+        if delta.changed_brokers or delta.changed_configs:
+            self.coordinator_config.follow(self._effective.node(image), image)
         self.coordinators.on_image(delta, image)
         if delta.deleted_topics:
             slices.spawn(self._forget_described(delta.deleted_topics))

@@ -8,6 +8,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from odradek.node.config.assignors import BUILT_IN, short_name
 from odradek.node.config.definitions import (
     LISTENER_PREFIX,
     broker_definition,
@@ -18,6 +19,7 @@ from odradek.node.config.definitions import (
     plain_name,
 )
 from odradek.node.config.row import Support
+from odradek.proto.kafka.config_types import split_list
 from odradek.storage.log_config import topic_definitions
 
 #: The settings that take effect with the prefix `listener.name.NAME.`.
@@ -66,6 +68,12 @@ def notes_on_ignored(settings: Mapping[str, str], listeners: Collection[str] = (
             notes.append(StartupNote(True, unknown))
         elif known and known.support in unused and known.value.parse(text) != known.value.default_value:
             unused[known.support].append(name)
+    for kind in BUILT_IN:
+        for given in split_list(settings.get(name := f"group.{kind}.assignors", "")):
+            if short_name(kind, given) is None:
+                notes.append(
+                    StartupNote(True, f"{name} has {given}, which is ignored: Java plug-ins cannot run")
+                )
     if unused[Support.NOT_IMPLEMENTED]:
         notes.append(
             StartupNote(True, f"these settings have no effect yet: {_list(unused[Support.NOT_IMPLEMENTED])}")

@@ -13,16 +13,11 @@ from typing import NamedTuple
 
 from odradek.node.config import ConfigError, NodeConfig, check_dynamic
 from odradek.node.config.definitions import broker_definition
+from odradek.node.config.group_configs import CoordinatorSettings, group_configs
 from odradek.node.config.ignored import notes_on_ignored
 from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.controller.elections import TopicRules
-from odradek.node.controller.resource_definitions import (
-    GroupConfig,
-    check_match,
-    check_offset_reset,
-    client_metrics_definitions,
-    group_configs,
-)
+from odradek.node.controller.resource_definitions import check_match, client_metrics_definitions
 from odradek.node.controller.topics import TopicDefaults
 from odradek.node.metadata.image import ConfigResource, Configs, MetadataImage, ResourceType
 from odradek.proto.kafka.config_types import ConfigDefinition
@@ -140,7 +135,7 @@ class EffectiveConfigs:
             elif resource_type == ResourceType.BROKER:
                 self._check_broker(image, name, configs, changed)
             elif resource_type == ResourceType.GROUP:
-                self._check_group(image, configs)
+                CoordinatorSettings(self.node(image), image.coordinator_settings()).check_group(configs)
             else:
                 _check_client_metrics(configs)
         except ConfigError as error:
@@ -163,28 +158,6 @@ class EffectiveConfigs:
             self._static.with_dynamic(configs, own)
         elif name == str(self._static.node_id):
             self._static.with_dynamic(everyone, configs)
-
-    def _check_group(self, image: MetadataImage, configs: Mapping[str, str]) -> None:
-        node = self.node(image)
-        for name, text in configs.items():
-            group = group_configs().get(name)
-            if group is None:
-                raise ConfigError(f"{name} is not a group setting")
-            value = group.definition.parse(text)
-            if isinstance(value, int) and not isinstance(value, bool):
-                _check_bounds(group, value, node)
-            if name == "share.auto.offset.reset":
-                check_offset_reset(text)
-
-
-def _check_bounds(group: GroupConfig, value: int, node: NodeConfig) -> None:
-    name = group.definition.name
-    lower = node.value(group.lower_bound_setting) if group.lower_bound_setting else None
-    if isinstance(lower, int) and value < lower:
-        raise ConfigError(f"{name}={value} is below {group.lower_bound_setting}, which is {lower}")
-    upper = node.value(group.upper_bound_setting) if group.upper_bound_setting else None
-    if isinstance(upper, int) and value > upper:
-        raise ConfigError(f"{name}={value} is above {group.upper_bound_setting}, which is {upper}")
 
 
 def _check_client_metrics(configs: Mapping[str, str]) -> None:

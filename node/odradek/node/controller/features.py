@@ -1,6 +1,6 @@
 """Lists the features that this release supports, and changes their finalized levels (UpdateFeatures).
 
-A request succeeds or fails as a whole. Features that are not implemented (new group protocols) are unknown.
+A request succeeds or fails as a whole. Features that are not implemented (share groups) are unknown.
 
 New record types and fields are written only from a certain feature level on (CONTRIBUTING.md). Every node must be able
 to read them, so a level is raised only while all nodes are reachable and support it.
@@ -34,6 +34,10 @@ METADATA_VERSION: Final = "metadata.version"
 KRAFT_VERSION: Final = "kraft.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 """From level 2 on, clients that can do so follow KIP-890's second protocol. Lower levels permit transactions too."""
+GROUP_VERSION: Final = "group.version"
+"""Level 1 allows consumer groups (KIP-848)."""
+STREAMS_VERSION: Final = "streams.version"
+"""Level 1 allows streams groups (KIP-1071)."""
 DATA_VERSION: Final = "odradek.data.version"
 """The feature whose level is the data format that nodes may write (`cluster/data_format`). Level 3 adds transactions
 and compacted logs, level 4 ACLs, users, tokens and quotas (`metadata/tables`). Format 5 does not depend on a level."""
@@ -41,6 +45,9 @@ ACL_CHANGES_LEVEL: Final = 6
 """From this level of `odradek.data.version` on, a record lists only the changed ACLs of a resource, not all of them."""
 JOURNAL_LEVEL: Final = 7
 """From this level of `odradek.data.version` on, acknowledged records may be only in a log directory's journal."""
+GROUPS_LEVEL: Final = 8
+"""From this level of `odradek.data.version` on, the coordinator shards may hold consumer groups, streams groups and
+the history of rebalances (record types 9 and up)."""
 
 
 class FeatureRange(NamedTuple):
@@ -56,13 +63,22 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         KRAFT_VERSION: FeatureRange(0, 1),
         METADATA_VERSION: FeatureRange(7, 30),
         TRANSACTION_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, 7),
+        GROUP_VERSION: FeatureRange(0, 1),
+        STREAMS_VERSION: FeatureRange(0, 1),
+        DATA_VERSION: FeatureRange(0, GROUPS_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
 
 BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
-    {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 7}
+    {
+        ELR_FEATURE: 1,
+        METADATA_VERSION: 30,
+        TRANSACTION_VERSION: 2,
+        GROUP_VERSION: 1,
+        STREAMS_VERSION: 1,
+        DATA_VERSION: GROUPS_LEVEL,
+    }
 )
 
 
@@ -105,7 +121,10 @@ class FeaturesOutcome:
 def update_features(
     image: MetadataImage, updates: Sequence[FeatureUpdate], rules_of: RulesOf
 ) -> Steps[ControllerResult[FeaturesOutcome]]:
-    """Change the levels of features. Switching eligible leader replicas off also clears every partition's ELR."""
+    """Change the levels of features.
+
+    A group protocol raises the data format with it. Every release that supports the protocol supports the format.
+    Switching eligible leader replicas off also clears every partition's ELR."""
     records: list[Record] = []
     after = dict(image.features)
     for update in updates:
@@ -116,6 +135,9 @@ def update_features(
         if after.get(update.name, 0) != update.level:
             after[update.name] = update.level
             records.append(FeatureLevelRecord(name=update.name, feature_level=update.level))
+    adds_protocol = any(one.level and one.name in (GROUP_VERSION, STREAMS_VERSION) for one in updates)
+    if adds_protocol and after.get(DATA_VERSION, 0) < GROUPS_LEVEL:
+        records.append(FeatureLevelRecord(name=DATA_VERSION, feature_level=GROUPS_LEVEL))
     if image.features.get(ELR_FEATURE, 0) and not after.get(ELR_FEATURE, 0):
         records += yield from _without_elr(image, after, rules_of)
     return ControllerResult(records, FeaturesOutcome())

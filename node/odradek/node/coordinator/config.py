@@ -6,10 +6,13 @@ sends them with its registration. The voters use the latest such registration, a
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final, NamedTuple
 
 from odradek.node.config import NodeConfig
-from odradek.node.metadata.image import MetadataImage
+from odradek.node.config.definitions import broker_names
+from odradek.node.config.group_configs import ASSIGNOR_NAME, CoordinatorSettings, group_configs
+from odradek.node.metadata.image import Configs, MetadataImage, ResourceType
+from odradek.proto.kafka.config_types import format_value
 
 _FIELDS: Final = {
     "group.min.session.timeout.ms": ("min_session_timeout_ms", 1),
@@ -23,6 +26,30 @@ _FIELDS: Final = {
     "transactional.id.expiration.ms": ("transactional_id_expiration_ms", 1),
 }
 """Maps each broker setting to its field of `CoordinatorConfig`, and the factor that converts it to the field's unit."""
+_PROTOCOLS: Final = "group.coordinator.rebalance.protocols"
+_CACHED_MAX: Final = 1024
+"""The settings of so many different sets of group configs are kept."""
+
+
+class GroupSettings(NamedTuple):
+    """The settings of one consumer or streams group.
+
+    A field has the value of the group config of its name: `session_timeout_ms` that of `TYPE.session.timeout.ms`.
+    It keeps its default if the type has no such config."""
+
+    is_enabled: bool
+    """Whether `group.coordinator.rebalance.protocols` has the group's type. The feature level is not considered."""
+    session_timeout_ms: int
+    heartbeat_interval_ms: int
+    assignment_interval_ms: int
+    max_size: int
+    assignors: tuple[str, ...]
+    """The short names of the assignors that the group may use. The first is the default."""
+    num_standby_replicas: int = 0
+    initial_rebalance_delay_ms: int = 0
+    task_offset_interval_ms: int = 0
+    acceptable_recovery_lag: int = 0
+    rack_aware_assignment_tags: tuple[str, ...] = ()
 
 
 class CoordinatorConfig:
@@ -38,20 +65,49 @@ class CoordinatorConfig:
     offsets_retention_check_interval_ms: int
     transaction_max_timeout_ms: int
     transactional_id_expiration_ms: int
+    migration_policy: str
+    """`group.consumer.migration.policy`, in lower case."""
 
     def __init__(self, config: NodeConfig, image: MetadataImage) -> None:
         self.follow(config, image)
 
     def follow(self, config: NodeConfig, image: MetadataImage) -> None:
-        registered = (broker for broker in image.brokers.values() if broker.coordinator_settings)
-        last = max(registered, key=lambda broker: broker.epoch, default=None)
-        values = dict(text.partition("=")[::2] for text in last.coordinator_settings) if last else {}
+        """Read the settings again, from the node's `config` with its dynamic values and the brokers of `image`."""
+        settings = self._settings = CoordinatorSettings(config, image.coordinator_settings())
+        self._of_groups: dict[tuple[object, ...], GroupSettings] = {}
         for name, (field, factor) in _FIELDS.items():
-            text = values.get(name, "")
-            setattr(self, field, factor * int(text if text.isdecimal() else str(config.value(name))))
+            setattr(self, field, factor * int(str(settings.value(name))))
+        self.migration_policy = str(settings.value("group.consumer.migration.policy")).lower()
+
+    def of_group(self, image: MetadataImage, group_type: str, group_id: str) -> GroupSettings:
+        """Return the settings of a group of the type "consumer" or "streams". Groups with equal configs share them."""
+        own = image.config(ResourceType.GROUP, group_id)
+        key = (group_type, *own.items())
+        found = self._of_groups.get(key)
+        if found is None:
+            if len(self._of_groups) >= _CACHED_MAX:
+                self._of_groups.clear()
+            found = self._of_groups[key] = _resolve(self._settings, group_type, own)
+        return found
+
+
+def _resolve(settings: CoordinatorSettings, group_type: str, own: Configs) -> GroupSettings:
+    names = {field: f"{group_type}.{field.replace('_', '.')}" for field in GroupSettings._fields}
+    values: dict[str, Any] = {
+        field: settings.of_group(own, name) for field, name in names.items() if name in group_configs()
+    }
+    values["max_size"] = settings.value(f"group.{group_type}.max.size")
+    protocols, chosen = settings.value(_PROTOCOLS), settings.of_group(own, ASSIGNOR_NAME)
+    return GroupSettings(
+        is_enabled=isinstance(protocols, tuple) and group_type in protocols,
+        assignors=tuple(sorted(settings.assignors(group_type), key=lambda name: name != chosen)),
+        **values,
+    )
 
 
 def settings_to_register(config: NodeConfig) -> tuple[str, ...]:
     """Return the coordinator settings that a broker-only node sends with its registration, as name=value."""
-    names = () if config.is_controller else filter(config.is_set, _FIELDS)
-    return tuple(f"{name}={config.value(name)}" for name in names)
+    if config.is_controller:
+        return ()
+    names = (name for name in broker_names() if name in _FIELDS or name.startswith("group."))
+    return tuple(f"{name}={format_value(config.value(name))}" for name in names if config.is_set(name))

@@ -187,6 +187,12 @@ class MetadataImage:
         """The dynamic configuration of one resource; empty where there is none."""
         return self.configs.get((resource_type, name), NO_CONFIGS)
 
+    def coordinator_settings(self) -> Configs:
+        """The group and transaction settings of the broker-only node that registered last with any."""
+        registered = (broker for broker in self.brokers.values() if broker.coordinator_settings)
+        last = max(registered, key=lambda broker: broker.epoch, default=None)
+        return dict(text.partition("=")[::2] for text in last.coordinator_settings) if last else NO_CONFIGS
+
     def host_of(self, broker_id: int) -> int:
         """The `host_id` of a broker. One that is not registered counts as a host of its own."""
         broker = self.brokers.get(broker_id)

@@ -8,7 +8,10 @@ from tests.support.in_process.image_world import ImageWorld
 from odradek.node.controller.elections import ELR_FEATURE
 from odradek.node.controller.features import (
     BOOTSTRAP_LEVELS,
+    DATA_VERSION,
+    GROUP_VERSION,
     METADATA_VERSION,
+    STREAMS_VERSION,
     SUPPORTED,
     FeaturesOutcome,
     UpgradeType,
@@ -78,3 +81,12 @@ def test_without_the_feature_there_are_no_eligible_replicas_and_nobody_is_locked
 def test_a_new_cluster_begins_with_what_this_release_knows():
     for name, level in BOOTSTRAP_LEVELS.items():
         assert level in range(SUPPORTED[name].lowest, SUPPORTED[name].highest + 1)
+
+
+@pytest.mark.parametrize("name", [GROUP_VERSION, STREAMS_VERSION])
+def test_a_group_protocol_raises_the_data_format_which_stays_when_it_is_switched_off(name):
+    world = ImageWorld()
+    assert update(world, Wanted(name, 1), Wanted(DATA_VERSION, 7)) == FeaturesOutcome()
+    assert world.image.features == {ELR_FEATURE: 1, name: 1, DATA_VERSION: 8}
+    assert update(world, Wanted(name, 0, UpgradeType.SAFE_DOWNGRADE)) == FeaturesOutcome()
+    assert not world.image.features.get(name) and world.image.features[DATA_VERSION] == 8

@@ -14,9 +14,10 @@ from typing import Any, Final
 from odradek.common import native, slices
 from odradek.common.slices import Steps, collect, in_order, release
 from odradek.node.config.describe import ConfigEntry, broker_entries, cluster_entries, topic_entries
+from odradek.node.config.group_configs import group_configs
 from odradek.node.config.node_config import ConfigSource, NodeConfig
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
-from odradek.node.controller.resource_definitions import client_metrics_definitions, group_configs
+from odradek.node.controller.resource_definitions import client_metrics_definitions
 from odradek.node.metadata.image import Configs, ResourceType
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
@@ -123,6 +124,7 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
         return [
             _entry(one.definition, own, source, config, one.default_setting)
             for one in group_configs().values()
+            if not one.is_internal or one.definition.name in own
         ]
     source = ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG
     return [_entry(one, own, source, config) for one in client_metrics_definitions().values()]

@@ -1,0 +1,204 @@
+"""Defines the configs of a group (the GROUP resource), validates them, and resolves their values.
+
+A group config falls back on the broker setting `group.` + its name, and other broker settings may bound it. A value is
+validated when it is set, and clamped when it is used, because the bounds may have changed since.
+
+Source: Kafka 4.4.0 GroupConfig, observed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import cache
+from types import EllipsisType
+from typing import Final, NamedTuple
+
+from odradek.node.config.assignors import assignor_names
+from odradek.node.config.definitions import broker_definition
+from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue
+from odradek.proto.kafka.config_types import (
+    ConfigDefinition,
+    ConfigError,
+    ConfigType,
+    ConfigValue,
+    InvalidValueError,
+    split_list,
+)
+
+ASSIGNOR_NAME: Final = "streams.assignor.name"
+_TAGS: Final = "streams.rack.aware.assignment.tags"
+_GROUP_TYPES: Final = ("consumer", "share", "streams")
+
+#: (name, type, default, allowed, documentation). A default of `...` is that of the broker setting `group.` + name.
+_ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] = (
+    *(
+        row
+        for kind in _GROUP_TYPES
+        for row in (
+            (f"{kind}.assignment.interval.ms", "INT", ..., ">=0",
+             f"Shortest time between two assignments of a {kind} group."),
+            (f"{kind}.assignor.offload.enable", "BOOLEAN", ..., "",
+             "Has no effect: assignments are computed in slices, between other requests."),
+            (f"{kind}.heartbeat.interval.ms", "INT", ..., ">=1",
+             f"How often a member of a {kind} group sends a heartbeat."),
+            (f"{kind}.session.timeout.ms", "INT", ..., ">=1",
+             f"Time without a heartbeat after which a member is removed from a {kind} group."),
+        )
+    ),
+    ("errors.deadletterqueue.copy.record.enable", "BOOLEAN", "false", "",
+     "Whether a share group copies the whole record to its dead-letter topic, or only headers that name it."),
+    ("errors.deadletterqueue.topic.name", "STRING", "", "",
+     "The dead-letter topic of a share group; empty for none."),
+    ("share.auto.offset.reset", "STRING", "latest", "",
+     "Where a share group starts: earliest, latest, or by_duration: with an ISO 8601 duration back."),
+    ("share.delivery.count.limit", "INT", ..., ">=2",
+     "How often a record is delivered before the share group gives it up."),
+    ("share.isolation.level", "STRING", "read_uncommitted", "read_committed|read_uncommitted",
+     "Whether a share group sees records of transactions that are not committed."),
+    ("share.partition.max.record.locks", "INT", ..., ">=100",
+     "Records of one partition that a share group may hold acquired."),
+    ("share.record.lock.duration.ms", "INT", ..., ">=1000",
+     "How long a record stays acquired by one consumer."),
+    ("share.renew.acknowledge.enable", "BOOLEAN", "true", "",
+     "Whether a consumer may extend the time for which it has acquired a record."),
+    ("streams.acceptable.recovery.lag", "LONG", ..., ">=0",
+     "Lag of a state store, in records, that members are told to treat as caught up."),
+    (ASSIGNOR_NAME, "STRING", None, "",
+     "The assignor of a streams group: one of group.streams.assignors, by default the first."),
+    ("streams.initial.rebalance.delay.ms", "INT", ..., ">=0",
+     "How long the first assignment of a streams group waits for more members."),
+    ("streams.num.standby.replicas", "INT", ..., ">=0",
+     "Standby copies of each stateful task."),
+    ("streams.num.warmup.replicas", "INT", ..., ">=0",
+     "Has no effect: no warm-up tasks are assigned."),
+    (_TAGS, "LIST", ..., "",
+     "Client tags that each member of a streams group should have. They do not affect the assignment."),
+    ("streams.task.offset.interval.ms", "INT", ..., ">=1",
+     "How often a member of a streams group reports its task offsets."),
+)  # fmt: skip
+_DURATION: Final = re.compile(r"by_duration:P(?!$)(\d+D)?(T(?=\d)(\d+H)?(\d+M)?(\d+(\.\d+)?S)?)?", re.ASCII)
+
+
+class GroupConfig(NamedTuple):
+    """The definition of one group config, with the broker settings that give its default and bounds ("" for none)."""
+
+    definition: ConfigDefinition
+    default_setting: str
+    lower_bound_setting: str
+    upper_bound_setting: str
+    is_internal: bool
+
+
+@cache
+def group_configs() -> Mapping[str, GroupConfig]:
+    """Returns the definitions of all group configs by name, in alphabetical order."""
+    configs = {}
+    for name, kind, default, allowed, text in _ROWS:
+        setting = "group.streams.assignors" if name == ASSIGNOR_NAME else f"group.{name}"
+        broker = broker_definition(setting)
+        if isinstance(default, EllipsisType):
+            assert broker is not None, name
+            default = broker.value.default
+        group_type, _, rest = name.partition(".")
+        bounds = (f"group.{group_type}.{side}.{rest.removeprefix('num.')}" for side in ("min", "max"))
+        lower, upper = (bound if broker_definition(bound) else "" for bound in bounds)
+        definition = ConfigDefinition(name, ConfigType[kind], default, allowed, (), text)
+        is_internal = broker is not None and broker.is_internal
+        configs[name] = GroupConfig(definition, setting if broker else "", lower, upper, is_internal)
+    return dict(sorted(configs.items()))
+
+
+class CoordinatorSettings:
+    """The broker settings as the coordinators use them.
+
+    `registered` has the static settings of a broker-only node. They override those of `config`, except dynamic ones."""
+
+    def __init__(self, config: NodeConfig, registered: Mapping[str, str]) -> None:
+        self._config = config
+        self._registered = registered
+
+    def set_values(self, name: str) -> list[SetValue]:
+        """Returns the values that are set for a broker setting, in order of precedence."""
+        values, static = self._config.set_values(name), ConfigSource.STATIC_BROKER_CONFIG
+        if name not in self._registered:
+            return values
+        return [
+            *(one for one in values if one.source is not static),
+            SetValue(name, self._registered[name], static),
+        ]
+
+    def value(self, name: str) -> ConfigValue:
+        """Returns the value of a broker setting."""
+        known = broker_definition(name)
+        assert known is not None, name
+        for one in self.set_values(name):
+            with suppress(InvalidValueError):  # a broker of another release may have registered it
+                return known.value.parse(one.text)
+        return self._config.value(name)
+
+    def of_group(self, own: Mapping[str, str], name: str) -> ConfigValue:
+        """Returns the value of the config `name` for a group that has the configs `own`, within the broker's bounds."""
+        group = group_configs()[name]
+        value = group.definition.default_value
+        if group.default_setting and name != ASSIGNOR_NAME:
+            value = self.value(group.default_setting)
+        if name in own:
+            with suppress(InvalidValueError):
+                value = group.definition.parse(own[name])
+        if type(value) is int:
+            lower, upper = self._bound(group.lower_bound_setting), self._bound(group.upper_bound_setting)
+            value = value if lower is None else max(value, lower)
+            value = value if upper is None else min(value, upper)
+        return value
+
+    def assignors(self, group_type: str) -> tuple[str, ...]:
+        """Returns the short names of the assignors that a group of this type may use. The first is the default."""
+        given = self.value(f"group.{group_type}.assignors")
+        return assignor_names(group_type, given if isinstance(given, tuple) else ())
+
+    def check_group(self, configs: Mapping[str, str]) -> None:
+        """Raises `ConfigError` unless a group may have these configs."""
+        for name, text in configs.items():
+            group = group_configs().get(name)
+            if group is None:
+                raise ConfigError(f"{name} is not a group setting")
+            value = group.definition.parse(text)
+            if type(value) is int:
+                self._check_bounds(group, value)
+            elif expected := self._expected_text(name, text.strip()):
+                raise InvalidValueError(name, text, f"expected {expected}")
+        for kind in _GROUP_TYPES:
+            names = f"{kind}.heartbeat.interval.ms", f"{kind}.session.timeout.ms"
+            interval, timeout = (int(str(self.of_group(configs, name))) for name in names)
+            if interval >= timeout and any(name in configs for name in names):
+                raise ConfigError(f"{names[0]}={interval} must be less than {names[1]}={timeout}")
+
+    def _bound(self, setting: str) -> int | None:
+        value = self.value(setting) if setting else None
+        return value if isinstance(value, int) else None
+
+    def _check_bounds(self, group: GroupConfig, value: int) -> None:
+        name = group.definition.name
+        lower, upper = self._bound(group.lower_bound_setting), self._bound(group.upper_bound_setting)
+        if lower is not None and value < lower:
+            raise ConfigError(f"{name}={value} is below {group.lower_bound_setting}, which is {lower}")
+        if upper is not None and value > upper:
+            raise ConfigError(f"{name}={value} is above {group.upper_bound_setting}, which is {upper}")
+
+    def _expected_text(self, name: str, text: str) -> str | None:
+        """Returns what is expected of a config that is not a number, if `text` is not that."""
+        if (
+            name == "share.auto.offset.reset"
+            and text not in ("earliest", "latest")
+            and not _DURATION.fullmatch(text)
+        ):
+            return "earliest, latest or by_duration:PnDTnHnMnS"
+        if name == ASSIGNOR_NAME and text not in self.assignors("streams"):
+            return f"one of group.streams.assignors: {', '.join(self.assignors('streams'))}"
+        if name == _TAGS and len(set(split_list(text))) < len(split_list(text)):
+            return "each tag only once"
+        if name == "errors.deadletterqueue.topic.name" and text.startswith("__"):
+            return "a name that does not begin with __"
+        return None
