@@ -1,0 +1,1 @@
+"""Implements streams groups (KIP-1071). `topology` derives their tasks and internal topics."""
