@@ -163,6 +163,18 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "default": "null",
         },
     ],
+    # Asks for the first record from this offset on, instead of a time. Offset -1 answers that there is none. With the
+    # timestamp "latest", a node that skips the field answers as for a record without a timestamp.
+    "ListOffsetsRequest.ListOffsetsPartition": [
+        {
+            "name": "UnreadFrom",
+            "type": "int64",
+            "versions": "6+",
+            "taggedVersions": "6+",
+            "tag": 10_000,
+            "default": "-1",
+        },
+    ],
     "ListTransactionsRequest": [
         {"name": "IncludeShards", "type": "bool", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},
     ],

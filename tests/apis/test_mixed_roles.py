@@ -215,9 +215,22 @@ async def check_quota(cluster):
     assert errors == [ErrorCode.NONE, ErrorCode.THROTTLING_QUOTA_EXCEEDED, ErrorCode.NONE]
 
 
+async def check_lag_in_time(cluster, key):
+    """The group's coordinator, the topic's leader and the node that is asked all differ."""
+    await grpc.call(cluster.nodes[1], {}, "SetGroupOffsets", {"group_id": key, "positions": [grpc.START]})
+    await grpc.call(cluster.nodes[1], {}, "Publish", grpc.PUBLISH)
+    await asyncio.sleep(0.01)
+    user = await cluster.user("DESCRIBE GROUP *", "DESCRIBE TOPIC t")
+    answer = await grpc.call(
+        cluster.nodes[1], user, "ListGroupOffsets", {"group_id": key, "include_lag_ms": True}
+    )
+    assert 0 < answer.offsets[0].lag_ms < 60_000
+
+
 async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, monkeypatch):
     audit = tmp_path / "audit.log"
     async with running(SECURED | {"odradek.audit.log": str(audit)}) as cluster:
+        await check_lag_in_time(cluster, cluster.key_at(2))
         for key in map(cluster.key_at, (1, 2)):
             await check_offsets_by_id(cluster, key, monkeypatch)
             for row in ROWS:

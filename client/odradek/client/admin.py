@@ -38,6 +38,7 @@ from odradek.client.descriptions import (
     config_of,
     enum_text,
     group_of,
+    group_offset_of,
     log_dir_of,
     outcome_of,
     probe_of,
@@ -214,13 +215,16 @@ class Admin:
         """Delete a group that has no members, and its offsets."""
         await self._call_once(_DELETE_GROUP, group_pb.DeleteGroupRequest(group_id=group_id))
 
-    async def list_group_offsets(self, group_id: str) -> AsyncIterator[GroupOffset]:
-        """The committed offsets of a group by topic and partition. Empty for a group that does not exist."""
-        async for page in self._pages(
-            _LIST_GROUP_OFFSETS, group_pb.ListGroupOffsetsRequest(group_id=group_id)
-        ):
+    async def list_group_offsets(
+        self, group_id: str, *, include_lag_ms: bool = False
+    ) -> AsyncIterator[GroupOffset]:
+        """The committed offsets of a group by topic and partition. Empty for a group that does not exist.
+
+        With `include_lag_ms`, the leaders also look up how old the first unread record of each partition is."""
+        request = group_pb.ListGroupOffsetsRequest(group_id=group_id, include_lag_ms=include_lag_ms)
+        async for page in self._pages(_LIST_GROUP_OFFSETS, request):
             for message in page.offsets:
-                yield value_of(GroupOffset, message)
+                yield group_offset_of(message)
 
     async def set_group_offsets(
         self, group_id: str, positions: Mapping[TopicPartition, Position | int]

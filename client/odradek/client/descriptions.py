@@ -120,6 +120,8 @@ class GroupOffset(NamedTuple):
     metadata: str
     #: -1 if the partition's leader could not be asked.
     high_watermark: int
+    #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
+    lag_ms: int | None = None
 
     @property
     def lag(self) -> int | None:
@@ -330,6 +332,10 @@ def group_of(message: Any) -> Group:
         for one in message.members
     )
     return value_of(Group, message, members=members, state=enum_text(message, "state"))
+
+
+def group_offset_of(message: Any) -> GroupOffset:
+    return value_of(GroupOffset, message, lag_ms=message.lag_ms if message.HasField("lag_ms") else None)
 
 
 def transaction_of(message: Any) -> Transaction:

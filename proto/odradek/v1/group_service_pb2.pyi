@@ -101,30 +101,34 @@ class DeleteGroupResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class GroupOffset(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "leader_epoch", "metadata", "high_watermark")
+    __slots__ = ("topic", "partition", "offset", "leader_epoch", "metadata", "high_watermark", "lag_ms")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     METADATA_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
     leader_epoch: int
     metadata: str
     high_watermark: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., metadata: _Optional[str] = ..., high_watermark: _Optional[int] = ...) -> None: ...
+    lag_ms: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., metadata: _Optional[str] = ..., high_watermark: _Optional[int] = ..., lag_ms: _Optional[int] = ...) -> None: ...
 
 class ListGroupOffsetsRequest(_message.Message):
-    __slots__ = ("group_id", "page_size", "page_token")
+    __slots__ = ("group_id", "page_size", "page_token", "include_lag_ms")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_LAG_MS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     page_size: int
     page_token: str
-    def __init__(self, group_id: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    include_lag_ms: bool
+    def __init__(self, group_id: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_lag_ms: _Optional[bool] = ...) -> None: ...
 
 class ListGroupOffsetsResponse(_message.Message):
     __slots__ = ("offsets", "next_page_token")

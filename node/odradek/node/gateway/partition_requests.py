@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeVar, cast
 
@@ -20,6 +20,8 @@ from odradek.storage.log.region import Region, RegionGoneError
 
 PARTITIONS_MAX: Final = 500
 """The most partitions in one ListOffsets or Produce, so that its latency does not grow with the client's request."""
+SEARCHES_MAX: Final = 50
+"""The same for unread records, each of which may need a batch decompressed."""
 FEW: Final = 8
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """The most bytes read from a log without yielding. A response of the usual size needs one read, and no second copy."""
@@ -45,11 +47,14 @@ async def list_offsets(
     image: MetadataImage,
     timestamps: Iterable[tuple[tuple[str, int], int]],
     isolation_level: int = 0,
+    unread_from: Mapping[tuple[str, int], int] | None = None,
 ) -> dict[tuple[str, int], ListedOffset]:
     """Look up each partition's offset at its leader, in one attempt. The offset is -1 if there is an error.
 
     `ask(leader, request)` may raise NoAnswerError, which affects only the partitions of that leader.
+    `unread_from` has an offset for each partition, and asks for the first record from there on.
     """
+    partitions_max = SEARCHES_MAX if unread_from else PARTITIONS_MAX
     found: dict[tuple[str, int], ListedOffset] = {}
     requests: dict[int, list[ListOffsetsRequest]] = {}
 
@@ -64,10 +69,12 @@ async def list_offsets(
                 # The result unless the leader answers. A client would take REQUEST_TIMED_OUT for its own deadline.
                 error = ErrorCode.NETWORK_EXCEPTION
                 asked = requests.setdefault(partition_image.leader, [])
-                if not asked or len(asked[-1].topics) == PARTITIONS_MAX:
+                if not asked or len(asked[-1].topics) == partitions_max:
                     asked.append(ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level))
                 partition = ListOffsetsRequest.ListOffsetsPartition(
-                    partition_index=key[1], timestamp=timestamp
+                    partition_index=key[1],
+                    timestamp=timestamp,
+                    unread_from=unread_from[key] if unread_from else -1,
                 )
                 asked[-1].topics.append(
                     ListOffsetsRequest.ListOffsetsTopic(name=key[0], partitions=[partition])

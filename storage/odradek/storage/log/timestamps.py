@@ -1,4 +1,4 @@
-"""Finds records by timestamp for ListOffsets: the first at or after a time, or the one with the largest timestamp.
+"""Finds records for ListOffsets: the first at or after a time, the newest, or the first that a group has not read.
 
 A search narrows by segment, by time index, and by the largest timestamp in the batch headers, and decodes only the
 batch that has the answer. A search that meets corruption gets CORRUPT_MESSAGE, not a later record.
@@ -14,13 +14,16 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, Record, record_runs
+from odradek.proto.kafka.record_batch import NO_TIMESTAMP, BatchHeader, InvalidBatchError, Record, record_runs
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.segment.segment import CorruptSegmentError, Segment
 
 _READ_BYTES: Final = 1 << 20
+_ANY_TIME: Final = -(1 << 63)
+SKIPPED_BATCHES_MAX: Final = 1000
+"""The most markers, aborted batches and gaps that a search for an unread record passes."""
 
 
 class TimestampOffset(NamedTuple):
@@ -42,6 +45,14 @@ def search_timestamp(log: PartitionLog, timestamp: int) -> Steps[Found]:
 def search_newest(log: PartitionLog, end_offset: int) -> Steps[Found]:
     """The first record with the largest timestamp before `end_offset`; None if there is no record."""
     return _search(log, lambda local, start: _find_newest(local, start, end_offset))
+
+
+def search_unread(log: PartitionLog, offset: int, end_offset: int) -> Steps[Found]:
+    """The first record in [offset, end_offset) that is neither a marker nor aborted; None if there is none.
+
+    After `SKIPPED_BATCHES_MAX` the search gives up, and returns the place that it has reached with timestamp -1.
+    """
+    return _search(log, lambda local, start: _find_unread(log, local, max(start, offset), end_offset))
 
 
 def _search(log: PartitionLog, find: Callable[[LocalLog, int], Steps[Found]]) -> Steps[Found]:
@@ -116,6 +127,35 @@ def _find_in(
                 return found
         yield
     return None
+
+
+def _find_unread(
+    log: PartitionLog, local: LocalLog, start_offset: int, end_offset: int
+) -> Steps[TimestampOffset | None]:
+    skipped = 0
+    for segment in local.segments.all()[local.segments.number_of(start_offset) :]:
+        local.segments.use(segment)
+        for position, header in _scan(local, segment, max(start_offset, segment.base_offset)):
+            if header.base_offset >= end_offset:
+                return None
+            if skipped == SKIPPED_BATCHES_MAX:
+                return TimestampOffset(NO_TIMESTAMP, header.base_offset, header.partition_leader_epoch)
+            if header.record_count and not header.is_control and not (yield from _is_aborted(log, header)):
+                found = yield from _find_record(segment, position, header, _ANY_TIME, start_offset)
+                if found is not None:
+                    return found if found.offset < end_offset else None
+            skipped += 1
+            yield
+    return None
+
+
+def _is_aborted(log: PartitionLog, header: BatchHeader) -> Steps[bool]:
+    if not header.is_transactional:
+        return False
+    while (aborted := log.producers.aborted(header.base_offset, header.last_offset + 1)) is None:
+        yield from log.producers.rebuild_index()
+        yield
+    return any(producer_id == header.producer_id for producer_id, _, _ in aborted)
 
 
 def _find_newest(local: LocalLog, start_offset: int, end_offset: int) -> Steps[TimestampOffset | None]:

@@ -1,11 +1,13 @@
 """ListOffsets by time: the first record at or after it, the newest, in any order of timestamps, and compressed."""
 
 import pytest
-from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch
+from tests.support.in_process.compacting import COMPACT, compact, read_committed, seal
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch, end_txn, produce
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log.timestamps import TimestampOffset, search_newest, search_timestamp
+from odradek.storage.log import timestamps
+from odradek.storage.log.timestamps import TimestampOffset, search_newest, search_timestamp, search_unread
 from odradek.storage.log_config import LogConfig
 
 
@@ -82,3 +84,44 @@ def test_records_that_are_appended_during_a_search_are_no_damage():
         next(search)
     append(log, 3, timestamp=NOW_MS + 40)
     assert list(map(finish, searches)) == [_at(32, 11), None]
+
+
+def _check_unread(log):
+    records = [TimestampOffset(one.timestamp, one.offset, 0) for one in read_committed(log)]
+    for end in (log.log_end_offset, log.log_end_offset - 7):
+        for offset in range(log.log_end_offset + 2):
+            expected = next((one for one in records if offset <= one.offset < end), None)
+            assert finish(search_unread(log, offset, end)) == expected, (offset, end)
+
+
+@pytest.mark.parametrize("codec", [0, 1])
+def test_the_first_unread_record_is_the_one_that_a_consumer_gets_next(codec):
+    storage = Storage()
+    log = storage.open(COMPACT)
+    for turn in range(6):
+        for producer in (7, 8, -1):
+            pairs = [(b"same", b"v"), (b"%d %d" % (turn % 4, producer), b"v"), (b"same", b"v")]
+            time = NOW_MS - 100 * log.log_end_offset
+            produce(log, pairs, producer, in_txn=producer > 0, timestamp=time, codec=codec)
+        end_txn(log, 7, commit=False)
+        end_txn(log, 8, commit=bool(turn % 2))
+    seal(storage, log)
+    _check_unread(log)
+    assert compact(log)
+    _check_unread(log)
+    log.advance_log_start_offset(41)
+    _check_unread(log)
+
+
+def test_a_record_of_an_open_transaction_or_without_a_timestamp_is_unread(log):
+    produce(log, [(b"k", b"v")], timestamp=-1)
+    produce(log, [(b"k", b"v")], 7, in_txn=True)
+    assert [finish(search_unread(log, offset, 2)) for offset in (0, 1)] == [(-1, 0, 0), _at(0, 1)]
+
+
+def test_a_search_for_an_unread_record_gives_up(log, monkeypatch):
+    monkeypatch.setattr(timestamps, "SKIPPED_BATCHES_MAX", 3)
+    for _ in range(4):
+        produce(log, [(b"k", b"v")], 7, in_txn=True)
+    end_txn(log, 7, commit=False)
+    assert [finish(search_unread(log, offset, 5)) for offset in (0, 2)] == [(-1, 3, 0), None]

@@ -21,7 +21,7 @@ from odradek.client.cli.main import (
     with_unit,
 )
 from odradek.client.cli.partitions import parse_topic_partitions
-from odradek.client.cli.quantities import counted
+from odradek.client.cli.quantities import counted, format_duration_ms
 from odradek.client.cli.times import ALLOWED as TIMES
 
 if TYPE_CHECKING:
@@ -143,6 +143,8 @@ async def _describe(options: argparse.Namespace) -> int:
             f"{group['group']}: {group['state']}, {counted(len(group['members']), 'member')}, lag {group['lag']},"
             f" coordinator {group['coordinator']}, assignor {group['assignor'] or '-'}"
         )
+        if group["lag_ms"]:
+            head += f", {format_duration_ms(group['lag_ms'])} behind"
         columns = (
             "topic",
             "partition",
@@ -153,8 +155,13 @@ async def _describe(options: argparse.Namespace) -> int:
             "instance",
             "client",
             "host",
+            "behind",
         )
-        tables.append(Table(group["partitions"], columns, head))
+        rows = [
+            row | {"behind": row["lag_ms"] and format_duration_ms(row["lag_ms"])}
+            for row in group["partitions"]
+        ]
+        tables.append(Table(rows, columns, head))
     if described:
         show(options, described, tables)
     return exits.worst(codes)
@@ -162,9 +169,12 @@ async def _describe(options: argparse.Namespace) -> int:
 
 async def _description(admin: Admin, group_id: str) -> dict[str, Any]:
     group = await admin.get_group(group_id)
-    offsets = {(one.topic, one.partition): one async for one in admin.list_group_offsets(group_id)}
+    offsets = {
+        (one.topic, one.partition): one
+        async for one in admin.list_group_offsets(group_id, include_lag_ms=True)
+    }
     owners = {tp: member for member in group.members for tp in member.partitions}
-    rows = []
+    rows: list[dict[str, Any]] = []
     for topic, partition in sorted(offsets.keys() | owners.keys()):
         offset, owner = offsets.get((topic, partition)), owners.get((topic, partition))
         rows.append(
@@ -180,6 +190,7 @@ async def _description(admin: Admin, group_id: str) -> dict[str, Any]:
                 "instance": owner.instance_id or None if owner else None,
                 "client": owner.client_id if owner else None,
                 "host": owner.client_host if owner else None,
+                "lag_ms": None if offset is None else offset.lag_ms,
             }
         )
     return {
@@ -190,6 +201,7 @@ async def _description(admin: Admin, group_id: str) -> dict[str, Any]:
         "coordinator": group.coordinator_id,
         "generation": group.generation,
         "lag": sum(row["lag"] or 0 for row in rows),
+        "lag_ms": max((row["lag_ms"] for row in rows if row["lag_ms"] is not None), default=None),
         "members": [
             {
                 "member": member.member_id,

@@ -23,6 +23,7 @@ from odradek.node.groups.classic.consumer_protocol import (
 )
 from odradek.node.requests.api import Operation
 from odradek.node.requests.coordinator_proxy import proxy_of
+from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
     DeleteGroupsRequest,
@@ -181,6 +182,7 @@ async def list_group_offsets(
     check(group.error_code, group_id=group_id)
     page, token = await run(paging.take_partitions(group.topics))
     ends = await look_up(call, (((topic, index), LATEST) for topic, index, _ in page))
+    lags_ms = await _lags_ms(call, page, ends) if request.include_lag_ms else {}
     answer = pb.ListGroupOffsetsResponse(next_page_token=token)
 
     def describe() -> Steps[None]:
@@ -192,11 +194,36 @@ async def list_group_offsets(
                 leader_epoch=one.committed_leader_epoch,
                 metadata=one.metadata,
                 high_watermark=ends[topic, index].offset,
+                lag_ms=lags_ms.get((topic, index)),
             )
             yield
 
     await run(describe())
     return answer
+
+
+async def _lags_ms(
+    call: GrpcCall, page: list[tuple[str, int, Any]], ends: dict[tuple[str, int], ListedOffset]
+) -> dict[tuple[str, int], int]:
+    """Return the age of the first unread record of each partition, as far as the leaders find them in time."""
+    deadline_s = _look_up_deadline_s(call)
+
+    async def ask(leader: int, request: ListOffsetsRequest) -> Any:
+        if call.now_s() >= deadline_s:
+            raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, "no time is left for more partitions")
+        return await call.node.router.attempt(call.context, request, deadline_s, to=leader)
+
+    commits = {(topic, index): max(0, one.committed_offset) for topic, index, one in page}
+    lags_ms = {key: 0 for key, offset in commits.items() if 0 <= ends[key].offset <= offset}
+    behind = ((key, LATEST) for key, offset in commits.items() if offset < ends[key].offset)
+    unread = await list_offsets(ask, call.node.image, behind, unread_from=commits)
+    now_ms = call.node.wall_ms()
+    for key, first in unread.items():
+        if not first.error_code and first.offset < 0:
+            lags_ms[key] = 0
+        elif not first.error_code and first.timestamp >= 0:
+            lags_ms[key] = max(0, now_ms - first.timestamp)
+    return lags_ms
 
 
 async def set_group_offsets(call: GrpcCall, request: pb.SetGroupOffsetsRequest) -> pb.SetGroupOffsetsResponse:
@@ -272,11 +299,14 @@ async def look_up(
     """Send ListOffsets to the partition leaders. A partition gets offset -1 if its leader fails or does not answer."""
 
     def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
-        # Wait at most half of the call's time, so that the call can go on without this leader.
-        deadline_s = min(call.now_s() + min(LOOK_UP_TIMEOUT_S, call.timeout_ms() / 2000), call.give_up_s)
-        return call.node.router.attempt(call.context, request, deadline_s, to=leader)
+        return call.node.router.attempt(call.context, request, _look_up_deadline_s(call), to=leader)
 
     return await list_offsets(ask, call.node.image, timestamps)
+
+
+def _look_up_deadline_s(call: GrpcCall) -> float:
+    """Allow at most half of the call's time, so that the call can go on without a leader."""
+    return min(call.now_s() + min(LOOK_UP_TIMEOUT_S, call.timeout_ms() / 2000), call.give_up_s)
 
 
 async def offsets_of(call: GrpcCall, positions: Sequence[pb.GroupPosition]) -> list[ListedOffset]:

@@ -31,6 +31,7 @@ class ListOffsetsRequest(Message, key=2, versions="1-11", flexible="6+"):
         partition_index: int = int32("0+")
         current_leader_epoch: int = int32("4+", default=-1)
         timestamp: int = int64("0+")
+        unread_from: int = int64("6+", default=-1, tag=10000)
 
 
 class ListOffsetsResponse(Message, key=2, versions="1-11", flexible="6+"):

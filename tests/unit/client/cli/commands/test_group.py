@@ -26,7 +26,9 @@ def test_seek_describe_delete(orders):
         assert refused.code == exits.FAILED and "holds the offsets 0 to 5, not 20261219" in refused.err
     described = json.loads(orders("group", "describe", "g-one", "-o", "json").out)[0]
     assert (described["state"], described["lag"], described["partitions"][0]["offset"]) == ("empty", 2, 3)
-    assert "lag 2" in orders("group", "describe", "g-one").out
+    assert 0 < described["lag_ms"] == described["partitions"][0]["lag_ms"] < 600_000
+    head, titles, row = orders("group", "describe", "g-one").out.splitlines()
+    assert "lag 2" in head and head.endswith("s behind") and titles.endswith("BEHIND") and row.endswith("s")
     assert orders("group", "seek", "g-two", "--to-group", "g-one").code == exits.OK
     assert orders("group", "seek", "g-two", "--to", "@2000-01-01").out.split()[-1] == "0"
     earlier = orders("group", "seek", "g-two", "--to", "@-3600000")

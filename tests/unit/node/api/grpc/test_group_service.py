@@ -1,13 +1,16 @@
 """GroupService on three nodes."""
 
 import asyncio
+import time
 from types import SimpleNamespace
 
 import pytest
 from tests.unit.node.api.grpc.cluster import at, fields, giving_up_early
 
 from odradek.common.slices import finish
+from odradek.node.api.grpc import group_service
 from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.gateway import partition_requests
 from odradek.node.groups.classic.consumer_protocol import encode_assignment
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError
@@ -155,6 +158,43 @@ async def test_a_leader_that_does_not_answer_affects_only_its_partitions(cluster
     assert [type(one) for one in staged.asked].count(ListOffsetsRequest) == 2
     with giving_up_early():
         await client.refusal("SetGroupOffsets", "UNAVAILABLE.*leader of partition 1", **setting)
+
+
+async def lags_ms(client, group, include_lag_ms=True):
+    answer = await client.ask("ListGroupOffsets", group_id=group, include_lag_ms=include_lag_ms)
+    return [one.lag_ms if one.HasField("lag_ms") else None for one in answer.offsets]
+
+
+async def test_lag_in_time_is_the_age_of_the_first_unread_record(cluster, client, staged):
+    name = await cluster.topic([1], [2], [3], [1], [2], records=5)
+    positions = [at(name, index, position={"offset": one}) for index, one in enumerate((0, 2, 4, 5, 1))]
+    await client.ask("SetGroupOffsets", group_id=name, positions=positions)
+    await client.ask("DeleteRecords", before=[at(name, 4, offset=5)])
+    staged.wall_ms = lambda: 1003
+    assert await lags_ms(client, name) == [3, 1, 0, 0, 0]
+    assert await lags_ms(client, name, include_lag_ms=False) == [None] * 5
+    staged.edits[ListOffsetsRequest] = unreachable(2)
+    assert await lags_ms(client, name) == [3, None, 0, 0, None]
+
+    def as_an_earlier_release(response, _):
+        for topic in response.topics:
+            topic.partitions[0].offset, topic.partitions[0].timestamp = 5, -1
+
+    staged.edits[ListOffsetsRequest] = as_an_earlier_release
+    assert await lags_ms(client, name) == [None, None, None, 0, None]
+
+
+async def test_lag_in_time_is_left_out_when_the_time_for_it_is_over(cluster, client, staged, monkeypatch):
+    name = await cluster.topic([1], [1], records=1)
+    positions = [at(name, index, position={"offset": 0}) for index in range(2)]
+    await client.ask("SetGroupOffsets", group_id=name, positions=positions)
+    monkeypatch.setattr(partition_requests, "SEARCHES_MAX", 1)
+    monkeypatch.setattr(group_service, "LOOK_UP_TIMEOUT_S", 0.4)
+    staged.edits[ListOffsetsRequest] = lambda response, _: time.sleep(0.4 * (len(response.topics) == 1))
+    staged.wall_ms = lambda: 1003
+    answer = await client.ask("ListGroupOffsets", group_id=name, include_lag_ms=True)
+    assert fields(answer.offsets, "high_watermark lag_ms") == [(1, 3), (1, 0)]
+    assert not answer.offsets[1].HasField("lag_ms")
 
 
 @pytest.fixture

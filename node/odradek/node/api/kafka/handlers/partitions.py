@@ -22,7 +22,7 @@ from odradek.proto.kafka.messages.list_offsets import (
 )
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, DescribeProducersResponse
-from odradek.storage.log.timestamps import search_newest, search_timestamp
+from odradek.storage.log.timestamps import Found, search_newest, search_timestamp, search_unread
 
 _CONSUMER, _DEBUGGER = -1, -2
 """Special values of a request's replica id. A debugging client may ask any replica, not only the leader."""
@@ -74,21 +74,25 @@ def _list_offset(
     if error := (replica.check_epoch if is_debugger else replica.check_leader_epoch)(at.current_leader_epoch):
         return _Listed(error_code=error)
     if request.replica_id != _CONSUMER:
-        return (yield from _look_up(partition, at.timestamp, partition.log.log_end_offset))
+        return (yield from _look_up(partition, at, partition.log.log_end_offset))
     end = (
         partition.last_stable_offset if request.isolation_level == _READ_COMMITTED else replica.high_watermark
     )
     is_catching_up = replica.high_watermark < replica.epoch_start_offset
-    found = yield from _look_up(partition, at.timestamp, end)
+    found = yield from _look_up(partition, at, end)
     depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
     if depends_on_end and is_catching_up:  # an earlier leader may have reported a higher end offset
         return _Listed(error_code=ErrorCode.OFFSET_NOT_AVAILABLE)
     return found
 
 
-def _look_up(partition: LocalPartition, timestamp: int, end: int) -> Steps[_Listed]:
-    """Find the offset for a timestamp. `end` is the offset at which the log ends for this client."""
-    log, epoch = partition.log, partition.replica.leader_epoch
+def _look_up(
+    partition: LocalPartition, at: ListOffsetsRequest.ListOffsetsPartition, end: int
+) -> Steps[_Listed]:
+    """Find the offset that is asked for. `end` is the offset at which the log ends for this client."""
+    log, epoch, timestamp = partition.log, partition.replica.leader_epoch, at.timestamp
+    if at.unread_from >= 0:
+        return (yield from _searched(partition, search_unread(log, at.unread_from, end), end))
     if timestamp == _LATEST:
         return _Listed(offset=end, leader_epoch=epoch)
     if timestamp in (_EARLIEST, _EARLIEST_LOCAL):
@@ -98,9 +102,13 @@ def _look_up(partition: LocalPartition, timestamp: int, end: int) -> Steps[_List
         )
     if timestamp in (_LATEST_TIERED, _PENDING_UPLOAD):  # there is no tiered storage
         return _Listed()
-    found = yield from (
-        search_newest(log, end) if timestamp == _MAX_TIMESTAMP else search_timestamp(log, timestamp)
-    )
+    search = search_newest(log, end) if timestamp == _MAX_TIMESTAMP else search_timestamp(log, timestamp)
+    return (yield from _searched(partition, search, end))
+
+
+def _searched(partition: LocalPartition, search: Steps[Found], end: int) -> Steps[_Listed]:
+    epoch = partition.replica.leader_epoch
+    found = yield from search
     if partition.is_closed or partition.replica.leader_epoch != epoch:
         return _Listed(error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER)
     if isinstance(found, ErrorCode):
