@@ -21,6 +21,8 @@ from odradek.client.descriptions import (
     Config,
     ConfigChange,
     ConfigResource,
+    Feature,
+    FeatureUpgrade,
     Group,
     GroupOffset,
     LogDir,
@@ -169,7 +171,7 @@ class Admin:
     async def list_configs(
         self, resource: ConfigResource, names: Iterable[str] = ()
     ) -> AsyncIterator[Config]:
-        """Yield the configs of a topic, a node or the cluster in order of name; only `names`, if any are given."""
+        """Yield the configs of a resource in order of name; only `names`, if any are given."""
         request = config_pb.ListConfigsRequest(resource=_resource(resource), names=list(names))
         async for page in self._pages(_LIST_CONFIGS, request):
             for message in page.configs:
@@ -337,6 +339,21 @@ class Admin:
     async def unregister_node(self, node_id: int) -> None:
         """Remove the registration of a broker that is gone for good. Reassign its partitions first."""
         await self._call_once(_UNREGISTER_NODE, cluster_pb.UnregisterNodeRequest(node_id=node_id))
+
+    async def list_features(self) -> list[Feature]:
+        """Return the features in order of name, with their levels in this cluster."""
+        response = await self._call(_LIST_FEATURES, cluster_pb.ListFeaturesRequest())
+        return [value_of(Feature, one) for one in response.features]
+
+    async def upgrade_features(
+        self, levels: Mapping[str, int] | None = None, *, validate_only: bool = False
+    ) -> list[FeatureUpgrade]:
+        """Raise features to `levels`, where 0 is the highest, or all to those of a new cluster. Return what changed.
+
+        All nodes must be running and support the levels. Afterwards none can go back to a release without them."""
+        request = cluster_pb.UpgradeFeaturesRequest(levels=levels, validate_only=validate_only)
+        response = await self._call(_UPGRADE_FEATURES, request)
+        return [value_of(FeatureUpgrade, one) for one in response.upgrades]
 
     # -- offsets
 
@@ -541,6 +558,8 @@ _ALTER_REASSIGNMENTS: Final = _method(cluster_pb, "ClusterService", "AlterReassi
 _ELECT_LEADERS: Final = _method(cluster_pb, "ClusterService", "ElectLeaders")
 _LIST_LOG_DIRS: Final = _method(cluster_pb, "ClusterService", "ListLogDirs")
 _UNREGISTER_NODE: Final = _method(cluster_pb, "ClusterService", "UnregisterNode")
+_LIST_FEATURES: Final = _method(cluster_pb, "ClusterService", "ListFeatures")
+_UPGRADE_FEATURES: Final = _method(cluster_pb, "ClusterService", "UpgradeFeatures")
 _METADATA: Final = _method(log_pb, "LogService", "Metadata")
 _LIST_OFFSETS: Final = _method(log_pb, "LogService", "ListOffsets")
 _LIST_USERS: Final = _method(security_pb, "SecurityService", "ListUsers")

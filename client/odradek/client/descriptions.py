@@ -44,7 +44,7 @@ class Partition(NamedTuple):
 
 
 class ConfigResource(NamedTuple):
-    """Names the owner of configs: a topic, a node, or the cluster-wide default. Use the class methods."""
+    """Names the owner of configs: a topic, a group, a node, its loggers, or all nodes. Use the class methods."""
 
     type: str
     name: str
@@ -62,14 +62,23 @@ class ConfigResource(NamedTuple):
         """Return the resource for the cluster-wide defaults of broker configs."""
         return cls("node", "")
 
+    @classmethod
+    def group(cls, group_id: str) -> ConfigResource:
+        return cls("group", group_id)
+
+    @classmethod
+    def loggers(cls, node_id: int) -> ConfigResource:
+        """Return the resource for the log levels of a node. A change lasts until the node stops."""
+        return cls("loggers", str(node_id))
+
 
 class Config(NamedTuple):
-    """One config of a topic or node, with its value and the source of that value."""
+    """One config of a resource, with its value and the source of that value."""
 
     name: str
     #: None if the config has no value or is sensitive.
     value: str | None
-    #: "topic", "node", "cluster", "static" or "default".
+    #: "topic", "group", "logger", "node", "cluster", "static" or "default".
     source: str
     read_only: bool
     sensitive: bool
@@ -242,6 +251,25 @@ class PartitionOutcome(NamedTuple):
     topic: str
     partition: int
     error: OdradekError | None = None
+
+
+class Feature(NamedTuple):
+    """A feature of the cluster, whose level says which protocols and data formats its nodes may use."""
+
+    name: str
+    #: 0 if the feature is switched off.
+    level: int
+    #: The level that the release of the answering node gives new clusters.
+    default_level: int
+    max_level: int
+
+
+class FeatureUpgrade(NamedTuple):
+    """The change of one feature's level."""
+
+    name: str
+    old_level: int
+    new_level: int
 
 
 class LogDirPartition(NamedTuple):

@@ -245,3 +245,56 @@ class LogDirPartition(_message.Message):
     size_bytes: int
     offset_lag: int
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., size_bytes: _Optional[int] = ..., offset_lag: _Optional[int] = ...) -> None: ...
+
+class ListFeaturesRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListFeaturesResponse(_message.Message):
+    __slots__ = ("features",)
+    FEATURES_FIELD_NUMBER: _ClassVar[int]
+    features: _containers.RepeatedCompositeFieldContainer[Feature]
+    def __init__(self, features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ...) -> None: ...
+
+class Feature(_message.Message):
+    __slots__ = ("name", "level", "default_level", "max_level")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    MAX_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    level: int
+    default_level: int
+    max_level: int
+    def __init__(self, name: _Optional[str] = ..., level: _Optional[int] = ..., default_level: _Optional[int] = ..., max_level: _Optional[int] = ...) -> None: ...
+
+class UpgradeFeaturesRequest(_message.Message):
+    __slots__ = ("levels", "validate_only")
+    class LevelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    LEVELS_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    levels: _containers.ScalarMap[str, int]
+    validate_only: bool
+    def __init__(self, levels: _Optional[_Mapping[str, int]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+
+class UpgradeFeaturesResponse(_message.Message):
+    __slots__ = ("upgrades",)
+    UPGRADES_FIELD_NUMBER: _ClassVar[int]
+    upgrades: _containers.RepeatedCompositeFieldContainer[FeatureUpgrade]
+    def __init__(self, upgrades: _Optional[_Iterable[_Union[FeatureUpgrade, _Mapping]]] = ...) -> None: ...
+
+class FeatureUpgrade(_message.Message):
+    __slots__ = ("name", "old_level", "new_level")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    OLD_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    NEW_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    old_level: int
+    new_level: int
+    def __init__(self, name: _Optional[str] = ..., old_level: _Optional[int] = ..., new_level: _Optional[int] = ...) -> None: ...

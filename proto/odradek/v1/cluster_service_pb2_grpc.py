@@ -70,6 +70,16 @@ class ClusterServiceStub:
                 request_serializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeResponse.FromString,
                 _registered_method=True)
+        self.ListFeatures = channel.unary_unary(
+                '/odradek.v1.ClusterService/ListFeatures',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.ListFeaturesRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.ListFeaturesResponse.FromString,
+                _registered_method=True)
+        self.UpgradeFeatures = channel.unary_unary(
+                '/odradek.v1.ClusterService/UpgradeFeatures',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesResponse.FromString,
+                _registered_method=True)
 
 
 class ClusterServiceServicer:
@@ -127,6 +137,22 @@ class ClusterServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListFeatures(self, request, context):
+        """The features that the answering node knows, by name, with their levels in this cluster.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UpgradeFeatures(self, request, context):
+        """Raises the levels of features: all of them, or none. Afterwards no node can go back to a release without these
+        levels. INVALID_ARGUMENT: an unknown feature, or a level that is too high or below the present one.
+        FAILED_PRECONDITION (INVALID_UPDATE_VERSION): a node runs an earlier release, or does not answer.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -164,6 +190,16 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.UnregisterNode,
                     request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeResponse.SerializeToString,
+            ),
+            'ListFeatures': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListFeatures,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.ListFeaturesRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.ListFeaturesResponse.SerializeToString,
+            ),
+            'UpgradeFeatures': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpgradeFeatures,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -356,6 +392,60 @@ class ClusterService:
             '/odradek.v1.ClusterService/UnregisterNode',
             odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeRequest.SerializeToString,
             odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListFeatures(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/ListFeatures',
+            odradek_dot_v1_dot_cluster__service__pb2.ListFeaturesRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.ListFeaturesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpgradeFeatures(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/UpgradeFeatures',
+            odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesResponse.FromString,
             options,
             channel_credentials,
             insecure,

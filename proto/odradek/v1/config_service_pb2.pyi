@@ -12,6 +12,8 @@ class ConfigResourceType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CONFIG_RESOURCE_TYPE_UNSPECIFIED: _ClassVar[ConfigResourceType]
     CONFIG_RESOURCE_TYPE_TOPIC: _ClassVar[ConfigResourceType]
     CONFIG_RESOURCE_TYPE_NODE: _ClassVar[ConfigResourceType]
+    CONFIG_RESOURCE_TYPE_GROUP: _ClassVar[ConfigResourceType]
+    CONFIG_RESOURCE_TYPE_LOGGERS: _ClassVar[ConfigResourceType]
 
 class ConfigSource(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -21,6 +23,8 @@ class ConfigSource(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CONFIG_SOURCE_CLUSTER: _ClassVar[ConfigSource]
     CONFIG_SOURCE_STATIC: _ClassVar[ConfigSource]
     CONFIG_SOURCE_DEFAULT: _ClassVar[ConfigSource]
+    CONFIG_SOURCE_GROUP: _ClassVar[ConfigSource]
+    CONFIG_SOURCE_LOGGER: _ClassVar[ConfigSource]
 
 class ConfigOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -32,12 +36,16 @@ class ConfigOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
 CONFIG_RESOURCE_TYPE_UNSPECIFIED: ConfigResourceType
 CONFIG_RESOURCE_TYPE_TOPIC: ConfigResourceType
 CONFIG_RESOURCE_TYPE_NODE: ConfigResourceType
+CONFIG_RESOURCE_TYPE_GROUP: ConfigResourceType
+CONFIG_RESOURCE_TYPE_LOGGERS: ConfigResourceType
 CONFIG_SOURCE_UNSPECIFIED: ConfigSource
 CONFIG_SOURCE_TOPIC: ConfigSource
 CONFIG_SOURCE_NODE: ConfigSource
 CONFIG_SOURCE_CLUSTER: ConfigSource
 CONFIG_SOURCE_STATIC: ConfigSource
 CONFIG_SOURCE_DEFAULT: ConfigSource
+CONFIG_SOURCE_GROUP: ConfigSource
+CONFIG_SOURCE_LOGGER: ConfigSource
 CONFIG_OPERATION_UNSPECIFIED: ConfigOperation
 CONFIG_OPERATION_SET: ConfigOperation
 CONFIG_OPERATION_DELETE: ConfigOperation

@@ -52,15 +52,14 @@ class ConfigServiceServicer:
     """
 
     def ListConfigs(self, request, context):
-        """All settings of a topic, a node or all nodes, by name, with the source of each value. Pages as in TopicService.
-        NOT_FOUND.
+        """All settings of a resource, by name, with the source of each value. Pages as in TopicService. NOT_FOUND.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UpdateConfigs(self, request, context):
-        """Changes settings of a topic, a node or all nodes: all of the changes, or none. NOT_FOUND. INVALID_ARGUMENT
+        """Changes settings of a resource: all of the changes, or none. NOT_FOUND. INVALID_ARGUMENT
         (INVALID_CONFIG): an unknown name, or an invalid value; the message says which values are allowed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

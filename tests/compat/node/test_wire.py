@@ -44,12 +44,12 @@ def serves(server: Server) -> None:
         assert wire.metadata(connection, [])[0]
 
 
-@pytest.mark.parametrize("version", [5, 99, 0x7FFF])
+@pytest.mark.parametrize("version", [6, 99, 0x7FFF])
 def test_unsupported_api_versions_is_answered_in_the_layout_of_version_0(node: Server, version: int) -> None:
     with node.connect() as connection:
         connection.send(wire.request(wire.API_VERSIONS, version, 0x01020304, b"\0\x09anything"))
         answer = connection.receive()
-        assert answer == bytes.fromhex("01020304 0023 00000001 0012 0000 0004")
+        assert answer == bytes.fromhex("01020304 0023 00000001 0012 0000 0005")
         assert wire.api_versions(connection)
 
 
@@ -58,6 +58,7 @@ def test_advertised_ranges_are_those_of_kafka(node: Server) -> None:
         table = {entry.key: (entry.low, entry.high) for entry in wire.api_versions(connection)}
     expected = {int(key): value for key, value in BROKER_API_VERSIONS[4, 3].items()}
     expected[ApiKey.TXN_OFFSET_COMMIT] = (0, 6)  # Kafka 4.4
+    expected[ApiKey.API_VERSIONS], expected[ApiKey.DELETE_GROUPS] = (0, 5), (0, 3)
     expected[ApiKey.UNREGISTER_CONTROLLER] = (0, 0)
     assert table == {key: value for key, value in expected.items() if key in table}
     assert {int(key) for key in SERVED} <= set(table)

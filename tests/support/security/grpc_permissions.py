@@ -26,6 +26,8 @@ REQUESTS = {
 T, G, X = {"topic": "t"}, {"group_id": "g"}, {"transactional_id": "x"}
 START = T | {"position": {"edge": "EDGE_EARLIEST"}}
 TOPIC = {"resource": {"type": "CONFIG_RESOURCE_TYPE_TOPIC", "name": "t"}}
+GROUP = {"resource": {"type": "CONFIG_RESOURCE_TYPE_GROUP", "name": "g"}}
+LOGGERS = {"resource": {"type": "CONFIG_RESOURCE_TYPE_LOGGERS", "name": "1"}}
 ACL = {"principal": "User:bob", "operation": 3, "resource_type": 2, "resource_name": "t"}
 PUBLISH = T | {"records": [{}]}
 WRITE_X, READ_G, READ_T = "WRITE TRANSACTIONAL_ID x", "READ GROUP g", "READ TOPIC t"
@@ -64,6 +66,10 @@ ROWS = [
     ("DeleteRecords", "DELETE TOPIC t", {"before": [T]}),
     ("ListConfigs", "DESCRIBE_CONFIGS TOPIC t", TOPIC),
     ("UpdateConfigs", "ALTER_CONFIGS TOPIC t", TOPIC | {"changes": [{"name": "retention.ms", "value": "9"}]}),
+    ("ListConfigs", "DESCRIBE_CONFIGS GROUP g", GROUP),
+    ("UpdateConfigs", "ALTER_CONFIGS GROUP g", GROUP | {"changes": [{"name": "x", "operation": 2}]}),
+    ("ListConfigs", "DESCRIBE_CONFIGS CLUSTER", LOGGERS),
+    ("UpdateConfigs", "ALTER_CONFIGS CLUSTER", LOGGERS | {"changes": [{"name": "odradek", "operation": 2}]}),
     ("ListGroups", "", {}),
     ("GetGroup", "DESCRIBE GROUP g", G),
     ("DeleteGroup", "DELETE GROUP g", G),
@@ -78,6 +84,8 @@ ROWS = [
     ("ElectLeaders", "ALTER CLUSTER", {"partitions": [T]}),
     ("ListLogDirs", "DESCRIBE CLUSTER", {"node_id": 1}),
     ("UnregisterNode", "ALTER CLUSTER", {"node_id": 9}),
+    ("ListFeatures", "", {}),
+    ("UpgradeFeatures", "ALTER CLUSTER", {}),
     ("ListUsers", "DESCRIBE CLUSTER", {}),
     ("SetUser", "ALTER CLUSTER", {"name": "bob", "password": "secret"}),
     ("DeleteUser", "ALTER CLUSTER", {"name": "bob"}),

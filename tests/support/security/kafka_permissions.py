@@ -166,7 +166,7 @@ ROWS = [
         for api, operation in [("DESCRIBE_CONFIGS", "DESCRIBE_CONFIGS"), ("ALTER_CONFIGS", "ALTER_CONFIGS"),
                                ("INCREMENTAL_ALTER_CONFIGS", "ALTER_CONFIGS")]
         for kind, name, resource in [(2, "t", "TOPIC t"), (32, "g", "GROUP g"),
-                                     (4, "", "CLUSTER"), (16, "m", "CLUSTER")]
+                                     (4, "", "CLUSTER"), (8, "1", "CLUSTER"), (16, "m", "CLUSTER")]
     ),
     Row("LIST_CONFIG_RESOURCES", "DESCRIBE_CONFIGS CLUSTER"),
     Row("API_VERSIONS", ""),

@@ -28,7 +28,7 @@ PUBLIC = {
     "odradek.client.descriptions": """
         Topic Partition ConfigResource Config ConfigChange GroupMember Group GroupOffset Transaction
         Listener ClusterNode Cluster QuorumVoter Quorum Reassignment PartitionOutcome LogDirPartition LogDir
-        User Acl QuotaEntity Quota
+        User Acl QuotaEntity Quota Feature FeatureUpgrade
     """,
     "odradek.client.producer": "Producer ProducerSettings log",
     "odradek.client.consumer": "Callback Consumer ConsumerSettings IDLE_RELEASE_S SLOW_REBALANCE_S log",

@@ -50,6 +50,8 @@ class Admin(BlockingClient[admin.Admin]):
     elect_leaders = blocking(admin.Admin.elect_leaders)
     list_log_dirs = blocking(admin.Admin.list_log_dirs)
     unregister_node = blocking(admin.Admin.unregister_node)
+    list_features = blocking(admin.Admin.list_features)
+    upgrade_features = blocking(admin.Admin.upgrade_features)
     list_offsets = blocking(admin.Admin.list_offsets)
     list_users = blocking(admin.Admin.list_users)
     set_user = blocking(admin.Admin.set_user)

@@ -1,6 +1,6 @@
-"""Builds the entries of DescribeConfigs for topics and brokers: the value, source and synonyms of each setting.
+"""Builds the entries of DescribeConfigs for topics, brokers and groups: each setting's value, source and synonyms.
 
-Passwords are never returned. Source: the responses of Kafka 4.3.1."""
+Passwords are never returned. Source: the responses of Kafka 4.3.1, and for groups of 4.4.0."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from odradek.node.config.definitions import (
     definition_of,
     synonyms_of,
 )
+from odradek.node.config.group_configs import ASSIGNOR_NAME, CoordinatorSettings, group_configs
 from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue
 from odradek.node.config.row import UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
@@ -61,6 +62,25 @@ def cluster_entries(config: NodeConfig) -> list[ConfigEntry]:
         for name in sorted(config.set_names())
     )
     return [entry for entry in entries if entry.source is wanted]
+
+
+def group_entries(own: Mapping[str, str], settings: CoordinatorSettings) -> list[ConfigEntry]:
+    """Returns the DescribeConfigs entries of a group with the configs `own`, in alphabetical order."""
+    entries = []
+    for name, (definition, setting, _, _, is_internal) in group_configs().items():
+        values = settings.set_values(setting) if setting else []
+        if name in own:
+            text = format_value(definition.parse(own[name])) or ""
+            values.insert(0, SetValue(name, text, ConfigSource.DYNAMIC_GROUP_CONFIG))
+        if is_internal and not values:
+            continue
+        default = (_known(setting).value if setting else definition).default
+        values.append(SetValue(setting or name, default or "", ConfigSource.DEFAULT_CONFIG))
+        value = format_value(definition.parse(values[0].text))
+        if name == ASSIGNOR_NAME and name not in own:
+            value = settings.assignors("streams")[0]
+        entries.append(_entry(definition, value, values[0].source, tuple(values), is_read_only=False))
+    return entries
 
 
 def _known(name: str) -> BrokerDefinition:

@@ -113,21 +113,25 @@ def group_configs() -> Mapping[str, GroupConfig]:
 class CoordinatorSettings:
     """The broker settings as the coordinators use them.
 
-    `registered` has the static settings of a broker-only node. They override those of `config`, except dynamic ones."""
+    `registered` has the static settings of a broker-only node. They override those of `config`, except dynamic ones.
+    `of_brokers` has dynamic settings of single brokers, for a node that is no broker itself. They override all."""
 
-    def __init__(self, config: NodeConfig, registered: Mapping[str, str]) -> None:
+    def __init__(
+        self, config: NodeConfig, registered: Mapping[str, str], of_brokers: Mapping[str, str] | None = None
+    ) -> None:
+        self._of_brokers = of_brokers or {}
         self._config = config
         self._registered = registered
 
     def set_values(self, name: str) -> list[SetValue]:
         """Returns the values that are set for a broker setting, in order of precedence."""
         values, static = self._config.set_values(name), ConfigSource.STATIC_BROKER_CONFIG
-        if name not in self._registered:
-            return values
-        return [
-            *(one for one in values if one.source is not static),
-            SetValue(name, self._registered[name], static),
-        ]
+        if name in self._registered:
+            values = [one for one in values if one.source is not static]
+            values.append(SetValue(name, self._registered[name], static))
+        if name in self._of_brokers:
+            values.insert(0, SetValue(name, self._of_brokers[name], ConfigSource.DYNAMIC_BROKER_CONFIG))
+        return values
 
     def value(self, name: str) -> ConfigValue:
         """Returns the value of a broker setting."""
@@ -166,7 +170,7 @@ class CoordinatorSettings:
                 raise ConfigError(f"{name} is not a group setting")
             value = group.definition.parse(text)
             if type(value) is int:
-                self._check_bounds(group, value)
+                self._check_bounds(name, group, value)
             elif expected := self._expected_text(name, text.strip()):
                 raise InvalidValueError(name, text, f"expected {expected}")
         for kind in _GROUP_TYPES:
@@ -175,12 +179,17 @@ class CoordinatorSettings:
             if interval >= timeout and any(name in configs for name in names):
                 raise ConfigError(f"{names[0]}={interval} must be less than {names[1]}={timeout}")
 
+    def check_default(self, setting: str, text: str) -> None:
+        """Raises `ConfigError` if a dynamic broker setting is the default of a group config, and out of its bounds."""
+        group = group_configs().get(setting.removeprefix("group."))
+        if group and group.default_setting == setting and type(value := group.definition.parse(text)) is int:
+            self._check_bounds(setting, group, value)
+
     def _bound(self, setting: str) -> int | None:
         value = self.value(setting) if setting else None
         return value if isinstance(value, int) else None
 
-    def _check_bounds(self, group: GroupConfig, value: int) -> None:
-        name = group.definition.name
+    def _check_bounds(self, name: str, group: GroupConfig, value: int) -> None:
         lower, upper = self._bound(group.lower_bound_setting), self._bound(group.upper_bound_setting)
         if lower is not None and value < lower:
             raise ConfigError(f"{name}={value} is below {group.lower_bound_setting}, which is {lower}")

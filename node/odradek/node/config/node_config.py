@@ -701,6 +701,11 @@ def _check_limits(config: NodeConfig) -> None:
 
 def _check_ordered(config: NodeConfig) -> None:
     for lower, upper in _ORDERED:
+        sources = (one.source for name in (lower, upper) for one in config.set_values(name))
+        if lower.startswith("group.") and any(
+            one is not ConfigSource.STATIC_BROKER_CONFIG for one in sources
+        ):
+            continue  # `group_configs` checks a dynamic value against the brokers' bounds, and clamps it
         low, high = config.value(lower), config.value(upper)
         assert isinstance(low, int) and isinstance(high, int), (lower, upper)
         if low > high and (config.is_set(lower) or not config.is_set(upper)):

@@ -135,12 +135,15 @@ class EffectiveConfigs:
             elif resource_type == ResourceType.BROKER:
                 self._check_broker(image, name, configs, changed)
             elif resource_type == ResourceType.GROUP:
-                CoordinatorSettings(self.node(image), image.coordinator_settings()).check_group(configs)
+                self._of_coordinators(image).check_group(configs)
             else:
                 _check_client_metrics(configs)
         except ConfigError as error:
             return str(error)
         return None
+
+    def _of_coordinators(self, image: MetadataImage) -> CoordinatorSettings:
+        return CoordinatorSettings(self.node(image), image.coordinator_settings())
 
     def _check_broker(
         self, image: MetadataImage, name: str, configs: Mapping[str, str], changed: Iterable[str]
@@ -149,6 +152,8 @@ class EffectiveConfigs:
         for config, text in given.items():
             refuse_mistake(config, text)
             check_dynamic(config, text, per_broker=bool(name))
+            if config.startswith("group."):
+                self._of_coordinators(image).check_default(config, text)
         for note in notes_on_ignored(given):
             if note.is_warning:
                 _log.warning("broker settings changed at runtime: %s", note.text)

@@ -5,7 +5,7 @@ A request succeeds or fails as a whole. Features that are not implemented (share
 New record types and fields are written only from a certain feature level on (CONTRIBUTING.md). Every node must be able
 to read them, so a level is raised only while all nodes are reachable and support it.
 
-Source: KIP-584, KIP-1022; Kafka 4.3 FeatureControlManager, for the outcomes; the levels are those of 4.3.
+Source: KIP-584, KIP-1022; Kafka 4.3 FeatureControlManager, for the outcomes; the levels are those of 4.4.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import LaterReleaseError
 
 METADATA_VERSION: Final = "metadata.version"
+"""Tells tools which release of Kafka the cluster matches: 33 is 4.4-IV2. No behaviour depends on it."""
 KRAFT_VERSION: Final = "kraft.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 """From level 2 on, clients that can do so follow KIP-890's second protocol. Lower levels permit transactions too."""
@@ -38,6 +39,8 @@ GROUP_VERSION: Final = "group.version"
 """Level 1 allows consumer groups (KIP-848)."""
 STREAMS_VERSION: Final = "streams.version"
 """Level 1 allows streams groups (KIP-1071)."""
+SHARE_VERSION: Final = "share.version"
+"""Not supported. `kafka-features.sh upgrade --release-version` asks for it with the others, and then it is left out."""
 DATA_VERSION: Final = "odradek.data.version"
 """The feature whose level is the data format that nodes may write (`cluster/data_format`). Level 3 adds transactions
 and compacted logs, level 4 ACLs, users, tokens and quotas (`metadata/tables`). Format 5 does not depend on a level."""
@@ -61,7 +64,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
     {
         ELR_FEATURE: FeatureRange(0, 1),
         KRAFT_VERSION: FeatureRange(0, 1),
-        METADATA_VERSION: FeatureRange(7, 30),
+        METADATA_VERSION: FeatureRange(7, 33),
         TRANSACTION_VERSION: FeatureRange(0, 2),
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
@@ -73,7 +76,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
 BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
     {
         ELR_FEATURE: 1,
-        METADATA_VERSION: 30,
+        METADATA_VERSION: 33,
         TRANSACTION_VERSION: 2,
         GROUP_VERSION: 1,
         STREAMS_VERSION: 1,
@@ -127,7 +130,10 @@ def update_features(
     Switching eligible leader replicas off also clears every partition's ELR."""
     records: list[Record] = []
     after = dict(image.features)
+    is_of_release = any(update.name == METADATA_VERSION for update in updates)
     for update in updates:
+        if update.name == SHARE_VERSION and is_of_release:
+            continue
         wrong = _wrong(update, after.get(update.name, 0))
         if wrong is not None:
             message = f"Invalid update version {update.level} for feature {update.name}. {wrong}"
@@ -135,12 +141,17 @@ def update_features(
         if after.get(update.name, 0) != update.level:
             after[update.name] = update.level
             records.append(FeatureLevelRecord(name=update.name, feature_level=update.level))
-    adds_protocol = any(one.level and one.name in (GROUP_VERSION, STREAMS_VERSION) for one in updates)
-    if adds_protocol and after.get(DATA_VERSION, 0) < GROUPS_LEVEL:
-        records.append(FeatureLevelRecord(name=DATA_VERSION, feature_level=GROUPS_LEVEL))
+    needed = data_version_for({update.name: update.level for update in updates})
+    if after.get(DATA_VERSION, 0) < needed:
+        records.append(FeatureLevelRecord(name=DATA_VERSION, feature_level=needed))
     if image.features.get(ELR_FEATURE, 0) and not after.get(ELR_FEATURE, 0):
         records += yield from _without_elr(image, after, rules_of)
     return ControllerResult(records, FeaturesOutcome())
+
+
+def data_version_for(levels: Mapping[str, int]) -> int:
+    """Return the level of `odradek.data.version` that is raised together with these levels of other features, or 0."""
+    return GROUPS_LEVEL if levels.get(GROUP_VERSION) or levels.get(STREAMS_VERSION) else 0
 
 
 def _wrong(update: FeatureUpdate, current: int) -> str | None:

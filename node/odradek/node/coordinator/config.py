@@ -2,6 +2,7 @@
 
 In Kafka the coordinators run on brokers, so operators give these settings to brokers. A broker-only node therefore
 sends them with its registration. The voters use the latest such registration, and their own settings for the rest.
+A voter that is no broker also follows the dynamic settings of single brokers.
 """
 
 from __future__ import annotations
@@ -73,7 +74,10 @@ class CoordinatorConfig:
 
     def follow(self, config: NodeConfig, image: MetadataImage) -> None:
         """Read the settings again, from the node's `config` with its dynamic values and the brokers of `image`."""
-        settings = self._settings = CoordinatorSettings(config, image.coordinator_settings())
+        of_brokers: dict[str, str] = {}
+        for broker in () if config.is_broker else sorted(image.brokers.values(), key=lambda one: one.epoch):
+            of_brokers |= image.config(ResourceType.BROKER, str(broker.broker_id))
+        settings = self._settings = CoordinatorSettings(config, image.coordinator_settings(), of_brokers)
         self._of_groups: dict[tuple[object, ...], GroupSettings] = {}
         for name, (field, factor) in _FIELDS.items():
             setattr(self, field, factor * int(str(settings.value(name))))

@@ -100,6 +100,11 @@ class Api(NamedTuple):
     precheck: Callable[[Any, RequestContext, Any], Any] | None = None
     """A coroutine that returns an error response, or None to let the request proceed. It runs on the node that got the
     request, and on the broker that the request is addressed to (`RequestContext.received_by`)."""
+    is_local: Callable[[Any], bool] | None = None
+    """Tells the requests of a controller's API that concern only the node that gets them, and need no controller."""
+
+    def needs_controller(self, request: Message) -> bool:
+        return self.owner is Owner.CONTROLLER and not (self.is_local and self.is_local(request))
 
     @property
     def is_inter_broker(self) -> bool:

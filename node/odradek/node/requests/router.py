@@ -177,7 +177,7 @@ class Router:
         if not self.admit(context, request, version):
             reason = "the connection was closed, and a later request has been carried out"
             return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
-        if api.owner is Owner.CONTROLLER:
+        if api.needs_controller(request):
             return self._run_as_controller(api, context, request, version)
         if not context.is_node and self._needs_proxy(api, request):
             return self._proxy.pass_on(context, request, version)
@@ -314,7 +314,7 @@ class Router:
             raise NoAnswerError(ErrorCode.INVALID_REQUEST, str(error)) from None
         if response.error_code:
             raise _rejection(api, ErrorCode(response.error_code))
-        if api.owner is Owner.CONTROLLER:
+        if api.needs_controller(request):
             with contextlib.suppress(
                 TimeoutError
             ):  # the change is made, even if this node does not see it yet
@@ -340,7 +340,7 @@ class Router:
     def owner(self, request: Message) -> int | None:
         """Return the id of the node that must handle the request, or None while that is unknown."""
         api = self.apis[request.INFO.key]
-        if api.owner is Owner.CONTROLLER:
+        if api.needs_controller(request):
             return self._controller.active_controller_id
         if api.owner_key is None or (key := api.owner_key(request)) is None:
             return self._node_id

@@ -13,7 +13,11 @@ from typing import Final, TextIO
 from odradek.node.runtime.output import NonBlockingOutput
 
 LEVELS: Final = ("debug", "info", "warning", "error")
+KAFKA_LEVELS: Final = {"TRACE": 5, "DEBUG": 10, "INFO": 20, "WARN": 30, "ERROR": 40, "FATAL": 50}
+"""The levels that can be set while the node runs, by Kafka's names. No line has the level TRACE."""
+ROOT: Final = "root"
 _PREFIX: Final = "odradek."
+_PACKAGES: Final = ("odradek", "asyncio", "grpc")
 
 
 class LineFormatter(logging.Formatter):
@@ -45,6 +49,21 @@ def configure_logging(level: str, stream: TextIO | NonBlockingOutput, process: s
     root.setLevel(level.upper())
     # The event loop reports every slow callback at debug level, which drowns everything else.
     logging.getLogger("asyncio").setLevel(max(logging.INFO, root.level))
+
+
+def current_levels() -> dict[str, str]:
+    """Return the effective level, in Kafka's words, of the root and of each loaded module and package that logs."""
+    names = [name for name in list(logging.root.manager.loggerDict) if name.partition(".")[0] in _PACKAGES]
+    levels = {name: logging.getLogger(name).getEffectiveLevel() for name in (ROOT, *sorted(names))}
+    return {
+        name: next((word for word, number in KAFKA_LEVELS.items() if level <= number), "FATAL")
+        for name, level in levels.items()
+    }
+
+
+def set_level(name: str, level: str | None) -> None:
+    """Set the level of a logger, and so of all below it without one. With None it follows the logger above it again."""
+    logging.getLogger(name).setLevel(logging.NOTSET if level is None else KAFKA_LEVELS[level])
 
 
 def _indented(text: str) -> str:

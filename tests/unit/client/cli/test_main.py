@@ -61,7 +61,7 @@ def test_every_command_can_be_filled(alone, name, _):
         (["produce", "a", "-f", "%x"], "'%x' is not known in a format: allowed are"),
         (["consume", "a", "-o", "middle"], "write start, end"),
         (["consume", "a", "-g", "g", "-o", "7"], "odradek group seek"),
-        (["config", "list", "orders"], "write topic:NAME, node:ID or cluster"),
+        (["config", "list", "orders"], "write topic:NAME, group:ID, node:ID"),
         # A variable that is not set must not mean everything.
         (["topic", "delete", "orders", "-s", ""], "-s or --profile is empty"),
         (["consume", "", "-r"], "TOPIC is empty"),

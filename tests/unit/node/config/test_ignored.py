@@ -88,3 +88,8 @@ def test_a_default_is_not_worth_a_line():
 
 def test_plugins_are_left_alone():
     assert notes_on_ignored({"log4j.rootLogger": "INFO", "rlmm.config.x": "1"}) == ()
+
+
+def test_an_assignor_that_is_a_java_plug_in_gets_a_warning():
+    (note,) = notes_on_ignored({"group.consumer.assignors": "range,com.example.Mine"})
+    assert note.is_warning and "com.example.Mine, which is ignored" in note.text

@@ -44,8 +44,9 @@ def test_levels_go_up_and_down():
     ("wanted", "says"),
     [
         (Wanted("no.such.feature", 1), "does not support this feature"),
-        (Wanted(METADATA_VERSION, 99), "only supports versions 7-30"),
-        (Wanted(METADATA_VERSION, 1), "only supports versions 7-30"),
+        (Wanted(METADATA_VERSION, 99), "only supports versions 7-33"),
+        (Wanted(METADATA_VERSION, 1), "only supports versions 7-33"),
+        (Wanted("share.version", 1), "does not support this feature"),
         (Wanted(ELR_FEATURE, -1), "less than 0"),
         (Wanted(ELR_FEATURE, 0), "without setting the upgrade type"),
         (Wanted(METADATA_VERSION, 20, UpgradeType.SAFE_DOWNGRADE), "Can't downgrade to a newer version"),
@@ -90,3 +91,10 @@ def test_a_group_protocol_raises_the_data_format_which_stays_when_it_is_switched
     assert world.image.features == {ELR_FEATURE: 1, name: 1, DATA_VERSION: 8}
     assert update(world, Wanted(name, 0, UpgradeType.SAFE_DOWNGRADE)) == FeaturesOutcome()
     assert not world.image.features.get(name) and world.image.features[DATA_VERSION] == 8
+
+
+def test_an_upgrade_to_a_release_of_kafka_raises_all_but_share_groups():
+    world = ImageWorld()
+    asked = Wanted("share.version", 2), Wanted(METADATA_VERSION, 33), Wanted(GROUP_VERSION, 1)
+    assert update(world, *asked) == FeaturesOutcome()
+    assert world.image.features == {ELR_FEATURE: 1, METADATA_VERSION: 33, GROUP_VERSION: 1, DATA_VERSION: 8}

@@ -67,3 +67,15 @@ def test_voters_take_the_group_settings_of_brokers_unless_a_dynamic_one_override
     assert config.migration_policy == "upgrade" and not config.of_group(image, "streams", "g").is_enabled
     config.follow(NodeConfig(cluster_wide={"group.consumer.assignment.interval.ms": "9"}), image)
     assert config.of_group(image, "consumer", "g").assignment_interval_ms == 9
+
+
+def test_a_voter_that_is_no_broker_follows_the_dynamic_settings_of_a_broker():
+    controller = NodeConfig(
+        BROKER | {"process.roles": "controller", "node.id": "1", "listeners": "CONTROLLER://:1"}
+    )
+    own = {(ResourceType.BROKER, "7"): {"group.streams.assignment.interval.ms": "3"}}
+    image = MetadataImage(brokers={7: BrokerImage(7, 1, b"", {})}, configs=PersistentMap().updated(own))
+    assert CoordinatorConfig(controller, image).of_group(image, "streams", "g").assignment_interval_ms == 3
+    assert (
+        CoordinatorConfig(NodeConfig(), image).of_group(image, "streams", "g").assignment_interval_ms == 1000
+    )

@@ -1,4 +1,5 @@
-"""`odradek cluster`: info, health, brokers, partitions, reassign, elect-leaders, logdirs, quorum, unregister."""
+"""`odradek cluster`: info, health, brokers, partitions, reassign, elect-leaders, logdirs, quorum, unregister,
+features."""
 
 from __future__ import annotations
 
@@ -6,7 +7,7 @@ import argparse
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from odradek.client.cli import exits
+from odradek.client.cli import exits, features
 from odradek.client.cli.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.main import (
     CommandParser,
@@ -84,6 +85,9 @@ def fill(parser: CommandParser) -> None:
     verbs.add("quorum", _quorum, "the Raft group that holds the metadata", output=True)
     unregister = verbs.add("unregister", _unregister, "remove a node that is down for good")
     completes(unregister.add_argument("node", type=int, metavar="NODE"), "node")
+    verbs.add_filled(
+        "features", "list and raise the feature levels, after an upgrade of all nodes", features.fill
+    )
 
 
 def _fill_reassign(verbs: Verbs) -> None:

@@ -245,5 +245,6 @@ async def _names(admin: Any, kind: str) -> list[str]:
     topics = [topic.name async for topic in admin.list_topics()]
     if kind == "topic":
         return topics
-    nodes = [f"node:{node.node_id}" for node in (await admin.get_cluster()).nodes]
-    return ["cluster", *nodes, *(f"topic:{topic}" for topic in topics)]
+    nodes = await _names(admin, "node")
+    names = {"node": nodes, "loggers": nodes, "topic": topics, "group": await _names(admin, "group")}
+    return ["cluster", *(f"{prefix}:{name}" for prefix, of_kind in names.items() for name in of_kind)]

@@ -1,4 +1,4 @@
-"""`odradek config`: list, get, set, delete settings of a topic (topic:NAME), a node (node:ID) or all (cluster)."""
+"""`odradek config`: list, get, set, delete settings of a topic, a group, a node or all nodes, and log levels."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ _EXAMPLES = """\
   odradek config list topic:orders
   odradek config get cluster log.retention.ms
   odradek config set node:1 log.retention.ms=3600000
+  odradek config set group:billing consumer.session.timeout.ms=60000
+  odradek config set loggers:1 odradek.node.replication=DEBUG
   odradek config delete topic:orders retention.ms"""
+_RESOURCES = "topic:NAME, group:ID, node:ID, loggers:NODE or cluster"
 
 
 def fill(parser: CommandParser) -> None:
@@ -47,7 +50,7 @@ def _resource(parser: CommandParser) -> None:
             "resource",
             metavar="RESOURCE",
             type=argument(parse_resource),
-            help="topic:NAME, node:ID or cluster",
+            help=_RESOURCES,
         ),
         "resource",
     )
@@ -58,9 +61,13 @@ def parse_resource(text: str) -> tuple[str, str]:
     kind, found, name = text.partition(":")
     if text == "cluster":
         return "node", ""
-    if found and name and (kind == "topic" or (kind in ("node", "broker") and name.isdecimal())):
-        return "topic" if kind == "topic" else "node", name
-    raise ValueError(f"{text!r} has no settings: write topic:NAME, node:ID or cluster")
+    if (
+        found
+        and name
+        and (kind in ("topic", "group") or (kind in ("node", "broker", "loggers") and name.isdecimal()))
+    ):
+        return "node" if kind == "broker" else kind, name
+    raise ValueError(f"{text!r} has no settings: write {_RESOURCES}")
 
 
 def _of(options: argparse.Namespace) -> ConfigResource:

@@ -1,4 +1,4 @@
-"""Implements gRPC's ClusterService: nodes, the metadata quorum, reassignments, elections and log directories."""
+"""Implements gRPC's ClusterService: nodes, the metadata quorum, reassignments, elections, log directories, features."""
 
 from __future__ import annotations
 
@@ -12,10 +12,17 @@ from odradek.common.version import VERSION
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
-from odradek.node.api.grpc.refusal import check, error_of, refused
+from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
 from odradek.node.api.grpc.topic_service import is_allowed
 from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
 from odradek.node.config.listeners import PRIVATE_BROKER_LISTENER
+from odradek.node.controller.features import (
+    BOOTSTRAP_LEVELS,
+    DATA_VERSION,
+    SUPPORTED,
+    UpgradeType,
+    data_version_for,
+)
 from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import NO_LEADER
 from odradek.node.requests.api import Operation, Resource
@@ -24,7 +31,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages import reassignment
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
-from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
+from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest, UpdateFeaturesRequest
 from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
 from odradek.proto.kafka.messages.raft import DescribeQuorumRequest
 from odradek.raft.core.status import CAUGHT_UP_MS
@@ -228,6 +235,45 @@ async def elect_leaders(call: GrpcCall, request: pb.ElectLeadersRequest) -> pb.E
     )
     answer = pb.ElectLeadersResponse()
     await run(_add_outcomes(answer.outcomes, partitions, results))
+    return answer
+
+
+async def list_features(call: GrpcCall, request: pb.ListFeaturesRequest) -> pb.ListFeaturesResponse:
+    answer, levels = pb.ListFeaturesResponse(), call.node.image.features
+    for name, known in sorted(SUPPORTED.items()):
+        answer.features.add(
+            name=name,
+            level=levels.get(name),
+            default_level=BOOTSTRAP_LEVELS.get(name),
+            max_level=known.highest,
+        )
+    return answer
+
+
+async def upgrade_features(call: GrpcCall, request: pb.UpgradeFeaturesRequest) -> pb.UpgradeFeaturesResponse:
+    now = dict.fromkeys(SUPPORTED, 0) | dict(call.node.image.features)
+    wanted = {} if request.levels else dict(BOOTSTRAP_LEVELS)
+    for name, level in request.levels.items():
+        if name not in SUPPORTED:
+            raise invalid(f"there is no feature '{name[:100]}': known are {', '.join(sorted(SUPPORTED))}")
+        highest = SUPPORTED[name].highest
+        wanted[name] = level or highest
+        if not now[name] <= wanted[name] <= highest:
+            raise invalid(
+                f"{name} cannot be raised to {level}: its level is {now[name]}, and the highest {highest}"
+            )
+    wanted[DATA_VERSION] = max(wanted.get(DATA_VERSION, 0), data_version_for(wanted))
+    asked = UpdateFeaturesRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
+    answer = pb.UpgradeFeaturesResponse()
+    for name, level in sorted(wanted.items()):
+        if level > now[name]:
+            answer.upgrades.add(name=name, old_level=now[name], new_level=level)
+            update = asked.FeatureUpdateKey(
+                feature=name, max_version_level=level, upgrade_type=UpgradeType.UPGRADE
+            )
+            asked.feature_updates.append(update)
+    response = await call.send(asked)
+    check(response.error_code, response.error_message)
     return answer
 
 

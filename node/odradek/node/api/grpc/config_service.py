@@ -1,4 +1,4 @@
-"""Implements gRPC's ConfigService: the configs of topics and nodes. Each node describes its own configs."""
+"""Implements gRPC's ConfigService: the configs of topics, groups and nodes, and log levels."""
 
 from __future__ import annotations
 
@@ -25,6 +25,14 @@ _SOURCES: Final = {
     ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG: pb.CONFIG_SOURCE_CLUSTER,
     ConfigSource.STATIC_BROKER_CONFIG: pb.CONFIG_SOURCE_STATIC,
     ConfigSource.DEFAULT_CONFIG: pb.CONFIG_SOURCE_DEFAULT,
+    ConfigSource.DYNAMIC_GROUP_CONFIG: pb.CONFIG_SOURCE_GROUP,
+    ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG: pb.CONFIG_SOURCE_LOGGER,
+}
+_TYPES: Final = {
+    pb.CONFIG_RESOURCE_TYPE_TOPIC: ResourceType.TOPIC,
+    pb.CONFIG_RESOURCE_TYPE_NODE: ResourceType.BROKER,
+    pb.CONFIG_RESOURCE_TYPE_GROUP: ResourceType.GROUP,
+    pb.CONFIG_RESOURCE_TYPE_LOGGERS: ResourceType.BROKER_LOGGER,
 }
 _OPERATIONS: Final = {
     pb.CONFIG_OPERATION_UNSPECIFIED: ConfigOperation.SET,
@@ -72,7 +80,8 @@ async def update_configs(call: GrpcCall, request: pb.UpdateConfigsRequest) -> pb
     asked.resources = [asked.AlterConfigsResource(resource_type=kind, resource_name=name, configs=changes)]
     # Kafka changes the settings of a node only through that node. This API does it through any node.
     call.context = replace(call.context, received_by=node_id)
-    (result,) = (await call.send(asked)).responses
+    is_local = kind is ResourceType.BROKER_LOGGER
+    (result,) = (await (call.send_to(int(name), asked) if is_local else call.send(asked))).responses
     error = result.error_code
     if kind is ResourceType.BROKER and error == ErrorCode.INVALID_REQUEST:
         # The rest of the request is checked above. Kafka uses INVALID_CONFIG only for topics.
@@ -83,21 +92,22 @@ async def update_configs(call: GrpcCall, request: pb.UpdateConfigsRequest) -> pb
 
 def _resource(call: GrpcCall, resource: pb.ConfigResource) -> tuple[ResourceType, str, int | None]:
     """Return Kafka's type and name for a config resource, and the node id if the resource is a single node."""
-    name = resource.name
-    if resource.type == pb.CONFIG_RESOURCE_TYPE_TOPIC:
-        return ResourceType.TOPIC, required(name, "resource.name"), None
-    if resource.type != pb.CONFIG_RESOURCE_TYPE_NODE:
-        allowed = [kind for kind, number in pb.ConfigResourceType.items() if number]
+    name, kind = resource.name, _TYPES.get(resource.type)
+    if kind is None:
+        allowed = [word for word, number in pb.ConfigResourceType.items() if number]
         raise invalid(f"resource.type {resource.type}: allowed are {', '.join(allowed)}")
-    if not name:
-        return ResourceType.BROKER, "", None
+    if kind in (ResourceType.TOPIC, ResourceType.GROUP):
+        return kind, required(name, "resource.name"), None
+    if not name and kind is ResourceType.BROKER:
+        return kind, "", None
     if not (name.isascii() and name.isdigit() and len(name) <= NODE_ID_LENGTH_MAX):
-        raise invalid(f"resource.name '{name}': give the id of a node, or an empty name for all nodes")
+        for_all = ", or an empty name for all nodes" if kind is ResourceType.BROKER else ""
+        raise invalid(f"resource.name '{name}': give the id of a node{for_all}")
     node = call.node
     voters = (voter.node_id for voter in node.config.quorum_voters)
     if int(name) not in (*node.image.brokers, *node.image.controllers, *voters):
         raise refused(ErrorCode.BROKER_ID_NOT_REGISTERED, f"there is no node {name}", name=name)
-    return ResourceType.BROKER, str(int(name)), int(name)
+    return kind, str(int(name)), int(name)
 
 
 def _change(change: pb.ConfigChange) -> IncrementalAlterConfigsRequest.AlterableConfig:

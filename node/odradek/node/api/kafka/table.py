@@ -1,7 +1,8 @@
 """The table of the Kafka APIs that a node serves. The router, ApiVersions and the manual's list of APIs all read it.
 
 Columns: key, first and last version, handler, owner, resource and operation for the access check, and how to find the
-key of the owner. `requests/api` explains them. A node's own requests use the last version that names topics by name.
+key of the owner. `requests/api` explains them. A node's own requests use the last version that names topics by name
+and that earlier releases serve.
 """
 
 from typing import Final
@@ -31,6 +32,7 @@ from odradek.node.api.kafka.handlers import (
     voters,
 )
 from odradek.node.api.kafka.handlers.certificates import check_stores
+from odradek.node.api.kafka.handlers.loggers import is_about_loggers
 from odradek.node.requests import owner_keys as by
 from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.api import Operation as Op
@@ -74,7 +76,8 @@ TABLE: Final = (
     Api(Key.LEAVE_GROUP, 0, 5, groups.leave_group, COORDINATOR, GROUP, Op.READ, by.group_id, once=True),
     Api(Key.DESCRIBE_GROUPS, 0, 6, groups.describe_groups, COORDINATOR, GROUP, Op.DESCRIBE, by.described_group),
     Api(Key.LIST_GROUPS, 0, 5, groups.list_groups, BROKER, GROUP, Op.DESCRIBE),
-    Api(Key.DELETE_GROUPS, 0, 2, groups.delete_groups, COORDINATOR, GROUP, Op.DELETE, by.deleted_group, once=True),
+    Api(Key.DELETE_GROUPS, 0, 3, groups.delete_groups, COORDINATOR, GROUP, Op.DELETE, by.deleted_group, once=True,
+        own_version=2),
     Api(Key.CONSUMER_GROUP_HEARTBEAT, 0, 1, groups.unsupported, COORDINATOR, GROUP, Op.READ, by.group_id),
     Api(Key.SHARE_GROUP_HEARTBEAT, 1, 1, groups.unsupported, COORDINATOR, GROUP, Op.READ, by.group_id),
     Api(Key.OFFSET_COMMIT, 2, 10, offsets.offset_commit, COORDINATOR, GROUP, Op.READ, by.group_id, own_version=9),
@@ -91,10 +94,10 @@ TABLE: Final = (
     Api(Key.ALTER_CONFIGS, 0, 2, configs.alter_configs, CONTROLLER, NAMED, Op.ALTER_CONFIGS,
         precheck=check_stores),
     Api(Key.INCREMENTAL_ALTER_CONFIGS, 0, 1, configs.alter_configs, CONTROLLER, NAMED, Op.ALTER_CONFIGS,
-        precheck=check_stores),
+        precheck=configs.before_controller, is_local=is_about_loggers),
     Api(Key.LIST_CONFIG_RESOURCES, 0, 1, configs.list_config_resources, ANY, CLUSTER, Op.DESCRIBE_CONFIGS),
     # The cluster
-    Api(Key.API_VERSIONS, 0, 4, cluster.api_versions, BROKER),
+    Api(Key.API_VERSIONS, 0, 5, cluster.api_versions, BROKER, own_version=4),
     Api(Key.DESCRIBE_CLUSTER, 0, 2, cluster.describe_cluster, ANY),
     Api(Key.UPDATE_FEATURES, 0, 2, cluster.update_features, CONTROLLER, CLUSTER, Op.ALTER),
     Api(Key.UNREGISTER_BROKER, 0, 0, brokers.unregister_broker, CONTROLLER, CLUSTER, Op.ALTER, once=True),

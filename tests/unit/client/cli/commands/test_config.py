@@ -10,7 +10,7 @@ def test_resources():
     assert parse_resource("topic:a:b") == ("topic", "a:b")
     assert parse_resource("node:3") == parse_resource("broker:3") == ("node", "3")
     assert parse_resource("cluster") == ("node", "")
-    for wrong in ("", "orders", "topic:", "node:x", "group:g"):
+    for wrong in ("", "orders", "topic:", "node:x", "group:", "loggers:x"):
         with pytest.raises(ValueError, match="write topic:NAME"):
             parse_resource(wrong)
 
@@ -34,3 +34,24 @@ def test_settings_of_a_topic(odradek):
 def test_settings_of_nodes(odradek):
     assert "DOCUMENTATION" in odradek("config", "list", "node:1", "--docs").out
     assert odradek("config", "get", "cluster", "no.such").code == exits.NOT_FOUND
+
+
+def test_settings_of_a_group_that_does_not_exist_yet(odradek):
+    session = "consumer.session.timeout.ms"
+    assert odradek("config", "set", "group:later", f"{session}=50000").code == exits.OK
+    rows = json.loads(odradek("config", "list", "group:later", "--changed", "-o", "json").out)
+    assert [(row["name"], row["value"], row["source"]) for row in rows] == [(session, "50000", "group")]
+    wrong = odradek("config", "set", "group:later", f"{session}=5")
+    assert wrong.code == exits.FAILED and "below group.consumer.min.session.timeout.ms" in wrong.err
+    assert odradek("config", "delete", "group:later", session).code == exits.OK
+    assert odradek("config", "get", "group:later", session).out == "45000\n"
+
+
+def test_log_levels(odradek):
+    logger = "odradek.node.replication"
+    before = odradek("config", "get", "loggers:1", logger).out
+    assert odradek("config", "set", "loggers:1", f"{logger}=FATAL").code == exits.OK
+    assert odradek("config", "get", "loggers:1", logger).out == "FATAL\n" != before
+    assert odradek("config", "delete", "loggers:1", logger).code == exits.OK
+    assert odradek("config", "get", "loggers:1", logger).out == before
+    assert odradek("config", "set", "loggers:9", f"{logger}=INFO").code == exits.NOT_FOUND

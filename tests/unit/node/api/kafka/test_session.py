@@ -117,7 +117,7 @@ async def test_at_most_128_produces_are_in_flight(peer):
 
 async def test_an_unsupported_api_versions_is_answered_in_the_layout_of_version_0(peer):
     peer.writer.write(struct.pack(">ihhih", 10, 18, 99, 77, -1))
-    assert await peer.reader.readexactly(20) == struct.pack(">iihihhh", 16, 77, 35, 1, 18, 0, 4)
+    assert await peer.reader.readexactly(20) == struct.pack(">iihihhh", 16, 77, 35, 1, 18, 0, 5)
     peer.send(FETCH)
     await peer.started(1)
 

@@ -1,5 +1,4 @@
 import pytest
-from kafka.protocol.broker_version_data import BROKER_API_VERSIONS
 from tests.support.clients.kafka_errors import errors_in, errors_of, known
 
 from odradek.common.slices import finish
@@ -28,13 +27,8 @@ def everywhere(cls, error):
 
 
 @each_api
-def test_versions_are_those_of_kafka_4_3(api):
-    first, last = BROKER_API_VERSIONS[4, 3].get(api.key, versions(api.key))
-    last += api.key in (
-        ApiKey.INIT_PRODUCER_ID,
-        ApiKey.TXN_OFFSET_COMMIT,
-    )  # version 6 of each, as in Kafka 4.4
-    assert (api.min_version, api.max_version) == (3 if api.key is ApiKey.PRODUCE else first, last)
+def test_versions_are_those_of_kafka_4_4(api):
+    assert (api.min_version, api.max_version) == versions(api.key)
 
 
 @each_api

@@ -1,18 +1,25 @@
 """Handles ApiVersions, DescribeCluster and UpdateFeatures.
 
-Source: KIP-511, KIP-584, KIP-1022; Kafka 4.3 FeatureControlManager, compared.
+Source: KIP-511, KIP-584, KIP-1022, KIP-1242; Kafka 4.3 FeatureControlManager, compared.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import re
 from collections.abc import Mapping
 from functools import cache
 from typing import Final
 
 from odradek.node.cluster.addresses import BrokerAddress
-from odradek.node.controller.features import SUPPORTED, FeatureUpdate, UpgradeType, is_supported
+from odradek.node.controller.features import (
+    SHARE_VERSION,
+    SUPPORTED,
+    FeatureUpdate,
+    UpgradeType,
+    is_supported,
+)
 from odradek.node.controller.operations import ControllerError
 from odradek.node.node import Node
 from odradek.node.requests.api import Api, Owner, Resource
@@ -46,6 +53,8 @@ _ALSO_ON_CONTROLLERS: Final = (
     ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
 )
 
+log = logging.getLogger(__name__)
+
 
 def is_served_by_controllers(api: Api) -> bool:
     """Whether a controller listener serves the API."""
@@ -58,6 +67,10 @@ def api_versions(
     software = request.client_software_name, request.client_software_version
     if version >= 3 and not all(map(_SOFTWARE.fullmatch, software)):
         return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    if (request.cluster_id is None) != (request.node_id == -1):
+        return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    if request.cluster_id is not None and _is_misdirected(node, context, request):
+        return ApiVersionsResponse(error_code=ErrorCode.REBOOTSTRAP_REQUIRED)
     if version >= 3:
         node.client_metrics.note_software(context, *software)
     response = ApiVersionsResponse(finalized_features_epoch=node.image.applied_index)
@@ -75,6 +88,15 @@ def api_versions(
         if level > 0
     ]
     return response
+
+
+def _is_misdirected(node: Node, context: RequestContext, request: ApiVersionsRequest) -> bool:
+    """Whether the client meant another cluster or node. As in Kafka, only brokers check that, after the login."""
+    if context.listener in node.config.controller_listener_names:
+        return False
+    if context.principal == "User:ANONYMOUS" and node.config.security_of(context.listener).uses_sasl:
+        return False
+    return (request.cluster_id, request.node_id) != (node.image.cluster_id, node.node_id)
 
 
 @cache
@@ -172,6 +194,8 @@ async def update_features(
         updates, validate_only=request.validate_only, timeout_ms=request.timeout_ms
     )
     response = UpdateFeaturesResponse(error_code=outcome.error, error_message=outcome.message)
+    if not (outcome.error or request.validate_only) and any(one.name == SHARE_VERSION for one in updates):
+        log.warning("%s stays at 0: share groups are not supported", SHARE_VERSION)
     if outcome.error is ErrorCode.NONE and version < 2:
         response.results = [
             response.UpdatableFeatureResult(feature=one.name, error_message=None) for one in updates

@@ -1,7 +1,7 @@
 """Handles DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources.
 
 Resources are topics, brokers, loggers, groups and client metrics subscriptions. A client describes and changes the
-configs of a broker through that broker. Loggers cannot be changed.
+configs and the log levels of a broker through that broker.
 """
 
 from __future__ import annotations
@@ -13,8 +13,16 @@ from typing import Any, Final
 
 from odradek.common import native, slices
 from odradek.common.slices import Steps, collect, in_order, release
-from odradek.node.config.describe import ConfigEntry, broker_entries, cluster_entries, topic_entries
-from odradek.node.config.group_configs import group_configs
+from odradek.node.api.kafka.handlers import loggers
+from odradek.node.api.kafka.handlers.certificates import check_stores
+from odradek.node.config.describe import (
+    ConfigEntry,
+    broker_entries,
+    cluster_entries,
+    group_entries,
+    topic_entries,
+)
+from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.node_config import ConfigSource, NodeConfig
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
 from odradek.node.controller.resource_definitions import client_metrics_definitions
@@ -23,7 +31,7 @@ from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.security import findings
-from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
+from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import (
     AlterConfigsRequest,
@@ -42,9 +50,6 @@ _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 """The name by which `odradek doctor` asks why a node runs in pure Python. It is described only if asked for alone."""
 
 Refusal = tuple[ErrorCode, str]
-_ROOT_LOGGER: Final = ConfigEntry(
-    "root", "INFO", ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG, False, False, (), None, ""
-)
 
 
 def describe_configs(
@@ -114,20 +119,14 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
             (_other_broker(node.node_id, name) or broker_entries(config)) if name else cluster_entries(config)
         )
     if kind == ResourceType.BROKER_LOGGER:
-        return _other_broker(node.node_id, name) or [_ROOT_LOGGER]
+        return _other_broker(node.node_id, name) or loggers.entries()
     if kind not in (ResourceType.CLIENT_METRICS, ResourceType.GROUP):
         return ErrorCode.INVALID_REQUEST, f"resource type {kind} has no settings"
     if not name:
         return ErrorCode.INVALID_REQUEST, f"a {ResourceType(kind).name} resource needs a name"
     if kind == ResourceType.GROUP:
-        source = ConfigSource.DYNAMIC_GROUP_CONFIG
-        return [
-            _entry(one.definition, own, source, config, one.default_setting)
-            for one in group_configs().values()
-            if not one.is_internal or one.definition.name in own
-        ]
-    source = ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG
-    return [_entry(one, own, source, config) for one in client_metrics_definitions().values()]
+        return group_entries(own, CoordinatorSettings(config, node.image.coordinator_settings()))
+    return [_client_metrics_entry(one, own) for one in client_metrics_definitions().values()]
 
 
 def _security_findings(node: Node) -> ConfigEntry:
@@ -139,19 +138,16 @@ def _report(name: str, text: str) -> ConfigEntry:
     return ConfigEntry(name, text, ConfigSource.DEFAULT_CONFIG, True, False, (), ConfigType.STRING, "")
 
 
-def _entry(
-    definition: ConfigDefinition, own: Configs, source: ConfigSource, config: NodeConfig, setting: str = ""
-) -> ConfigEntry:
-    """Build the DescribeConfigs entry of a group or client metrics config. It defaults to the broker's `setting`."""
-    name, default = definition.name, ConfigSource.DEFAULT_CONFIG
-    synonyms: list[tuple[str, str | None, ConfigSource]] = [(name, own[name], source)] if name in own else []
-    if setting:
-        given = config.set_values(setting)
-        synonyms.append((setting, format_value(config.value(setting)), given[0].source if given else default))
-    _, value, source = synonyms[0] if synonyms else (name, definition.default, default)
-    return ConfigEntry(
-        name, value, source, False, False, tuple(synonyms), definition.type, definition.documentation
-    )
+def _client_metrics_entry(definition: ConfigDefinition, own: Configs) -> ConfigEntry:
+    name = definition.name
+    synonyms = ((name, own[name], ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG),) if name in own else ()
+    _, value, source = synonyms[0] if synonyms else (name, definition.default, ConfigSource.DEFAULT_CONFIG)
+    return ConfigEntry(name, value, source, False, False, synonyms, definition.type, definition.documentation)
+
+
+async def before_controller(node: Node, context: RequestContext, request: Any) -> Any:
+    """Do the part of an IncrementalAlterConfigs that only this node can do. Returns None to let the request proceed."""
+    return await loggers.split(node, context, request) or await check_stores(node, context, request)
 
 
 async def alter_configs(
@@ -161,6 +157,8 @@ async def alter_configs(
     version: int,
 ) -> Message:
     """Handle AlterConfigs, which replaces all configs of a resource, and IncrementalAlterConfigs, which edits some."""
+    if loggers.is_about_loggers(request):
+        return await slices.run(loggers.alter(node.node_id, context, request))
     asked_node = node.node_id if context.received_by is None else context.received_by
     replaces = isinstance(request, AlterConfigsRequest)
     response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
@@ -208,7 +206,7 @@ def _refusal(asked: int, resource_type: int, name: str) -> Refusal | None:
     if resource_type == ResourceType.BROKER_LOGGER:
         return _other_broker(asked, name) or (
             ErrorCode.INVALID_REQUEST,
-            "log levels cannot be changed while the node runs",
+            "log levels are changed with IncrementalAlterConfigs, on the node itself",
         )
     return None
 

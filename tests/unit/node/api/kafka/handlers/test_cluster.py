@@ -22,12 +22,12 @@ async def update(kafka, level, version=2, times=1, validate_only=False, **how):
 
 
 async def test_api_versions_lists_the_apis_of_clients_and_the_features(kafka):
-    for version in range(5):
+    for version in range(6):
         response = await api_versions(kafka, version)
         assert pick(response.api_keys[:2], "api_key min_version max_version") == [(0, 0, 13), (1, 4, 18)]
         assert not {56, 58, 62, 63, 67, 73} & set(pick(response.api_keys, "api_key")), "those between nodes"
         supported = pick(response.supported_features, "name min_version max_version")
-        assert (("metadata.version", 7, 30) in supported, (ELR, 0, 1) in supported) == (
+        assert (("metadata.version", 7, 33) in supported, (ELR, 0, 1) in supported) == (
             version >= 3,
             version >= 4,
         )
@@ -35,6 +35,35 @@ async def test_api_versions_lists_the_apis_of_clients_and_the_features(kafka):
     assert response.finalized_features_epoch == kafka.node.image.applied_index
     for software in (("", "1"), ("x", ""), ("-x", "1"), ("a b", "1"), ("x", "1-")):
         assert error(await api_versions(kafka, 3, *software)) == "INVALID_REQUEST"
+
+
+async def test_a_client_that_meant_another_cluster_or_node_is_told_to_bootstrap_again(start):
+    protocols = "PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"
+    kafka = await start(
+        {"listener.security.protocol.map": protocols, "controller.listener.names": "CONTROLLER"}
+    )
+    ours = kafka.node.image.cluster_id
+    for cluster_id, node_id, context, expected in (
+        (None, -1, {}, "NONE"),
+        (ours, 1, {}, "NONE"),
+        (ours, 2, {}, "REBOOTSTRAP_REQUIRED"),
+        ("other", 1, {}, "REBOOTSTRAP_REQUIRED"),
+        ("", 1, {}, "REBOOTSTRAP_REQUIRED"),
+        (ours, -1, {}, "INVALID_REQUEST"),
+        (None, 1, {}, "INVALID_REQUEST"),
+        ("other", 2, {"listener": "CONTROLLER"}, "NONE"),
+        (None, 1, {"listener": "CONTROLLER"}, "INVALID_REQUEST"),
+        ("other", 2, {"listener": "LOGIN"}, "NONE"),
+        ("other", 2, {"listener": "LOGIN", "principal": "User:alice"}, "REBOOTSTRAP_REQUIRED"),
+    ):
+        software = {"client_software_name": "java", "client_software_version": "4.4.0"}
+        response = await kafka.ask(
+            "API_VERSIONS", 5, context, cluster_id=cluster_id, node_id=node_id, **software
+        )
+        assert (error(response), bool(response.api_keys)) == (expected, expected == "NONE"), (
+            cluster_id,
+            node_id,
+        )
 
 
 async def test_brokers_are_described_as_the_client_can_reach_them(kafka):

@@ -52,15 +52,12 @@ async def test_defaults_of_topics_follow_the_broker_and_details_come_on_request(
     assert pick(one, "value config_type read_only") == ("7", 5, False) and one.documentation
 
 
-async def test_a_broker_describes_its_logger_and_hides_its_secrets(kafka):
+async def test_a_broker_hides_its_secrets(kafka):
     name = "listener.name.internal.ssl.keystore.password"
     await alter(kafka, resource(BROKER, "1", name, "hush"))
     found = await describe(kafka, BROKER, "1", include_synonyms=True, include_documentation=True)
     assert (name, None, True) in pick(found.configs, "name value is_sensitive") and "hush" not in repr(found)
     assert ("node.id", True) in pick(found.configs, "name read_only")
-    assert pick((await describe(kafka, LOGGER, "1")).configs, "name value config_source") == [
-        ("root", "INFO", 6)
-    ]
 
 
 async def test_resources_that_cannot_be_described(kafka):
@@ -113,3 +110,55 @@ async def test_resources_are_listed_by_type(kafka):
         response = await kafka.ask("LIST_CONFIG_RESOURCES", version, resource_types=kinds)
         assert pick(response.config_resources, "resource_type resource_name") == expected
     assert error(await kafka.ask("LIST_CONFIG_RESOURCES", resource_types=[TOPIC, 3])) == "UNSUPPORTED_VERSION"
+
+
+async def test_a_group_shows_the_broker_settings_behind_its_configs_and_internal_ones_once_set(kafka):
+    interval, internal = "consumer.assignment.interval.ms", "streams.task.offset.interval.ms"
+    every = {one.name: one.value for one in (await describe(kafka, GROUP, "g")).configs}
+    assert len(every) == 21 and internal not in every and every["streams.assignor.name"] == "sticky"
+    await alter(
+        kafka, resource(BROKER, "", f"group.{interval}", "2000"), resource(GROUP, "g", internal, " 020000")
+    )
+    found = (await describe(kafka, GROUP, "g", interval, internal, include_synonyms=True)).configs
+    assert pick(found, "value config_source") == [("2000", 3), ("20000", 8)]
+    assert pick(found[0].synonyms, "name value source") == [
+        (f"group.{interval}", "2000", 3),
+        (f"group.{interval}", "1000", 5),
+    ]
+    limits = kafka.node.coordinator_config
+    assert limits.of_group(kafka.node.image, "consumer", "g").assignment_interval_ms == 2000
+    assert limits.of_group(kafka.node.image, "streams", "g").task_offset_interval_ms == 20000
+
+
+async def test_group_configs_that_kafka_refuses_change_nothing(start):
+    kafka = await start({"group.consumer.min.session.timeout.ms": 100})
+    for config, value in (
+        ("nope", "1"),
+        (SESSION, "x"),
+        (SESSION, "99"),
+        (SESSION, "60001"),
+        (SESSION, "5000"),  # not above the heartbeat interval
+        ("streams.assignor.name", "uniform"),
+        ("streams.rack.aware.assignment.tags", "a, a"),
+        ("streams.num.standby.replicas", "3"),
+        ("streams.num.warmup.replicas", "21"),
+        ("streams.task.offset.interval.ms", "10"),
+        ("errors.deadletterqueue.topic.name", "__x"),
+        ("share.auto.offset.reset", "soon"),
+    ):
+        (result,) = await alter(kafka, resource(GROUP, "g", config, value))
+        assert error(result) == "INVALID_CONFIG" and config in result.error_message
+    assert not kafka.node.image.config(GROUP, "g")
+
+
+async def test_the_controller_validates_with_the_bounds_that_brokers_registered(kafka):
+    interval = "group.consumer.assignment.interval.ms"
+    changes = resource(GROUP, "g", SESSION, "6000"), resource(BROKER, "", interval, "20000")
+    assert error(await alter(kafka, *changes)) == ["INVALID_CONFIG", "INVALID_REQUEST"]
+    bounds = ("group.consumer.min.session.timeout.ms=6000", "group.consumer.max.assignment.interval.ms=20000")
+    await kafka.register(2, coordinator_settings=bounds)
+    assert error(await alter(kafka, *changes)) == ["NONE", "NONE"]
+    settings = kafka.node.coordinator_config.of_group(kafka.node.image, "consumer", "g")
+    assert (settings.session_timeout_ms, settings.assignment_interval_ms) == (6000, 20000)
+    of_one = resource(BROKER, "2", interval, "20001")
+    assert error(await alter(kafka, of_one, context={"received_by": 2})) == ["INVALID_REQUEST"]
