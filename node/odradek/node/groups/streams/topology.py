@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, collect, in_order
+from odradek.node.coordinator.runtime import java_hash
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.topic_names import name_error
 from odradek.proto.kafka.messages.streams import StreamsGroupHeartbeatRequest
@@ -157,9 +158,7 @@ def _in_kafkas_order(parts: list[_Subtopology]) -> Steps[list[_Subtopology]]:
         buckets *= 2
     keys = []
     for position, part in enumerate(parts):
-        code = 0
-        for character in _cut(part.subtopology_id):
-            code = (31 * code + ord(character)) & 0xFFFFFFFF
+        code = java_hash(_cut(part.subtopology_id)) & 0xFFFFFFFF
         keys.append(((code ^ code >> 16) % buckets, position))
         yield
     return (yield from collect(parts[position] for _, position in (yield from in_order(keys))))
