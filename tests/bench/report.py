@@ -1,12 +1,12 @@
 """Turns samples into tables, and the saved results of both commands into docs/benchmarks.md and its chart.
 
-`python -m tests.bench.report` writes the page.
+`python -m tests.bench.report` writes the page. Its last section, on groups, is from a run of its own and is kept.
 """
 
 import json
 import sys
 
-from tests.bench import chart, cluster_scenarios, scenarios
+from tests.bench import chart, cluster_scenarios, groups, scenarios
 from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, OTHER, Runs
 from tests.support.places import CACHE, ROOT
 
@@ -37,6 +37,16 @@ record to disk before it acknowledges it. Kafka does that only with `flush.messa
 Figures are medians of {rounds} alternating rounds, except those marked †, which are from one round. *Times better*
 compares Odradek with Kafka's defaults, and a target such as *2 ×* is for that column. Odradek reaches {reached} of its
 {targets} targets.
+"""
+_GROUPS_HEADING = "\n## Consumer groups\n"
+_GROUPS = """
+`make bench-groups` writes this section. It is a run of its own on one node, and not in the chart or the count of
+targets above. Both brokers have a heartbeat interval of {heartbeat_s} s in place of 5 s,
+and a session timeout of {session_s} s in place of 45 s. The time after a kill includes that timeout.
+Figures are medians of {rounds} alternating rounds.
+
+{facts}
+{tables}
 """
 
 
@@ -127,24 +137,49 @@ def refuse_unless_one_run(results):
         sys.exit(f"The results are more than {_ONE_RUN_S // 3600} hours apart, so they are not from one run.")
 
 
+def _refuse_unless_whole(command, results, loads):
+    missing = [
+        load.name
+        for load in loads
+        for wanted in [1 if load.runs is Runs.ONCE else results["rounds"]]
+        if any(
+            len(results["samples"].get(load.name, {}).get(one, ())) != wanted
+            for one in (ODRADEK, *load.rivals)
+        )
+    ]
+    if missing:
+        sys.exit(f'Figures are missing. Run: make {command} ARGS="--amend --only {",".join(missing)}"')
+
+
+def _facts(results):
+    return "".join(f"* {name}: {value}\n" for name, value in results["facts"].items())
+
+
+def write_groups(results):
+    """Replaces the section on groups, and leaves the rest of the page. Exits if a load has not run in full."""
+    _refuse_unless_whole("bench-groups", results, [load for one in groups.SCENARIOS for load in one.loads])
+    section = _GROUPS.format(
+        heartbeat_s=groups.HEARTBEAT_S,
+        session_s=groups.SESSION_S,
+        rounds=results["rounds"],
+        facts=_facts(results),
+        tables=tables(groups.SCENARIOS, results["samples"]).rstrip(),
+    )
+    rest = PAGE.read_text(encoding="utf-8").partition(_GROUPS_HEADING)[0]
+    PAGE.write_text(rest + _GROUPS_HEADING + section, encoding="utf-8")
+
+
 def page(results):
     """The text of the page and of its chart, from the results by command. Exits if a load has not run in full."""
     refuse_unless_one_run(results.values())
     body, rows = "", []
     for command, (title, words, chosen) in SECTIONS.items():
         samples, loads = results[command]["samples"], [load for one in chosen for load in one.loads]
-        missing = [
-            load.name
-            for load in loads
-            for wanted in [1 if load.runs is Runs.ONCE else results[command]["rounds"]]
-            if any(len(samples.get(load.name, {}).get(one, ())) != wanted for one in (ODRADEK, *load.rivals))
-        ]
-        if missing:
-            sys.exit(f'Figures are missing. Run: make {command} ARGS="--amend --only {",".join(missing)}"')
+        _refuse_unless_whole(command, results[command], loads)
         body += f"## {title}\n\n{words}\n\n{tables(chosen, samples)}"
         rows += rows_of(loads, samples)
     verdicts = [row.is_reached for row in rows if row.is_reached is not None]
-    facts = "".join(f"* {name}: {value}\n" for name, value in results["bench"]["facts"].items())
+    facts = _facts(results["bench"])
     counts = {"rounds": results["bench"]["rounds"], "reached": sum(verdicts), "targets": len(verdicts)}
     bars = [
         (row.line.words, row.times, row.line.times)
@@ -158,7 +193,8 @@ def main():
     if absent := [f"make {command}" for command in SECTIONS if not results_file(command).exists()]:
         sys.exit(f"There are no results of a whole run. Run: {'; '.join(absent)}")
     text, picture = page({command: json.loads(results_file(command).read_text()) for command in SECTIONS})
-    PAGE.write_text(text, encoding="utf-8")
+    _, heading, of_groups = PAGE.read_text(encoding="utf-8").partition(_GROUPS_HEADING)
+    PAGE.write_text(text + heading + of_groups, encoding="utf-8")
     PAGE.with_suffix(".svg").write_text(picture, encoding="utf-8")
 
 

@@ -1,4 +1,4 @@
-"""`make bench` and `make bench-cluster`: Odradek and Apache Kafka take turns under the same loads.
+"""`make bench`, `bench-cluster` and `bench-groups`: Odradek and Apache Kafka take turns under the same loads.
 
 The nodes of both run for a whole scenario, so Kafka is warmed up once and a round takes seconds. Only one of them has
 load at a time, and a turn begins when the disk is synced and the nodes are quiet.
@@ -15,7 +15,7 @@ import time
 import traceback
 from pathlib import Path
 
-from tests.bench import cluster_scenarios, machine, quotas, report, scenarios, tls, transactions
+from tests.bench import cluster_scenarios, groups, machine, quotas, report, scenarios, tls, transactions
 from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, OTHER, Runs
 from tests.bench.report import say
 from tests.bench.stage import Stage
@@ -30,6 +30,7 @@ ROUNDS = 5
 SUITES = {
     "bench": (scenarios.SCENARIOS, [transactions.SCENARIO, tls.SCENARIO, quotas.SCENARIO]),
     "bench-cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3)]),
+    "bench-groups": (groups.SCENARIOS, []),
 }
 """By command: the scenarios of a whole run, and those that run only when `--only` names them."""
 _WARM_SHARE, _WARM_UP_STEP_S = 0.1, 10
@@ -224,6 +225,8 @@ def main(command, *argv):
         file.write_text(json.dumps(results) + "\n")
     say(f"\n{report.tables(options.scenarios, results['samples'], aligned=True)}")
     say(f"Every round is in {file.relative_to(ROOT)}.\n" + "".join(f"FAILED: {one}\n" for one in failures))
+    if command == "bench-groups" and options.is_for_page:
+        report.write_groups(results)
     return 1 if failures else 0
 
 

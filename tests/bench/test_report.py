@@ -1,10 +1,11 @@
 """The verdicts of the tables, the page and its chart, and the README's copy of their figures."""
 
+import json
 import re
 from xml.etree import ElementTree
 
 import pytest
-from tests.bench import report
+from tests.bench import groups, report
 from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, Line, Load, Runs
 from tests.support.places import ROOT
 
@@ -70,9 +71,38 @@ def test_the_page_comes_only_from_one_whole_run(results, spoil, message):
         report.page(results)
 
 
+def test_the_section_on_groups_and_the_rest_of_the_page_leave_each_other_alone(
+    results, tmp_path, monkeypatch
+):
+    def of_groups(value, rounds=5):
+        turns = {ODRADEK: [[value] * 9] * rounds, KAFKA: [[6] * 9] * rounds}
+        samples = {load.name: turns for load in groups.SCENARIOS[0].loads}
+        return {"rounds": 5, "facts": {"Machine": "4 cores"}, "samples": samples}
+
+    monkeypatch.setattr(report, "PAGE", tmp_path / "page.md")
+    monkeypatch.setattr(report, "results_file", lambda command: tmp_path / command)
+    report.PAGE.write_text("The rest\n")
+    report.write_groups(of_groups(7))
+    report.write_groups(of_groups(3))
+    with pytest.raises(SystemExit, match="Figures are missing"):
+        report.write_groups(of_groups(9, rounds=4))
+    rest, section = report.PAGE.read_text().split("\n", 1)
+    assert rest == "The rest"
+    assert (
+        re.findall(r"One leaves.*", section)
+        == ["One leaves: until settled | s | 6 | 3 | 2 | 1 × | yes |"] * 2
+    )
+
+    for command, saved in results.items():
+        (tmp_path / command).write_text(json.dumps(saved))
+    report.main()
+    assert report.PAGE.read_text() == report.page(results)[0] + section
+
+
 def test_the_method_explains_every_load():
     method = (ROOT / "docs/benchmark-method.md").read_text(encoding="utf-8")
     names = [load.name for _, _, chosen in report.SECTIONS.values() for one in chosen for load in one.loads]
+    names += [load.name for one in groups.SCENARIOS for load in one.loads]
     assert [name for name in names if f"`{name}`" not in method] == []
 
 
