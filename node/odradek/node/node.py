@@ -24,6 +24,7 @@ from odradek.node.cluster.lost_brokers import LostBrokers
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
+from odradek.node.controller.features import DATA_VERSION, GROUPS_LEVEL
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -33,11 +34,13 @@ from odradek.node.dataplane.produce import ProduceService
 from odradek.node.dataplane.produce_runs import ProduceRuns
 from odradek.node.gateway.consume.service import ConsumeService
 from odradek.node.gateway.publish import PublishService
+from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.shard import GroupShard, member_ids
 from odradek.node.log_dirs.identity import random_uuid
 from odradek.node.log_dirs.moves import LogDirsService
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, MetadataImage
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
 from odradek.node.net.listener import NodeConnections
@@ -166,11 +169,16 @@ class Node:
             config.node_id, self._effective, ports.random, new_timer, settings, probe
         )
         limits = self.coordinator_config = CoordinatorConfig(config, self.image)
+        self.group_ports = GroupPorts(
+            lambda name: self.internal_topics.topic(name) if name in INTERNAL_TOPIC_IDS else None,
+            self.access.may_describe,
+            lambda: self.image.features.get(DATA_VERSION, 0) >= GROUPS_LEVEL,
+        )
         self.coordinators = CoordinatorRuntime(
             config.node_id,
             config.coordinator_shards,
             lambda: [
-                GroupShard(limits, member_ids(ports.random)),
+                GroupShard(limits, member_ids(ports.random), self.group_ports),
                 TransactionShard(limits, self._send_markers),
             ],
             self._loop,

@@ -112,6 +112,7 @@ QUORUM = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{}]}]}
 QUOTA = {"entries": [{"entity": [{"entity_type": "user", "entity_name": "n"}]}]}
 WRITE_X, READ_G, READ_T = "WRITE TRANSACTIONAL_ID x", "READ GROUP g", "READ TOPIC t"
 NODE = "CLUSTER_ACTION CLUSTER"
+TOPOLOGY = {"subtopologies": [{"source_topics": ["t"], "state_changelog_topics": [{"name": "log"}]}]}
 SOON = {"timeout_ms": 9000}
 
 # fmt: off
@@ -148,7 +149,10 @@ ROWS = [
     Row("DESCRIBE_GROUPS", "DESCRIBE GROUP g", {"groups": ["g"]}),
     Row("LIST_GROUPS", ""),
     Row("DELETE_GROUPS", "DELETE GROUP g", {"groups_names": ["g"]}),
-    Row("CONSUMER_GROUP_HEARTBEAT", READ_G, GROUP),
+    Row("CONSUMER_GROUP_HEARTBEAT", f"{READ_G}, DESCRIBE TOPIC t", GROUP | {"subscribed_topic_names": ["t"]}),
+    Row("CONSUMER_GROUP_DESCRIBE", "DESCRIBE GROUP g", {"group_ids": ["g"]}),
+    Row("STREAMS_GROUP_HEARTBEAT", f"{READ_G}, DESCRIBE TOPIC t, DESCRIBE TOPIC log", GROUP | {"topology": TOPOLOGY}),
+    Row("STREAMS_GROUP_DESCRIBE", "DESCRIBE GROUP g", {"group_ids": ["g"]}),
     Row("SHARE_GROUP_HEARTBEAT", READ_G, GROUP),
     Row("OFFSET_COMMIT", f"{READ_G}, {READ_T}", GROUP | {"topics": topics(ids=True)}),
     Row("OFFSET_FETCH", "DESCRIBE GROUP g, DESCRIBE TOPIC t",

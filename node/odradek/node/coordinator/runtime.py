@@ -7,8 +7,8 @@ Invariants:
 1. A response leaves only after the records made with it are committed and applied here.
 2. Every request is answered exactly once, with NOT_COORDINATOR when leadership is lost. Its records may still
     commit, so the client's retry must be harmless.
-3. If the log fails, the leader state is dropped and rebuilt from the committed records. An entry that the log merely
-    refuses fails only the requests that wait for it.
+3. If the log fails, the leader state is dropped, and rebuilt once all entries in flight are committed. An entry that
+    the log merely refuses fails only the requests that wait for it, if the state machine can undo it.
 4. Entries are proposed in the order in which their results were made, even if encoding one yields to the event loop.
 
 Source: Kafka's `CoordinatorRuntime`, for the idea.
@@ -99,6 +99,7 @@ class Shard:
         self._due: dict[Token, Deferred[Any]] = {}
         self._load_epoch = 0  # grows when the leader state is built or dropped, which voids older work
         self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
+        self._in_flight: asyncio.Future[int] | None = None  # the last entry that the log has accepted
         self._is_on_deadline = False
         self._reads_until_ms = 0
 
@@ -276,7 +277,14 @@ class Shard:
             except EncodeError as error:
                 committed = asyncio.get_running_loop().create_future()
                 committed.set_exception(ProposalTooLargeError(str(error)))
-            committed.add_done_callback(partial(self._on_proposed, machine, result, self._load_epoch))
+            on_proposed = partial(self._on_proposed, machine, result, epoch := self._load_epoch)
+            if committed.done() and committed.exception():
+                on_proposed(committed)  # at once, because the next entry may depend on this refused one
+                if epoch != self._load_epoch:
+                    return
+            else:
+                self._in_flight = committed
+                committed.add_done_callback(on_proposed)
             self._unproposed.popleft()
             if self._unproposed:
                 yield
@@ -296,7 +304,13 @@ class Shard:
             return
         log.warning("coordinator shard %d reloads its groups after an error: %r", self.index, error)
         self._drop()
-        if self.log.is_leader:
+        if self._in_flight is None or self._in_flight.done():
+            asyncio.get_running_loop().call_soon(self._reload, self._load_epoch)
+        else:
+            self._in_flight.add_done_callback(partial(self._reload, self._load_epoch))
+
+    def _reload(self, epoch: int, _: object = None) -> None:
+        if epoch == self._load_epoch and self.log is not None and self.log.is_leader:
             self._lead()
 
     def _undo_refused(self, machine: Machine, result: Result[object], error: BaseException) -> bool:

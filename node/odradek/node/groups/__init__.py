@@ -1,3 +1,4 @@
-"""Implements the group coordinator as a pure state machine: consumer groups and their committed offsets. Start with
-`shard`. The classic rebalance protocol is in `classic`.
+"""Implements the group coordinator as a pure state machine: groups of all types, and their committed offsets.
+
+Start with `shard`. The rebalance protocols are in `classic`, and in `modern` with `consumer` and `streams`.
 """

@@ -16,12 +16,12 @@ from typing import Final
 from odradek.common.slices import Steps, finish
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import MachineContext, Result
-from odradek.node.groups.classic.group import ClassicGroup
-from odradek.node.groups.classic.rebalance import DEAD, EMPTY, STABLE, Rebalances
 from odradek.node.groups.commands import CommittedOffset
+from odradek.node.groups.group import AnyGroup
 from odradek.node.groups.pending import clearing_record
 from odradek.node.groups.records import NO_TIMESTAMP, GroupTombstone, OffsetTombstone
 from odradek.node.groups.stored import STEP_ITEMS, StoredGroups, offset_tombstone
+from odradek.node.groups.table import GroupTable
 from odradek.proto.kafka.schema import ZERO_UUID
 
 _RECORD_ITEMS: Final = 10
@@ -41,18 +41,16 @@ class OffsetCleanup:
     def __init__(
         self,
         config: CoordinatorConfig,
-        groups: dict[str, ClassicGroup],
+        groups: GroupTable,
         stored: StoredGroups,
-        rebalances: Rebalances,
     ) -> None:
         self._config = config
         self._groups = groups
         self._stored = stored
-        self._rebalances = rebalances
         self.jobs: deque[_Job] = deque()
         self._deleted: list[Mapping[str, bytes]] = []
 
-    def expire(self, group: ClassicGroup) -> None:
+    def expire(self, group: AnyGroup) -> None:
         """Queue a job that removes the group's expired offsets, and the group once it is Empty and has no offsets."""
         self.jobs.append(self._expire(group))
 
@@ -97,19 +95,19 @@ class OffsetCleanup:
         for group in list(self._groups.values()):
             yield from self._delete_pending(group, ids)
             offsets = self._stored.offsets_of(group.group_id)
-            may_grow = may_be_in_flight and group.commits_in_flight
+            may_grow = may_be_in_flight and group.commits.in_flight
             for topic in list(ids if may_grow or len(ids) < len(offsets) else offsets):
                 if topic in ids and (may_grow or topic in offsets):
                     yield from self._delete_topic(group, topic, ids[topic])
                 yield 1
             yield 1
 
-    def _delete_pending(self, group: ClassicGroup, ids: Mapping[str, set[bytes]]) -> _Job:
+    def _delete_pending(self, group: AnyGroup, ids: Mapping[str, set[bytes]]) -> _Job:
         """Delete the pending transactional offsets of deleted topics, and those partitions' committed offsets."""
         pending, group_id = self._stored.pending, group.group_id
         keys = list(pending.partitions(group_id))
         for start in range(0, len(keys), STEP_ITEMS):
-            if group.is_in(DEAD):
+            if group.commits.is_deleted:
                 return
             some = keys[start : start + STEP_ITEMS]
             gone = [
@@ -118,20 +116,20 @@ class OffsetCleanup:
                 if key[0] in ids
                 and (sent_for := pending.topic_ids(group_id, key))
                 and sent_for <= ids[key[0]]
-                and not (group.commits_in_flight and self._now.image.topic(key[0]))  # see `_delete_topic`
+                and not (group.commits.in_flight and self._now.image.topic(key[0]))  # see `_delete_topic`
             ]
             if gone:
                 tombstone = offset_tombstone(group_id, gone)
                 self._out.records += [finish(clearing_record(tombstone)), tombstone]
             yield len(some)
 
-    def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> _Job:
+    def _delete_topic(self, group: AnyGroup, topic: str, ids: set[bytes]) -> _Job:
         offsets_of, group_id = self._stored.offsets_of, group.group_id
         partitions = list(offsets_of(group_id).get(topic, ()))
-        is_whole = group.commits_in_flight > 0  # a commit in flight may add partitions
+        is_whole = group.commits.in_flight > 0  # a commit in flight may add partitions
         for start in range(0, len(partitions) or 1, STEP_ITEMS):
             has_successor = self._now.image.topic(topic) is not None
-            if group.is_in(DEAD) or (has_successor and group.commits_in_flight):
+            if group.commits.is_deleted or (has_successor and group.commits.in_flight):
                 # The commit may belong to the new topic, and would precede the tombstone in the log. So the old offsets
                 # stay until they expire. OffsetFetch hides them, because their topic id differs.
                 return
@@ -146,15 +144,15 @@ class OffsetCleanup:
                 self._drop(group, gone)
             yield _RECORD_ITEMS + len(some)
 
-    def _expire(self, group: ClassicGroup) -> _Job:
+    def _expire(self, group: AnyGroup) -> _Job:
         for _ in group.read_subscriptions():
             yield STEP_ITEMS
-        commits, kept, seen = group.commits_ended, 0, 0
+        commits, kept, seen = group.commits.ended, 0, 0
         expired: list[tuple[str, int]] = []
         next_ms: int | None = None
         for topic, partition, committed in self._offsets(group):
             due_ms = self._due_ms(group, topic, committed)
-            if due_ms is not None and due_ms <= self._now.wall_ms and not group.commits_in_flight:
+            if due_ms is not None and due_ms <= self._now.wall_ms and not group.commits.in_flight:
                 expired.append((topic, partition))
             else:
                 kept += 1
@@ -165,45 +163,39 @@ class OffsetCleanup:
                 self._drop(group, expired)
                 expired, seen = [], 0
                 yield STEP_ITEMS
-        is_unchanged = commits == group.commits_ended and not group.commits_in_flight
-        is_awaited = group.pending_joins or self._stored.pending.partitions(group.group_id)
-        if group.is_in(EMPTY) and not is_awaited and is_unchanged and not kept:
-            self._rebalances.forget_group(group, self._now)
+        is_unchanged = commits == group.commits.ended and not group.commits.in_flight
+        is_awaited = group.is_awaited or self._stored.pending.partitions(group.group_id)
+        if group.is_empty and not group.is_dead and not is_awaited and is_unchanged and not kept:
+            self._groups.forget(group)
             self._out.records.append(GroupTombstone(group_id=group.group_id))
-        elif not group.is_in(DEAD):
+        elif not group.is_dead:
             self._drop(group, expired)
             if next_ms is not None:
                 delay_ms = next_ms - self._now.wall_ms
-            elif group.is_in(EMPTY):
+            elif group.is_empty:
                 delay_ms = 0  # a client is about to join or to commit: soon the group is used, or gone
             else:
                 delay_ms = self._config.offsets_retention_ms  # nothing expires before a new generation
-            self._rebalances.check_expiry_in(group, delay_ms, self._now)
+            self._groups.check_expiry_in(group, delay_ms, self._now)
         yield _RECORD_ITEMS + seen
 
-    def _offsets(self, group: ClassicGroup) -> Iterator[tuple[str, int, CommittedOffset]]:
+    def _offsets(self, group: AnyGroup) -> Iterator[tuple[str, int, CommittedOffset]]:
         """Iterate over a group's offsets, reading each only when it is reached, because they may change in between."""
         offsets_of, group_id = self._stored.offsets_of, group.group_id
         for topic in list(offsets_of(group_id)):
             for partition in list(offsets_of(group_id).get(topic, ())):
-                if group.state is DEAD:  # its id may belong to a new group
+                if group.is_dead:  # its id may belong to a new group
                     return
                 if (committed := offsets_of(group_id).get(topic, {}).get(partition)) is not None:
                     yield topic, partition, committed
 
-    def _drop(self, group: ClassicGroup, partitions: list[tuple[str, int]]) -> None:
+    def _drop(self, group: AnyGroup, partitions: list[tuple[str, int]]) -> None:
         if partitions:
             self._out.records.append(offset_tombstone(group.group_id, partitions))
 
-    def _due_ms(self, group: ClassicGroup, topic: str, committed: CommittedOffset) -> int | None:
+    def _due_ms(self, group: AnyGroup, topic: str, committed: CommittedOffset) -> int | None:
         """Return the wall time at which an offset expires in the group's current state, or None while it is in use."""
-        if group.protocol_type is None:
-            base_ms = committed.commit_timestamp_ms
-        elif group.state is EMPTY:
-            base_ms = group.state_timestamp_ms
-        elif group.state is STABLE and group.uses_consumer_protocol and not group.is_subscribed_to(topic):
-            base_ms = committed.commit_timestamp_ms
-        else:
+        if (base_ms := group.unused_since_ms(topic, committed)) is None:
             return None
         if committed.expire_timestamp_ms != NO_TIMESTAMP:
             return committed.expire_timestamp_ms

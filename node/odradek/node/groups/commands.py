@@ -5,14 +5,19 @@ Assignments and protocol metadata are opaque bytes. Only subscribed topics are r
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from typing import NamedTuple
 
+from odradek.node.groups.records import Topology
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 
 NO_MEMBER_ID = ""
 NO_GENERATION = -1
 NO_OFFSET = -1
+
+Unit = tuple[bytes, int]
+"""What is assigned to a member: a topic id and a partition, or the role and subtopology of a task and its number."""
 
 
 class GroupProtocol(NamedTuple):
@@ -38,6 +43,7 @@ class JoinGroup(NamedTuple):
     protocols: tuple[GroupProtocol, ...]
     known_member_id_required: bool = True
     can_skip_assignment: bool = True
+    reason: str | None = None
 
 
 class JoinedMember(NamedTuple):
@@ -97,6 +103,11 @@ class LeavingMember(NamedTuple):
     member_id: str
     instance_id: str | None
     reason: str | None = None
+
+    @property
+    def left(self) -> str:
+        """Says what the member did, for the history of rebalances."""
+        return ("left" if self.member_id else "was removed") + (f": {self.reason}" if self.reason else "")
 
 
 class LeaveGroup(NamedTuple):
@@ -183,6 +194,8 @@ class CommitOffsets(NamedTuple):
     transaction: tuple[int, int] | None = None
     admit: Callable[[], bool] | None = None
     """Called just before the write. False refuses the commit, because a later request may have overtaken it."""
+    has_member_epoch: bool = True
+    """False for OffsetCommit before version 9, which only classic members may send."""
 
 
 class CommitResult(NamedTuple):
@@ -216,3 +229,55 @@ class DeleteOffsetsResult(NamedTuple):
 
     error: ErrorCode
     errors: tuple[ErrorCode, ...] = ()
+
+
+class GroupHeartbeat(NamedTuple):
+    """A ConsumerGroupHeartbeat or StreamsGroupHeartbeat request."""
+
+    group_id: str
+    member_id: str
+    epoch: int
+    instance_id: str | None
+    changes: Mapping[str, object]
+    """The fields of the member's `MemberRecord` for which the request has values."""
+    owned: Set[Unit] | None
+    admit: Callable[[], bool] | None = None
+    """Called just before the group changes. False refuses the request, because a later one may have overtaken it."""
+    is_full: bool = False
+    """Whether a consumer has sent all fields, as after an error. It then gets its assignment again."""
+    # Only of streams groups:
+    topology: Topology | None = None
+    task_offsets: Mapping[tuple[str, int], int] | None = None
+    task_end_offsets: Mapping[tuple[str, int], int] | None = None
+    shutdown: bool = False
+    endpoints_epoch: int = 0
+
+
+class EndpointPartitions(NamedTuple):
+    """Where a member of a streams group serves interactive queries, and for which partitions, by topic."""
+
+    host: str
+    port: int
+    active: Mapping[str, list[int]]
+    standby: Mapping[str, list[int]]
+
+
+class StreamsReport(NamedTuple):
+    """The rest of the response to StreamsGroupHeartbeat, and the internal topics that the handler must create."""
+
+    statuses: Sequence[tuple[int, str]] = ()
+    endpoints_epoch: int = 0
+    endpoints: Sequence[EndpointPartitions] | None = None
+    missing_topics: Sequence[CreateTopicsRequest.CreatableTopic] = ()
+
+
+class HeartbeatResult(NamedTuple):
+    """The response to a `GroupHeartbeat`. `assigned` is None if the member knows its assignment."""
+
+    error: ErrorCode = ErrorCode.NONE
+    message: str | None = None
+    member_id: str | None = None
+    epoch: int = 0
+    interval_ms: int = 0
+    assigned: Collection[Unit] | None = None
+    streams: StreamsReport = StreamsReport()

@@ -19,7 +19,7 @@ from odradek.common.slices import Steps
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.classic.group import ClassicGroup
-from odradek.node.groups.classic.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
+from odradek.node.groups.classic.rebalance import PREPARING, STABLE, Rebalances
 from odradek.node.groups.commands import (
     NO_MEMBER_ID,
     CommitOffsets,
@@ -28,6 +28,7 @@ from odradek.node.groups.commands import (
     DeleteOffsets,
     DeleteOffsetsResult,
 )
+from odradek.node.groups.group import AnyGroup, OffsetWrites
 from odradek.node.groups.pending import PendingOffsets, clearing_record
 from odradek.node.groups.records import (
     MAX_TIMESTAMP,
@@ -39,13 +40,14 @@ from odradek.node.groups.records import (
     PendingOffsetsRecord,
 )
 from odradek.node.groups.stored import STEP_ITEMS
+from odradek.node.groups.table import GroupTable
 from odradek.proto.kafka.errors import ErrorCode
 
 
 class OffsetsStored(NamedTuple):
     """Tells the shard that an offset commit is in the log. `pending` has its topics if it is transactional."""
 
-    group: ClassicGroup
+    commits: OffsetWrites
     pending: Sequence[OffsetCommitRecord.Topic] = ()
 
 
@@ -59,7 +61,7 @@ class PreparedCommit(NamedTuple):
 class GroupOffsets:
     """Commits and deletes offsets, and deletes groups, on the leader of a shard."""
 
-    def __init__(self, groups: dict[str, ClassicGroup], rebalances: Rebalances) -> None:
+    def __init__(self, groups: GroupTable, rebalances: Rebalances) -> None:
         self._groups = groups
         self._rebalances = rebalances
 
@@ -77,7 +79,7 @@ class GroupOffsets:
             out.reply(token, CommitResult((error,) * len(command.offsets)))
             return
         is_member = command.member_id != NO_MEMBER_ID and command.transaction is None
-        if group is not None and is_member and group.is_in(STABLE, PREPARING):
+        if isinstance(group, ClassicGroup) and is_member and group.is_in(STABLE, PREPARING):
             self._rebalances.note_activity(group, group.members[command.member_id], now.monotonic_ms)
         record = prepared.record
         if deleted := now.deleted_topics:
@@ -87,7 +89,7 @@ class GroupOffsets:
             if group is None:
                 group = self._rebalances.create_group(command.group_id, now)
             if command.retention_ms >= 0:
-                self._rebalances.check_expiry_in(group, command.retention_ms, now)
+                self._groups.check_expiry_in(group, command.retention_ms, now)
             out.records.append(
                 record if command.transaction is None else _pending(record, *command.transaction)
             )
@@ -106,30 +108,15 @@ class GroupOffsets:
         for group_id in group_ids:
             _note_in_flight(self._groups.get(group_id) or self._rebalances.create_group(group_id, now), out)
 
-    def _check_commit(self, group: ClassicGroup | None, command: CommitOffsets) -> ErrorCode:
-        anonymous = command.member_id == NO_MEMBER_ID and command.instance_id is None
-        if group is None:
-            if command.generation < 0:
-                return ErrorCode.NONE  # a simple group: offsets without members
-            return ErrorCode.GROUP_ID_NOT_FOUND
-        if command.generation < 0 and group.is_in(EMPTY):
-            return ErrorCode.NONE
-        if command.generation < 0 and anonymous:
-            # TxnOffsetCommit has no member before version 3. Such a producer is fenced by its epoch alone.
-            return ErrorCode.NONE if command.transaction else ErrorCode.UNKNOWN_MEMBER_ID
-        error = group.check_member(command.member_id, command.instance_id)
-        if error is not ErrorCode.NONE:
-            return error
-        if command.generation != group.generation:
-            return ErrorCode.ILLEGAL_GENERATION
-        # In CompletingRebalance the member has no assignment yet, so its offsets are of the old one. Transactional
-        # commits pass: producers do not expect that error, and the partitions' next owner waits for their offsets.
-        is_early = group.is_in(COMPLETING) and command.transaction is None
-        return ErrorCode.REBALANCE_IN_PROGRESS if is_early else ErrorCode.NONE
+    def _check_commit(self, group: AnyGroup | None, command: CommitOffsets) -> ErrorCode:
+        if group is not None:
+            return group.check_commit(command)
+        # Without a generation, it makes a simple group: offsets without members.
+        return ErrorCode.NONE if command.generation < 0 else ErrorCode.GROUP_ID_NOT_FOUND
 
     def on_stored(self, stored: OffsetsStored) -> None:
-        stored.group.commits_in_flight -= 1
-        stored.group.commits_ended += 1
+        stored.commits.in_flight -= 1
+        stored.commits.ended += 1
 
     # Deletion
 
@@ -143,17 +130,17 @@ class GroupOffsets:
             tombstone, errors = yield from _prepare_deletion(command, copy(group))
             withdrawn = yield from clearing_record(tombstone)
             yield from group.read_subscriptions()
-            if group.is_in(DEAD) or before != (group.protocol_type, group.subscribed_topics):
+            if group.is_dead or before != (group.protocol_type, group.subscribed_topics):
                 continue
-            if not group.is_in(EMPTY) and not group.uses_consumer_protocol:
+            if not group.is_empty and not group.has_subscriptions:
                 return DeleteOffsetsResult(ErrorCode.NON_EMPTY_GROUP)
             if command.admit is not None and not command.admit():
                 return DeleteOffsetsResult(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
             if tombstone.topics:
-                if group.commits_in_flight or pending.partitions(group.group_id):
+                if group.commits.in_flight or pending.partitions(group.group_id):
                     out.records.append(withdrawn)
                 out.records.append(tombstone)
-                self._rebalances.check_expiry_soon(group, now)
+                self._groups.check_expiry_soon(group, now)
             return DeleteOffsetsResult(ErrorCode.NONE, errors)
         return DeleteOffsetsResult(ErrorCode.GROUP_ID_NOT_FOUND)
 
@@ -163,19 +150,19 @@ class GroupOffsets:
         group = self._groups.get(command.group_id)
         if group is None:
             out.reply(token, ErrorCode.GROUP_ID_NOT_FOUND)
-        elif not group.is_in(EMPTY):
+        elif not group.is_empty:
             out.reply(token, ErrorCode.NON_EMPTY_GROUP)
         else:
-            self._rebalances.forget_group(group, now)
+            self._groups.forget(group)
             out.records.append(GroupTombstone(group_id=command.group_id))
             out.reply(token, ErrorCode.NONE)
 
 
 def _note_in_flight(
-    group: ClassicGroup, out: Result[object], pending: Sequence[OffsetCommitRecord.Topic] = ()
+    group: AnyGroup, out: Result[object], pending: Sequence[OffsetCommitRecord.Topic] = ()
 ) -> None:
-    out.then.append(OffsetsStored(group, pending))
-    group.commits_in_flight += 1
+    out.then.append(OffsetsStored(group.commits, pending))
+    group.commits.in_flight += 1
 
 
 def _pending(record: OffsetCommitRecord, producer_id: int, number: int) -> PendingOffsetsRecord:
@@ -189,7 +176,7 @@ def _pending(record: OffsetCommitRecord, producer_id: int, number: int) -> Pendi
 
 
 def _prepare_deletion(
-    command: DeleteOffsets, group: ClassicGroup
+    command: DeleteOffsets, group: AnyGroup
 ) -> Steps[tuple[OffsetTombstone, tuple[ErrorCode, ...]]]:
     topics: list[OffsetTombstone.Topic] = []
     errors = []

@@ -1,5 +1,7 @@
 """Defines the records of groups and committed offsets in a coordinator shard's log. `stored` applies them.
 
+Types 9 to 15 are written only from level 8 of `odradek.data.version` on.
+
 Source: Kafka's `GroupMetadataValue` and `OffsetCommitValue` for what must survive; the layout is ours.
 """
 
@@ -7,12 +9,30 @@ from __future__ import annotations
 
 from typing import Final
 
-from odradek.proto.kafka.schema import Message, Struct, array, boolean, int32, int64, octets, string, uuid
+from odradek.proto.kafka.messages.streams import StreamsGroupHeartbeatRequest
+from odradek.proto.kafka.schema import (
+    Message,
+    Struct,
+    array,
+    boolean,
+    int32,
+    int64,
+    octets,
+    string,
+    struct,
+    uuid,
+)
 
 Record = Message
+Topology = StreamsGroupHeartbeatRequest.Topology
 
 NO_TIMESTAMP: Final = -1
 MAX_TIMESTAMP: Final = (1 << 63) - 1
+REBALANCES_KEPT: Final = 5
+ACTIVE: Final = b"A"
+STANDBY: Final = b"S"
+WARMUP: Final = b"W"
+"""The roles in which a member can have a task."""
 
 
 class GroupMetadataRecord(Message, key=1, versions="0", flexible="0+"):
@@ -39,6 +59,7 @@ class GroupMetadataRecord(Message, key=1, versions="0", flexible="0+"):
     leader_id: str | None = string("0+", nullable="0+", default=None)
     state_timestamp_ms: int = int64("0+", default=NO_TIMESTAMP)
     members: list[GroupMetadataRecord.Member] = array(Member, "0+")
+    needs_rebalance: bool = boolean("0+", tag=0)  # it was a consumer group, whose assignment was not complete
 
 
 class GroupTombstone(Message, key=2, versions="0", flexible="0+"):
@@ -94,3 +115,112 @@ class OffsetMarkerRecord(Message, key=8, versions="0", flexible="0+"):
     producer_id: int = int64("0+")
     number: int = int32("0+")
     is_commit: bool = boolean("0+")
+
+
+class GroupEpochRecord(Message, key=9, versions="0", flexible="0+"):
+    """Stores the epochs of a consumer or streams group. A group of another type loses its members, not its offsets."""
+
+    group_id: str = string("0+")
+    group_type: str = string("0+")
+    epoch: int = int32("0+")
+    assignment_epoch: int = int32("0+")
+    metadata_hash: int = int64("0+")
+    is_ready: bool = boolean("0+")
+    changed_ms: int = int64("0+")
+
+
+class MemberRecord(Message, key=10, versions="0", flexible="0+"):
+    """Stores what a member of a consumer or streams group has said about itself."""
+
+    class Tag(Struct):
+        key: str = string("0+")
+        value: str = string("0+")
+
+    group_id: str = string("0+")
+    member_id: str = string("0+")
+    instance_id: str | None = string("0+", nullable="0+", default=None)
+    rack_id: str | None = string("0+", nullable="0+", default=None)
+    client_id: str = string("0+")
+    client_host: str = string("0+")
+    rebalance_timeout_ms: int = int32("0+", default=-1)
+    # In a consumer group. Only members that use the classic protocol have the last two.
+    topics: list[str] = array(string, "0+")
+    pattern: str = string("0+")
+    principal: str = string("0+")
+    assignor: str | None = string("0+", nullable="0+", default=None)
+    session_timeout_ms: int = int32("0+")
+    protocols: list[GroupMetadataRecord.Protocol] = array(GroupMetadataRecord.Protocol, "0+")
+    # In a streams group.
+    topology_epoch: int = int32("0+", default=-1)
+    process_id: str = string("0+")
+    endpoint_host: str | None = string("0+", nullable="0+", default=None)
+    endpoint_port: int = int32("0+")
+    tags: list[MemberRecord.Tag] = array(Tag, "0+")
+
+
+class MemberAssignmentRecord(Message, key=11, versions="0", flexible="0+"):
+    """Stores a member's epoch, the partitions or tasks that it owns, and those that it has yet to give up."""
+
+    class Units(Struct):
+        """Partitions of the topic whose id is `scope`, or tasks: `scope` is then a role and a subtopology's id."""
+
+        scope: bytes = octets("0+")
+        numbers: list[int] = array(int32, "0+")
+        epochs: list[int] = array(int32, "0+")  # at which the member got each; empty in a target
+
+    group_id: str = string("0+")
+    member_id: str = string("0+")
+    epoch: int = int32("0+")
+    previous_epoch: int = int32("0+")
+    is_waiting: bool = boolean("0+")
+    assigned: list[MemberAssignmentRecord.Units] = array(Units, "0+")
+    revoking: list[MemberAssignmentRecord.Units] = array(Units, "0+")
+
+
+class MemberTargetRecord(Message, key=12, versions="0", flexible="0+"):
+    """Stores the partitions or tasks that the assignor has chosen for a member."""
+
+    group_id: str = string("0+")
+    member_id: str = string("0+")
+    target: list[MemberAssignmentRecord.Units] = array(MemberAssignmentRecord.Units, "0+")
+
+
+class MemberTombstone(Message, key=13, versions="0", flexible="0+"):
+    """Removes a member from a consumer or streams group."""
+
+    group_id: str = string("0+")
+    member_id: str = string("0+")
+
+
+class TopologyRecord(Message, key=14, versions="0", flexible="0+"):
+    """Stores the topology of a streams group, encoded as in version 0 of StreamsGroupHeartbeat."""
+
+    group_id: str = string("0+")
+    topology: Topology = struct(Topology, "0+")
+
+
+class RebalanceRecord(Message, key=15, versions="0", flexible="0+"):
+    """Explains one rebalance of a group of any type (`history`). A group keeps its last `REBALANCES_KEPT`."""
+
+    class Move(Struct):
+        """Partitions of a topic, or tasks of a subtopology, that changed their owner. "" stands for no owner."""
+
+        name: str = string("0+")
+        partitions: list[int] = array(int32, "0+")
+        from_member: str = string("0+")
+        to_member: str = string("0+")
+
+    group_id: str = string("0+")
+    group_type: str = string("0+")
+    epoch: int = int32("0+")  # the generation or group epoch at the end
+    started_ms: int = int64("0+")
+    duration_ms: int = int64("0+")
+    is_in_progress: bool = boolean("0+")
+    cause: str = string("0+")
+    reason: str = string("0+")
+    further_causes: int = int32("0+")
+    waited_for: str = string("0+")  # the member that took the longest
+    waited_client: str = string("0+")
+    waited_ms: int = int64("0+")
+    moved: int = int32("0+")
+    moves: list[RebalanceRecord.Move] = array(Move, "0+")  # the first few

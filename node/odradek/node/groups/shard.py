@@ -1,7 +1,8 @@
 """Implements the group coordinator of one shard, as a pure state machine that the coordinator runtime drives.
 
-A new shard leader rebuilds its groups and timers from the committed records. Members keep their ids and generation when
-the coordinator moves, and start with a full session, so that none has to rejoin.
+It passes each request to the protocol of the group's type. A new shard leader rebuilds its groups and timers from the
+committed records. Members keep their ids and epochs when the coordinator moves, and start with a full session, so that
+none has to rejoin.
 """
 
 from __future__ import annotations
@@ -9,25 +10,28 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
 from random import Random
+from typing import Any, Final
 from uuid import UUID
 
 from odradek.common.slices import Steps
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.result import MachineContext, Result, Token
-from odradek.node.coordinator.timers import Timers
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.protocol import AssignmentStored, ClassicProtocol, StaticMemberStored
-from odradek.node.groups.classic.rebalance import DEAD, EXPIRY, JOIN, SESSION, SYNC, Rebalances, TimerKey
+from odradek.node.groups.classic.rebalance import Rebalances
 from odradek.node.groups.cleanup import OffsetCleanup
 from odradek.node.groups.commands import (
+    NO_MEMBER_ID,
     CommitOffsets,
     CommitResult,
     DeleteGroup,
     DeleteOffsets,
     DeleteOffsetsResult,
     GroupDescription,
+    GroupHeartbeat,
     GroupListing,
+    HeartbeatResult,
     JoinGroup,
     JoinResult,
     LeaveGroup,
@@ -36,21 +40,40 @@ from odradek.node.groups.commands import (
     SyncGroup,
     SyncResult,
 )
+from odradek.node.groups.consumer.classic_members import ClassicMembers
+from odradek.node.groups.consumer.group import ConsumerGroup
+from odradek.node.groups.consumer.protocol import ConsumerProtocol
+from odradek.node.groups.group import AnyGroup
+from odradek.node.groups.history import RebalanceCause, RebalanceHistory, rebalances_of
+from odradek.node.groups.jobs import Jobs
+from odradek.node.groups.modern.group import ModernGroup
+from odradek.node.groups.modern.protocol import GroupStored, ModernProtocol
 from odradek.node.groups.offsets import GroupOffsets, OffsetsStored, prepare_commit
+from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import (
+    GroupEpochRecord,
     GroupMetadataRecord,
     GroupTombstone,
+    MemberAssignmentRecord,
+    MemberRecord,
+    MemberTargetRecord,
+    MemberTombstone,
     OffsetCommitRecord,
     OffsetMarkerRecord,
     OffsetTombstone,
     PendingOffsetsRecord,
+    RebalanceRecord,
     Record,
+    TopologyRecord,
 )
-from odradek.node.groups.stored import StoredGroups, TopicOffsets, load_group
+from odradek.node.groups.stored import StoredGroup, StoredGroups, TopicOffsets, group_record, load_group
+from odradek.node.groups.streams.group import StreamsGroup
+from odradek.node.groups.streams.protocol import StreamsProtocol
+from odradek.node.groups.table import EXPIRY, GroupTable
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
 
-CLASSIC = "classic"
+_EXAMINED_TOPICS_MAX: Final = 100
 
 
 def member_ids(random: Random) -> Callable[[str], str]:
@@ -70,23 +93,41 @@ class GroupShard(Machine):
         OffsetTombstone,
         PendingOffsetsRecord,
         OffsetMarkerRecord,
+        GroupEpochRecord,
+        MemberRecord,
+        MemberAssignmentRecord,
+        MemberTargetRecord,
+        MemberTombstone,
+        TopologyRecord,
+        RebalanceRecord,
     )
 
-    def __init__(self, config: CoordinatorConfig, new_member_id: Callable[[str], str]) -> None:
+    def __init__(
+        self, config: CoordinatorConfig, new_member_id: Callable[[str], str], ports: GroupPorts | None = None
+    ) -> None:
         self._config = config
+        self._ports = ports or GroupPorts()
         self.stored = StoredGroups()
         self._new_member_id = new_member_id
         self._cleanup_ms = 0  # since when the jobs of the cleanup are due
         self._reset_leader_state()
 
     def _reset_leader_state(self) -> None:
-        config = self._config
-        self.groups: dict[str, ClassicGroup] = {}
-        self._timers: Timers[TimerKey] = Timers()
-        self._rebalances = Rebalances(config, self.groups, self._timers)
-        self._protocol = ClassicProtocol(config, self.groups, self._rebalances, self._new_member_id)
-        self._offsets = GroupOffsets(self.groups, self._rebalances)
-        self._cleanup = OffsetCleanup(config, self.groups, self.stored, self._rebalances)
+        config, ports = self._config, self._ports
+        groups = self.groups = GroupTable(config)
+        self._timers = groups.timers
+        self._jobs = Jobs()
+        history = self._history = RebalanceHistory(groups, self._jobs, ports)
+        rebalances = self._rebalances = Rebalances(config, groups, history)
+        self._protocol = ClassicProtocol(config, groups, rebalances, self._new_member_id)
+        self._consumers = ConsumerProtocol(config, groups, self._jobs, history, ports, rebalances)
+        self._streams = StreamsProtocol(config, groups, self._jobs, history, ports, rebalances)
+        self._migrating = ClassicMembers(config, groups, self._consumers, history, ports, self._new_member_id)
+        self._offsets = GroupOffsets(groups, rebalances)
+        self._cleanup = OffsetCleanup(config, groups, self.stored)
+
+    def _protocol_of(self, group: ModernGroup) -> ModernProtocol[Any]:
+        return self._streams if isinstance(group, StreamsGroup) else self._consumers
 
     # The replicated state, on every replica
 
@@ -105,22 +146,30 @@ class GroupShard(Machine):
         out: Result[None] = Result()
         now, with_members = clock(), []
         for group_id, stored in self.stored.groups.copy().items():
-            group = self.groups[group_id] = yield from load_group(group_id, stored, now.wall_ms)
-            self._rebalances.check_expiry_soon(group, now)
-            if group.members:
-                with_members.append(group)
+            group = self.groups.add((yield from _load(group_id, stored, now.wall_ms)), now)
+            group.rebalances = stored.rebalances
+            if group.size:
+                with_members.append((group, stored.metadata))
             yield
         for group_id in self.stored.pending.all_groups():
             if group_id not in self.groups:
                 self._rebalances.create_group(group_id, now)
             yield
         # Start the session timeouts last, because the shard accepts no heartbeats while it loads.
-        for group in with_members:
+        for group, record in with_members:
             now = clock()
+            if isinstance(group, ModernGroup):
+                yield from self._protocol_of(group).start_timers(group, now)
+                if not group.is_settled:
+                    self._history.begin(
+                        group, RebalanceCause.COORDINATOR, "the coordinator changed during a rebalance", now
+                    )
+                continue
+            assert isinstance(group, ClassicGroup) and record is not None
             for member in group.members.values():
                 self._rebalances.extend_session(group, member, now.monotonic_ms)
                 yield
-            if len(group.members) > self._config.max_size:
+            if group.size > self._config.max_size or record.needs_rebalance:
                 self._rebalances.prepare(group, now, out)
         if now.deleted_topics:
             self._cleanup_ms = now.monotonic_ms
@@ -128,6 +177,7 @@ class GroupShard(Machine):
         return out
 
     def resign(self) -> Iterator[None]:
+        self._jobs.clear()
         freeing = chain(self._cleanup.release(), self._timers.release(), _emptied(self.groups))
         self._reset_leader_state()
         return freeing
@@ -136,6 +186,8 @@ class GroupShard(Machine):
 
     @property
     def next_deadline_ms(self) -> int | None:
+        if self._jobs:
+            return self._jobs.since_ms
         return self._cleanup_ms if self._cleanup.jobs else self._timers.next_deadline_ms
 
     def on_deadline(self, now: MachineContext) -> Result[None]:
@@ -143,21 +195,18 @@ class GroupShard(Machine):
         self._cleanup_ms = now.monotonic_ms
         key = self._timers.pop_due(now.monotonic_ms)
         if key is None:
-            self._cleanup.step(now, out)
+            (self._jobs if self._jobs else self._cleanup).step(now, out)
             return out
         kind, group_id, member_id = key
         group = self.groups.get(group_id)
         if group is None:
             return out
-        if kind == SESSION:
-            self._rebalances.on_session_deadline(group, member_id, now, out)
-        elif kind == JOIN:
-            self._rebalances.on_join_deadline(group, now, out)
-        elif kind == SYNC:
-            self._rebalances.on_sync_deadline(group, now, out)
-        else:
-            assert kind == EXPIRY, f"a deadline of the unknown kind {kind}"
+        if kind == EXPIRY:
             self._cleanup.expire(group)
+        elif isinstance(group, ModernGroup):
+            self._protocol_of(group).on_deadline(group, kind, member_id, now, out)
+        elif isinstance(group, ClassicGroup):
+            self._rebalances.on_deadline(group, kind, member_id, now, out)
         return out
 
     def on_committed(self, stored: object, now: MachineContext) -> Result[None]:
@@ -174,6 +223,8 @@ class GroupShard(Machine):
                 self._protocol.on_assignment_stored(stored, now, out)
             case StaticMemberStored():
                 self._protocol.on_static_member_stored(stored, out)
+            case GroupStored():
+                stored.group.writes_in_flight -= 1
             case _:
                 raise AssertionError(f"nobody asked to hear of {stored!r}")
         return out
@@ -192,25 +243,60 @@ class GroupShard(Machine):
                     self._protocol.on_assignment_refused(stored, error, now, out)
                 case StaticMemberStored():
                     self._protocol.on_static_member_refused(stored, now, out)
+                case GroupStored():
+                    return None  # the leader state has changed too
                 case _:
                     raise AssertionError(f"nobody asked to hear of {stored!r}")
         return out
 
     # Commands
 
+    def consumer_heartbeat(
+        self, command: GroupHeartbeat, token: Token, now: MachineContext
+    ) -> Steps[Result[HeartbeatResult]]:
+        return self._consumers.heartbeat(command, token, now)
+
+    def streams_heartbeat(
+        self, command: GroupHeartbeat, token: Token, now: MachineContext
+    ) -> Steps[Result[HeartbeatResult]]:
+        return self._streams.heartbeat(command, token, now)
+
     def join(self, command: JoinGroup, token: Token, now: MachineContext) -> Result[JoinResult]:
         out: Result[JoinResult] = Result()
-        self._protocol.join(command, token, now, out)
+        group = self.groups.get(command.group_id)
+        if not isinstance(group, ModernGroup):
+            self._protocol.join(command, token, now, out)
+            return out
+        if isinstance(group, ConsumerGroup) and group.members:
+            self._migrating.join(group, command, token, now, out)
+        elif group.members:
+            out.reply(token, JoinResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, NO_MEMBER_ID))
+        elif command.member_id != NO_MEMBER_ID:
+            out.reply(token, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID, command.member_id))
+        else:
+            # The record has a protocol type, so that the offsets' retention counts from now and not from their commits.
+            record = group_record(classic := self._rebalances.create_group(command.group_id, now))
+            record.protocol_type = classic.protocol_type = group.protocol_type
+            out.records.append(record)
+            self._protocol_of(group).conclude(group, now, out)
+        if group.is_dead:  # a classic group has replaced it
+            self._protocol.join(command, token, now, out)
         return out
 
     def sync(self, command: SyncGroup, token: Token, now: MachineContext) -> Result[SyncResult]:
         out: Result[SyncResult] = Result()
-        self._protocol.sync(command, token, now, out)
+        if (group := self.groups.of_type(ConsumerGroup, command.group_id)) is not None:
+            self._migrating.sync(group, command, token, now, out)
+        else:
+            self._protocol.sync(command, token, now, out)
         return out
 
     def leave(self, command: LeaveGroup, token: Token, now: MachineContext) -> Result[LeaveResult]:
         out: Result[LeaveResult] = Result()
-        self._protocol.leave(command, token, now, out)
+        if (group := self.groups.of_type(ConsumerGroup, command.group_id)) is not None:
+            self._migrating.leave(group, command, token, now, out)
+        else:
+            self._protocol.leave(command, token, now, out)
         return out
 
     def commit(
@@ -250,6 +336,8 @@ class GroupShard(Machine):
         return out
 
     def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
+        if _changes_partitions(delta) or now.image.acls is not delta.before.acls:
+            self._consumers.topics_index = self._streams.topics_index = now.image.applied_index
         return self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
 
     def on_topics_deleted(self, topics: Mapping[str, bytes], now: MachineContext) -> Result[None]:
@@ -264,6 +352,8 @@ class GroupShard(Machine):
 
     def heartbeat(self, command: MemberHeartbeat, now_ms: int) -> ErrorCode:
         """Extend a member's session and return the Heartbeat's error code. `now_ms` is monotonic."""
+        if type(group := self.groups.get(command.group_id)) is ConsumerGroup:
+            return self._migrating.heartbeat(group, command, now_ms)
         return self._protocol.heartbeat(command, now_ms)
 
     def committed_offsets(self, group_id: str) -> TopicOffsets:
@@ -274,22 +364,53 @@ class GroupShard(Machine):
         """Return the group's partitions for which an open transaction has a pending offset."""
         return frozenset(self.stored.pending.partitions(group_id))
 
-    def describe(self, group_id: str) -> GroupDescription:
+    def check_fetch(self, group_id: str, member_id: str | None, epoch: int) -> ErrorCode:
         group = self.groups.get(group_id)
+        return ErrorCode.NONE if group is None else group.check_fetch(member_id, epoch)
+
+    def describe(self, group_id: str) -> GroupDescription:
+        """Describe a classic group. As in Kafka, a group of another type is not found."""
+        group = self.groups.of_type(ClassicGroup, group_id)
         if group is None:
             return GroupDescription(ErrorCode.GROUP_ID_NOT_FOUND, group_id)
         return group.describe()
 
+    def rebalances(self, group_id: str, now: MachineContext) -> list[RebalanceRecord]:
+        """Return the last rebalances of a group of any type, the oldest first, and then the one in progress."""
+        group = self.groups.get(group_id)
+        return [] if group is None else rebalances_of(group, now)
+
     def list_groups(self) -> Iterator[GroupListing]:
         """List the groups of the shard. The caller may yield to the event loop while it iterates."""
+        groups = filter(None, map(self.groups.get, list(self.groups)))
         return (
-            GroupListing(group.group_id, group.protocol_type or "", group.state.value, CLASSIC)
-            for group in list(self.groups.values())
-            if group.state is not DEAD
+            GroupListing(one.group_id, one.protocol_type or "", one.state_name, one.TYPE) for one in groups
         )
 
 
-def _emptied(groups: dict[str, ClassicGroup]) -> Steps[None]:
+def _load(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[AnyGroup]:
+    if stored.epochs is None:
+        return (yield from load_group(group_id, stored, now_wall_ms))
+    group: ModernGroup = (
+        ConsumerGroup(group_id, now_wall_ms)
+        if stored.topology is None
+        else StreamsGroup(group_id, now_wall_ms, stored.topology.topology)
+    )
+    yield from group.load(stored)
+    return group
+
+
+def _changes_partitions(delta: MetadataDelta) -> bool:
+    """Whether topics or partitions may have been created or deleted. A large change is not examined."""
+    if delta.deleted_topics or delta.created_ids or len(delta.changed_topics) > _EXAMINED_TOPICS_MAX:
+        return True
+    before = delta.before.topics_by_id
+    return any(
+        len(one.partitions) != len(before[key].partitions) for key, one in delta.changed_topics.items()
+    )
+
+
+def _emptied(groups: GroupTable) -> Steps[None]:
     while groups:
         groups.popitem()
         yield

@@ -1,10 +1,10 @@
-"""Holds the replicated state of a group shard: group metadata and committed offsets.
+"""Holds the replicated state of a group shard: groups, their members and their committed offsets.
 
 Only `apply` changes it, in the same order on every replica, so any replica can become the leader. The leader builds its
-`ClassicGroup`s, with their parked requests and deadlines, from it. Losing the leadership undoes nothing here.
+groups, with their parked requests and deadlines, from it. Losing the leadership undoes nothing here.
 
-Invariants: a group is here if it has metadata or at least one offset; no group has an empty topic; nothing
-here depends on time, configuration or iteration order of sets.
+Invariants: a group is here if it has `metadata` or `epochs`, never both, or at least one offset; no group has an empty
+topic; nothing here depends on time, configuration or iteration order of sets.
 
 Source: Kafka's `__consumer_offsets` semantics (last record per key, tombstones).
 """
@@ -12,9 +12,9 @@ Source: Kafka's `__consumer_offsets` semantics (last record per key, tombstones)
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain, islice, starmap
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, release
 from odradek.node.coordinator.records import encode_pieces
@@ -22,13 +22,21 @@ from odradek.node.groups.classic.group import ClassicGroup, ClassicMember, Group
 from odradek.node.groups.commands import CommittedOffset, GroupProtocol
 from odradek.node.groups.pending import PendingOffsets
 from odradek.node.groups.records import (
+    REBALANCES_KEPT,
+    GroupEpochRecord,
     GroupMetadataRecord,
     GroupTombstone,
+    MemberAssignmentRecord,
+    MemberRecord,
+    MemberTargetRecord,
+    MemberTombstone,
     OffsetCommitRecord,
     OffsetMarkerRecord,
     OffsetTombstone,
     PendingOffsetsRecord,
+    RebalanceRecord,
     Record,
+    TopologyRecord,
 )
 
 TopicOffsets = dict[str, dict[int, CommittedOffset]]
@@ -41,6 +49,14 @@ _UNPAUSED_OFFSETS_MAX: Final = 1_000
 _FROZEN: Final = -1
 
 
+class StoredMember(NamedTuple):
+    """The last records of a member of a consumer or streams group."""
+
+    profile: MemberRecord
+    current: MemberAssignmentRecord | None = None
+    target: MemberTargetRecord | None = None
+
+
 @dataclass(slots=True)
 class StoredGroup:
     """The committed metadata and offsets of one group, which are copied on write while a snapshot may read them.
@@ -51,6 +67,11 @@ class StoredGroup:
     snapshots: int = field(default=0, compare=False)
     shared: set[str] = field(default_factory=set, compare=False)
     """Topics whose offsets a snapshot may still read."""
+    epochs: GroupEpochRecord | None = None
+    """Set for a consumer or streams group, as `metadata` is for a classic group."""
+    members: dict[str, StoredMember] = field(default_factory=dict)
+    topology: TopologyRecord | None = None
+    rebalances: tuple[RebalanceRecord, ...] = ()
 
     def to_change(self, topic: str) -> dict[int, CommittedOffset]:
         """Return a topic's offsets for writing: created if missing, and copied first if a snapshot may read them."""
@@ -83,7 +104,20 @@ class StoredGroups:
                     pass
             case GroupMetadataRecord():
                 group = self.groups[record.group_id] = self._to_change(record.group_id)
-                group.metadata = record
+                group.metadata, group.epochs, group.members, group.topology = record, None, {}, None
+            case GroupEpochRecord():
+                group = self.groups[record.group_id] = self._to_change(record.group_id)
+                group.metadata, group.epochs = None, record
+            case MemberRecord() | MemberAssignmentRecord() | MemberTargetRecord() | MemberTombstone():
+                group = self.groups[record.group_id] = self._to_change(record.group_id)
+                _change_member(group.members, record)
+            case TopologyRecord():
+                group = self.groups[record.group_id] = self._to_change(record.group_id)
+                group.topology = record
+            case RebalanceRecord():
+                if record.group_id in self.groups:
+                    group = self.groups[record.group_id] = self._to_change(record.group_id)
+                    group.rebalances = with_rebalance(group.rebalances, record)
             case PendingOffsetsRecord():
                 return self.pending.add(record)
             case OffsetMarkerRecord():
@@ -126,7 +160,10 @@ class StoredGroups:
             return StoredGroup(snapshots=self._snapshots)
         if group.snapshots != self._snapshots:
             # Copy a topic's offsets only when they change: copying millions at once would block the event loop.
-            return StoredGroup(group.metadata, group.offsets.copy(), self._snapshots, set(group.offsets))
+            offsets, members = group.offsets.copy(), group.members.copy()
+            return replace(
+                group, offsets=offsets, members=members, snapshots=self._snapshots, shared=set(offsets)
+            )
         return group
 
     def _change_offsets(self, record: OffsetCommitRecord | OffsetTombstone) -> Steps[None]:
@@ -134,7 +171,7 @@ class StoredGroups:
         yield from (
             _commit(group, record) if isinstance(record, OffsetCommitRecord) else _delete(group, record)
         )
-        if group.metadata is None and not group.offsets:
+        if group.metadata is None and group.epochs is None and not group.offsets:
             self.groups.pop(record.group_id, None)
         else:
             self.groups[record.group_id] = group
@@ -150,6 +187,27 @@ class StoredGroups:
                 for topic, partitions in offsets.items():
                     group.to_change(topic).update(partitions)
         yield from self.pending.end(marker)
+
+
+def _change_member(
+    members: dict[str, StoredMember],
+    record: MemberRecord | MemberAssignmentRecord | MemberTargetRecord | MemberTombstone,
+) -> None:
+    member_id = record.member_id
+    match record:
+        case MemberRecord():
+            members[member_id] = StoredMember(record, *members.get(member_id, ())[1:])
+        case MemberAssignmentRecord():
+            members[member_id] = members[member_id]._replace(current=record)
+        case MemberTargetRecord():
+            members[member_id] = members[member_id]._replace(target=record)
+        case MemberTombstone():
+            members.pop(member_id, None)
+
+
+def with_rebalance(kept: tuple[RebalanceRecord, ...], record: RebalanceRecord) -> tuple[RebalanceRecord, ...]:
+    """Add a rebalance to the last few. A large one may be recorded after the next, as its moves take time to find."""
+    return tuple(sorted((*kept, record), key=lambda one: one.started_ms))[-REBALANCES_KEPT:]
 
 
 def _free(topics: list[dict[int, CommittedOffset]]) -> Steps[None]:
@@ -188,10 +246,10 @@ def _delete(group: StoredGroup, record: OffsetTombstone) -> Steps[None]:
 
 def _records(group_id: str, group: StoredGroup) -> Iterator[Record]:
     """Yield the snapshot records of one group, each small enough to encode without blocking the event loop."""
-    if group.metadata is not None:
-        yield group.metadata
+    yield from filter(None, chain((group.metadata, group.epochs, group.topology), *group.members.values()))
     for some in _sliced(group.offsets):
         yield from offset_records(group_id, some)
+    yield from group.rebalances
 
 
 def _sliced(offsets: TopicOffsets) -> Iterator[TopicOffsets]:

@@ -26,6 +26,8 @@ LISTINGS: Final = {ApiKey.LIST_GROUPS: "groups", ApiKey.LIST_TRANSACTIONS: "tran
 """The APIs that list all groups or transactions, each with the name of the list field in its response."""
 BATCHES: Final = {
     ApiKey.DESCRIBE_GROUPS: ("groups", "groups"),
+    ApiKey.CONSUMER_GROUP_DESCRIBE: ("group_ids", "groups"),
+    ApiKey.STREAMS_GROUP_DESCRIBE: ("group_ids", "groups"),
     ApiKey.DELETE_GROUPS: ("groups_names", "results"),
     ApiKey.OFFSET_FETCH: ("groups", "groups"),
     ApiKey.DESCRIBE_TRANSACTIONS: ("transactional_ids", "transaction_states"),

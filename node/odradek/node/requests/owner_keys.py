@@ -15,6 +15,10 @@ def described_group(request: Any) -> str:
     return next(iter(request.groups), "")
 
 
+def first_group_id(request: Any) -> str:
+    return next(iter(request.group_ids), "")
+
+
 def deleted_group(request: Any) -> str:
     return next(iter(request.groups_names), "")
 

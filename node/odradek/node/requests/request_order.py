@@ -50,6 +50,9 @@ def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -
         member = next(iter(getattr(request, "members", ())), request)
         name = getattr(member, "group_instance_id", None) or getattr(member, "member_id", "")
         return ((group_id, name),) if name or key != ApiKey.JOIN_GROUP else ()
+    if key in (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT):
+        # A late one would say that the member lacks partitions that it has, or take a response that nobody reads.
+        return ((request.group_id, request.member_id, key),) if request.member_id else ()
     if key == ApiKey.TXN_OFFSET_COMMIT and version < _FIRST_TXN_OFFSET_COMMIT_OF_V2:
         return request.transactional_id, request.producer_id  # see `RequestOrder.on_marker`
     if key in _OF_TRANSACTIONS or key == ApiKey.ADD_PARTITIONS_TO_TXN:

@@ -28,6 +28,13 @@ def test_record_types_keep_their_numbers():
         6: "TransactionTombstone",
         7: "PendingOffsetsRecord",
         8: "OffsetMarkerRecord",
+        9: "GroupEpochRecord",
+        10: "MemberRecord",
+        11: "MemberAssignmentRecord",
+        12: "MemberTargetRecord",
+        13: "MemberTombstone",
+        14: "TopologyRecord",
+        15: "RebalanceRecord",
     }
     assert encode_entry([GroupTombstone(group_id="g")]).hex() == "000002000000000003026700"
 

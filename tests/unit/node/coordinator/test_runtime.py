@@ -27,7 +27,8 @@ from odradek.node.groups.commands import (
 )
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import offset_tombstone
-from odradek.node.metadata.image import EMPTY_IMAGE
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message, int32, string
 from odradek.raft.ports import NotLeaderError, ProposalQueueFullError, ProposalTooLargeError
@@ -337,9 +338,24 @@ async def test_state_that_ran_ahead_of_a_refusing_log_is_made_anew(start):
     answer = await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait()
     assert answer is ErrorCode.NOT_COORDINATOR
     log.refusal = None
+    await turn()
     shard = runtime.read(GroupShard, "g")
     assert isinstance(shard, GroupShard) and "g" in shard.groups
     assert await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait() is ErrorCode.NONE
+
+
+async def test_state_is_made_anew_only_when_the_entries_in_flight_are_applied(start):
+    runtime, log = start()
+    await write(runtime, GroupShard.commit, commit()).wait()
+    log.auto = False
+    write(runtime, GroupShard.commit, commit()._replace(group_id="late"))
+    log.refusal = ProposalQueueFullError("full")
+    assert write(runtime, GroupShard.delete_group, DeleteGroup("g")).value is ErrorCode.NOT_COORDINATOR
+    await turn()
+    assert runtime.read(GroupShard, "g") is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    log.commit()
+    await turn()
+    assert list(runtime.read(GroupShard, "g").groups) == ["g", "late"]
 
 
 async def test_a_log_that_stopped_leading_is_not_written_to(start):
@@ -351,16 +367,16 @@ async def test_a_log_that_stopped_leading_is_not_written_to(start):
 
 
 def deletion(topic_id=bytes(16)):
-    return SimpleNamespace(
-        deleted_topics={topic_id: SimpleNamespace(name="t", topic_id=topic_id)}, deleted_ids={"t": topic_id}
-    )
+    delta = MetadataDelta(EMPTY_IMAGE)
+    delta.deleted_topics[topic_id] = SimpleNamespace(name="t", topic_id=topic_id)
+    return delta
 
 
 async def test_machines_see_the_image_and_on_the_leader_its_changes(start):
     runtime, _ = start()
     await write(runtime, GroupShard.commit, commit()).wait()
-    runtime.on_image(SimpleNamespace(deleted_topics={}), "first image")
-    assert await lock(runtime, topic="u").wait() == "first image" and committed(runtime) == 5
+    runtime.on_image(MetadataDelta(EMPTY_IMAGE), first := MetadataImage(cluster_id="first"))
+    assert await lock(runtime, topic="u").wait() is first and committed(runtime) == 5
     runtime.on_image(deletion(), EMPTY_IMAGE)
     assert committed(runtime) is None
 
@@ -458,7 +474,7 @@ def pause_after_each_step():
 @in_virtual_time
 async def test_a_shard_answers_nothing_while_it_loads_and_then_sees_what_was_deleted_meanwhile(start):
     runtime, _ = start()
-    runtime.on_image(SimpleNamespace(deleted_topics={}), "image")
+    runtime.on_image(MetadataDelta(EMPTY_IMAGE), MetadataImage(cluster_id="c"))
     for group_id in "abcdefg":
         await write(runtime, GroupShard.commit, commit()._replace(group_id=group_id)).wait()
     pause_after_each_step()

@@ -78,5 +78,5 @@ def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int
             yield
         for group_id in list(machine.groups):
             if (live := machine.groups.get(group_id)) is not None:
-                members.add(len(live.members), labels(consumergroup=group_id))
+                members.add(live.size, labels(consumergroup=group_id))
             yield

@@ -19,7 +19,16 @@ from typing import Final, NamedTuple
 from odradek.common.slices import Steps
 from odradek.node.coordinator.result import Token
 from odradek.node.groups.classic.consumer_protocol import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
-from odradek.node.groups.commands import GroupDescription, GroupProtocol, JoinedMember, MemberDescription
+from odradek.node.groups.commands import (
+    NO_MEMBER_ID,
+    CommitOffsets,
+    CommittedOffset,
+    GroupDescription,
+    GroupProtocol,
+    JoinedMember,
+    MemberDescription,
+)
+from odradek.node.groups.group import CLASSIC, AnyGroup, Holdings, MemberIdentity
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -83,38 +92,16 @@ class InitialDelay(NamedTuple):
     remaining_ms: int
 
 
-class ClassicGroup:
+class ClassicGroup(AnyGroup):
     """One classic group in its coordinator's memory. Members stay in the order of joining, as in all responses."""
 
-    __slots__ = (
-        "_support",
-        "_unread",
-        "assignment_in_flight",
-        "awaiting_joins",
-        "commits_ended",
-        "commits_in_flight",
-        "generation",
-        "group_id",
-        "initial_delay",
-        "leader_id",
-        "members",
-        "new_member_added",
-        "pending_joins",
-        "pending_syncs",
-        "protocol_name",
-        "protocol_type",
-        "state",
-        "state_timestamp_ms",
-        "static_members",
-        "subscribed_topics",
-    )
+    TYPE = CLASSIC
 
     def __init__(self, group_id: str, now_wall_ms: int) -> None:
-        self.group_id = group_id
+        super().__init__(group_id)
         self.state = GroupState.EMPTY
         self.state_timestamp_ms = now_wall_ms
         self.generation = 0
-        self.protocol_type: str | None = None
         self.protocol_name: str | None = None
         self.leader_id: str | None = None
         self.members: dict[str, ClassicMember] = {}
@@ -124,10 +111,7 @@ class ClassicGroup:
         self.initial_delay: InitialDelay | None = None  # set while the first rebalance waits for members
         self.new_member_added = False  # a member joined during the initial delay, which extends it
         self.assignment_in_flight = False  # the leader's assignment is proposed, not yet committed
-        self.commits_in_flight = 0  # offset commits proposed, not yet committed
-        self.commits_ended = 0  # offset commits that were committed or rejected
         self.awaiting_joins = 0  # members with a join_token
-        self.subscribed_topics: frozenset[str] | None = None  # None: not known, or not read yet
         self._unread: list[bytes] | None = None  # the subscriptions of this generation
         self._support: dict[str, int] = {}  # protocol name -> how many members support it
 
@@ -137,7 +121,23 @@ class ClassicGroup:
         return self.state in states
 
     @property
-    def uses_consumer_protocol(self) -> bool:
+    def state_name(self) -> str:
+        return self.state.value
+
+    @property
+    def size(self) -> int:
+        return len(self.members)
+
+    @property
+    def is_empty(self) -> bool:
+        return self.state is GroupState.EMPTY
+
+    @property
+    def is_awaited(self) -> bool:
+        return bool(self.pending_joins)
+
+    @property
+    def has_subscriptions(self) -> bool:
         return self.protocol_type == CONSUMER_PROTOCOL_TYPE
 
     @property
@@ -147,12 +147,6 @@ class ClassicGroup:
     @property
     def all_members_joined(self) -> bool:
         return not self.pending_joins and self.awaiting_joins == len(self.members)
-
-    def is_subscribed_to(self, topic: str) -> bool:
-        """Whether the group subscribes to a topic. Unknown consumer subscriptions give True, to keep offsets."""
-        if self.subscribed_topics is None:
-            return self.uses_consumer_protocol
-        return topic in self.subscribed_topics
 
     def supports_protocols(self, protocol_type: str, protocols: tuple[GroupProtocol, ...]) -> bool:
         if self.state is GroupState.EMPTY:
@@ -187,6 +181,41 @@ class ClassicGroup:
         if member_id not in self.members:
             return ErrorCode.UNKNOWN_MEMBER_ID
         return ErrorCode.NONE
+
+    def check_commit(self, command: CommitOffsets) -> ErrorCode:
+        if command.generation < 0 and self.is_empty:
+            return ErrorCode.NONE
+        if command.generation < 0 and command.member_id == NO_MEMBER_ID and command.instance_id is None:
+            # TxnOffsetCommit has no member before version 3. Such a producer is fenced by its epoch alone.
+            return ErrorCode.NONE if command.transaction else ErrorCode.UNKNOWN_MEMBER_ID
+        error = self.check_member(command.member_id, command.instance_id)
+        if error is not ErrorCode.NONE:
+            return error
+        if command.generation != self.generation:
+            return ErrorCode.ILLEGAL_GENERATION
+        # In CompletingRebalance the member has no assignment yet, so its offsets are of the old one. Transactional
+        # commits pass: producers do not expect that error, and the partitions' next owner waits for their offsets.
+        is_early = self.state is GroupState.COMPLETING_REBALANCE and command.transaction is None
+        return ErrorCode.REBALANCE_IN_PROGRESS if is_early else ErrorCode.NONE
+
+    def unused_since_ms(self, topic: str, committed: CommittedOffset) -> int | None:
+        if self.protocol_type is None:
+            return committed.commit_timestamp_ms
+        if self.is_empty:
+            return self.state_timestamp_ms
+        if self.state is GroupState.STABLE and self.has_subscriptions and not self.is_subscribed_to(topic):
+            return committed.commit_timestamp_ms
+        return None
+
+    def holdings(self) -> Holdings:
+        return {name: one.assignment for name, one in self.members.items()} if self.has_subscriptions else {}
+
+    def awaited(self) -> tuple[MemberIdentity, int] | None:
+        if self.state is GroupState.PREPARING_REBALANCE:
+            member = next((one for one in self.members.values() if one.join_token is None), None)
+        else:
+            member = self.members.get(self.leader_id or "")
+        return None if member is None else (member, self.state_timestamp_ms)
 
     def joined_members(self) -> tuple[JoinedMember, ...]:
         return tuple(
@@ -319,11 +348,10 @@ class ClassicGroup:
 
     def refresh_subscriptions(self) -> None:
         self.subscribed_topics = self._unread = None
-        if self.uses_consumer_protocol:
+        if self.has_subscriptions:
             self._unread = [member.metadata(self.protocol_name) for member in self.members.values()]
 
     def read_subscriptions(self) -> Steps[None]:
-        """Parse `subscribed_topics` on demand: rebalances do not need it, and members may name thousands of topics."""
         while (unread := self._unread) is not None:
             topics = yield from _all_topics(unread)
             if self._unread is unread:

@@ -33,7 +33,9 @@ from odradek.node.groups.commands import (
     SyncGroup,
     SyncResult,
 )
+from odradek.node.groups.history import RebalanceCause
 from odradek.node.groups.stored import group_record
+from odradek.node.groups.table import GroupTable
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -60,7 +62,7 @@ class ClassicProtocol:
     def __init__(
         self,
         config: CoordinatorConfig,
-        groups: dict[str, ClassicGroup],
+        groups: GroupTable,
         rebalances: Rebalances,
         new_member_id: Callable[[str], str],
     ) -> None:
@@ -72,7 +74,7 @@ class ClassicProtocol:
     # Join
 
     def join(self, command: JoinGroup, token: Token, now: MachineContext, out: Result[JoinResult]) -> None:
-        group = self._groups.get(command.group_id)
+        group = self._groups.of_type(ClassicGroup, command.group_id)
         if group is None:
             if command.member_id != NO_MEMBER_ID:
                 out.reply(token, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID, command.member_id))
@@ -150,6 +152,11 @@ class ClassicProtocol:
         if unchanged and (group.is_in(COMPLETING) or (group.is_in(STABLE) and not leads)):
             out.reply(token, self._rebalances.current_generation(group, member))
             return
+        if group.is_in(PREPARING):
+            self._rebalances.note_wait(group, member, now)
+        else:
+            text = "asked for a rebalance" if unchanged else "changed its subscription or gave up partitions"
+            self._rebalances.note(group, member, RebalanceCause.MEMBER_CHANGED, _because(text, command), now)
         self._park_join(group, member, command, token, out)
         self._rebalances.prepare_or_complete(group, now, out)
 
@@ -190,6 +197,7 @@ class ClassicProtocol:
             group.new_member_added = True
         group.add(member, command.protocol_type)
         group.park_join(member, token)
+        self._rebalances.note(group, member, RebalanceCause.MEMBER_JOINED, "joined", now)
         timeout_ms = self._config.new_member_join_timeout_ms
         self._rebalances.start_session(group, member_id, now.monotonic_ms, timeout_ms)
         self._rebalances.prepare_or_complete(group, now, out)
@@ -215,15 +223,19 @@ class ClassicProtocol:
         self._rebalances.end_session(group, old_id)
         member = group.replace_static(command.instance_id, new_id)
         member.client_id, member.client_host = command.client_id, command.client_host
+        self._rebalances.note_wait(group, member, now)
         self._park_join(group, member, command, token, out)
         self._rebalances.extend_session(group, member, now.monotonic_ms)
         if group.is_in(PREPARING):
             self._rebalances.maybe_complete_join(group, now, out)
-        elif group.is_in(COMPLETING) or group.select_protocol() != group.protocol_name:
-            # In CompletingRebalance the leader may already be assigning to the old id.
-            self._rebalances.prepare(group, now, out)
-        elif _has_other_topics(group, member, old_metadata):
-            # The stored assignment is for the old subscription.
+        elif (
+            group.is_in(COMPLETING)  # the leader may already be assigning to the old id
+            or group.select_protocol() != group.protocol_name
+            or _has_other_topics(group, member, old_metadata)
+        ):
+            self._rebalances.note(
+                group, member, RebalanceCause.MEMBER_JOINED, "came back and needs a new assignment", now
+            )
             self._rebalances.prepare(group, now, out)
         else:
             result = self._rebalances.current_generation(group, member)
@@ -236,7 +248,7 @@ class ClassicProtocol:
             out.then.append(StaticMemberStored(group.group_id, new_id, token, result))
 
     def on_static_member_stored(self, stored: StaticMemberStored, out: Result[object]) -> None:
-        group = self._groups.get(stored.group_id)
+        group = self._groups.of_type(ClassicGroup, stored.group_id)
         member = group.members.get(stored.member_id) if group is not None else None
         # If a rebalance has begun meanwhile the join simply takes part in it.
         if group is None or member is None or member.join_token != stored.token or not group.is_in(STABLE):
@@ -246,7 +258,7 @@ class ClassicProtocol:
     # Sync
 
     def sync(self, command: SyncGroup, token: Token, now: MachineContext, out: Result[SyncResult]) -> None:
-        group = self._groups.get(command.group_id)
+        group = self._groups.of_type(ClassicGroup, command.group_id)
         error = self._check_sync(group, command)
         if group is None or error is not ErrorCode.NONE:
             out.reply(token, SyncResult(error))
@@ -260,6 +272,7 @@ class ClassicProtocol:
         member.sync_token = token
         if group.leader_id == member.member_id and not group.assignment_in_flight:
             group.assignment_in_flight = True
+            self._rebalances.note_wait(group, member, now)
             assignments = {m: command.assignments.get(m, b"") for m in group.members}
             out.records.append(group_record(group, assignments))
             out.then.append(AssignmentStored(group, group.generation, assignments))
@@ -301,7 +314,7 @@ class ClassicProtocol:
         self, stored: StaticMemberStored, now: MachineContext, out: Result[object]
     ) -> None:
         """Start a rebalance, because the log rejected the record of a static member's new id. Its join stays parked."""
-        group = self._groups.get(stored.group_id)
+        group = self._groups.of_type(ClassicGroup, stored.group_id)
         member = group.members.get(stored.member_id) if group is not None else None
         if (
             group is not None
@@ -314,7 +327,7 @@ class ClassicProtocol:
     # Heartbeat and leave
 
     def heartbeat(self, command: MemberHeartbeat, now_ms: int) -> ErrorCode:
-        group = self._groups.get(command.group_id)
+        group = self._groups.of_type(ClassicGroup, command.group_id)
         if group is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
         error = group.check_member(command.member_id, command.instance_id)
@@ -326,20 +339,22 @@ class ClassicProtocol:
         return ErrorCode.REBALANCE_IN_PROGRESS if group.is_in(PREPARING) else ErrorCode.NONE
 
     def leave(self, command: LeaveGroup, token: Token, now: MachineContext, out: Result[LeaveResult]) -> None:
-        group = self._groups.get(command.group_id)
+        group = self._groups.of_type(ClassicGroup, command.group_id)
         if group is None:
             unknown = ErrorCode.UNKNOWN_MEMBER_ID
             left = tuple(LeftMember(m.member_id, m.instance_id, unknown) for m in command.members)
         else:
             left = tuple(
-                LeftMember(m.member_id, m.instance_id, self._leave_one(group, m, out))
+                LeftMember(m.member_id, m.instance_id, self._leave_one(group, m, now, out))
                 for m in command.members
             )
             if any(member.error is ErrorCode.NONE for member in left):
                 self._rebalances.after_removal(group, now, out)
         out.reply(token, LeaveResult(ErrorCode.NONE, left))
 
-    def _leave_one(self, group: ClassicGroup, leaving: LeavingMember, out: Result[LeaveResult]) -> ErrorCode:
+    def _leave_one(
+        self, group: ClassicGroup, leaving: LeavingMember, now: MachineContext, out: Result[LeaveResult]
+    ) -> ErrorCode:
         member_id = leaving.member_id
         if member_id == NO_MEMBER_ID:
             # An administrator removes a static member by the only name it knows.
@@ -353,12 +368,17 @@ class ClassicProtocol:
             error = group.check_member(member_id, leaving.instance_id)
             if error is not ErrorCode.NONE:
                 return error
+        self._rebalances.note(group, group.members[member_id], RebalanceCause.MEMBER_LEFT, leaving.left, now)
         self._rebalances.drop(group, member_id, out)
         return ErrorCode.NONE
 
 
+def _because(text: str, command: JoinGroup) -> str:
+    return f"{text}: {command.reason}" if command.reason else text
+
+
 def _has_other_topics(group: ClassicGroup, member: ClassicMember, old_metadata: bytes) -> bool:
     metadata = member.metadata(group.protocol_name)
-    if not group.uses_consumer_protocol or metadata == old_metadata:
+    if not group.has_subscriptions or metadata == old_metadata:
         return False
     return subscribed_topics(metadata) != subscribed_topics(old_metadata)

@@ -11,10 +11,11 @@ from __future__ import annotations
 
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import MachineContext, Result
-from odradek.node.coordinator.timers import Timers
 from odradek.node.groups.classic.group import ClassicGroup, ClassicMember, GroupState, InitialDelay
 from odradek.node.groups.commands import NO_MEMBER_ID, JoinResult, SyncResult
+from odradek.node.groups.history import RebalanceCause, RebalanceHistory, seconds, who
 from odradek.node.groups.stored import group_record
+from odradek.node.groups.table import JOIN, SESSION, SYNC, GroupTable
 from odradek.proto.kafka.errors import ErrorCode
 
 EMPTY = GroupState.EMPTY
@@ -23,49 +24,60 @@ COMPLETING = GroupState.COMPLETING_REBALANCE
 STABLE = GroupState.STABLE
 DEAD = GroupState.DEAD
 
-TimerKey = tuple[str, str, str]
-"""Identifies a group's timer: its kind, the group id, and the member id or ""."""
-
-SESSION = "session"
-JOIN = "join"
-SYNC = "sync"
-EXPIRY = "expiry"
-
 
 class Rebalances:
     """Runs the join and sync phases, and the session timeouts, of all classic groups of a coordinator shard."""
 
-    def __init__(
-        self, config: CoordinatorConfig, groups: dict[str, ClassicGroup], timers: Timers[TimerKey]
-    ) -> None:
+    def __init__(self, config: CoordinatorConfig, groups: GroupTable, history: RebalanceHistory) -> None:
         self._config = config
         self._groups = groups
-        self._timers = timers
+        self._timers = groups.timers
+        self._history = history
 
     def create_group(self, group_id: str, now: MachineContext) -> ClassicGroup:
-        group = self._groups[group_id] = ClassicGroup(group_id, now.wall_ms)
-        self.check_expiry_soon(group, now)
-        return group
+        return self._groups.add(ClassicGroup(group_id, now.wall_ms), now)
 
-    def check_expiry_soon(self, group: ClassicGroup, now: MachineContext) -> None:
-        """Schedule a check for expired offsets of the group, at most once per retention check interval."""
-        self.check_expiry_in(group, self._config.offsets_retention_check_interval_ms, now)
-
-    def check_expiry_in(self, group: ClassicGroup, delay_ms: int, now: MachineContext) -> None:
-        key = (EXPIRY, group.group_id, "")
-        deadline_ms = now.monotonic_ms + max(delay_ms, self._config.offsets_retention_check_interval_ms)
-        current_ms = self._timers.deadline_of(key)
-        if current_ms is None or deadline_ms < current_ms:
-            self._timers.set(key, deadline_ms)
-
-    def forget_group(self, group: ClassicGroup, now: MachineContext) -> None:
-        """Remove a deleted group and its timers. It must be Empty, so it has no parked requests."""
-        assert group.is_in(EMPTY), f"{group.group_id} is {group.state.value}"
-        group.move_to(DEAD, now.wall_ms)
-        self._timers.cancel((EXPIRY, group.group_id, ""))
+    def dissolve(self, group: ClassicGroup, out: Result[object]) -> None:
+        """End a group that another type of group replaces. Its members join that one if they have parked requests."""
+        error = ErrorCode.REBALANCE_IN_PROGRESS
+        for member in group.members.values():
+            self.answer_join(group, member, JoinResult(error, member.member_id), out)
+            self.answer_sync(member, SyncResult(error), out)
         for member_id in group.pending_joins:
             self.end_session(group, member_id)
-        del self._groups[group.group_id]
+        for kind in JOIN, SYNC:
+            self._timers.cancel((kind, group.group_id, ""))
+        group.state = DEAD
+
+    def on_deadline(
+        self, group: ClassicGroup, kind: str, member_id: str, now: MachineContext, out: Result[object]
+    ) -> None:
+        if kind == SESSION:
+            self.on_session_deadline(group, member_id, now, out)
+        elif kind == JOIN:
+            self.on_join_deadline(group, now, out)
+        elif kind == SYNC:
+            self.on_sync_deadline(group, now, out)
+
+    # The history
+
+    def note(
+        self,
+        group: ClassicGroup,
+        member: ClassicMember,
+        cause: RebalanceCause,
+        text: str,
+        now: MachineContext,
+    ) -> None:
+        """Note what a member did that needs a rebalance, and how long the join phase has waited for it."""
+        self._history.begin(group, cause, f"{who(member)} {text}", now)
+        self.note_wait(group, member, now)
+
+    def note_wait(self, group: ClassicGroup, member: ClassicMember, now: MachineContext) -> None:
+        """Note that a member answers or is removed. The join phase waits for all, the sync phase for the leader."""
+        is_to_join = group.is_in(PREPARING) and member.join_token is None and group.initial_delay is None
+        if is_to_join or (group.is_in(COMPLETING) and group.leader_id == member.member_id):
+            self._history.waited(group, member, group.state_timestamp_ms, now)
 
     # Sessions
 
@@ -98,6 +110,13 @@ class Rebalances:
         # id.
         if waiting and not member.is_new:
             return
+        self.note(
+            group,
+            member,
+            RebalanceCause.SESSION_TIMEOUT,
+            f"sent no heartbeat for {seconds(member.session_timeout_ms)}",
+            now,
+        )
         self.drop_member(group, member, out)
         self.after_removal(group, now, out)
 
@@ -135,6 +154,10 @@ class Rebalances:
 
     def prepare(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         """Start a rebalance: fail the parked SyncGroup requests, and wait for all members to join again."""
+        if group.rebalance is None:
+            self._history.begin(
+                group, RebalanceCause.COORDINATOR, "the coordinator did not have a complete assignment", now
+            )
         if group.is_in(COMPLETING):
             self.answer_all_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS, now, out)
         self._timers.cancel((SYNC, group.group_id, ""))
@@ -172,6 +195,7 @@ class Rebalances:
         self._timers.cancel((JOIN, group.group_id, ""))
         missing = [m for m in group.members.values() if m.join_token is None and m.instance_id is None]
         for member in missing:
+            self.note(group, member, RebalanceCause.REBALANCE_TIMEOUT, "did not join again in time", now)
             self.drop_member(group, member, out)
         if group.members and not group.elect_joined_leader():
             # Only static members are left and none has come back: wait until they do or their sessions end.
@@ -180,9 +204,10 @@ class Rebalances:
             return
         group.initial_delay = None
         group.start_generation(now.wall_ms)
-        self.check_expiry_soon(group, now)
+        self._groups.check_expiry_soon(group, now)
         if group.is_in(EMPTY):
             out.records.append(group_record(group))
+            self._history.end(group, group.generation, now, out)
             return
         for member in group.members.values():
             self.answer_join(group, member, self.current_generation(group, member), out)
@@ -222,8 +247,9 @@ class Rebalances:
         """Remove the members that joined but sent no SyncGroup, and rebalance so that others get their partitions."""
         if not group.is_in(COMPLETING, STABLE) or not group.pending_syncs:
             return
-        for member_id in list(group.pending_syncs):
-            self.drop_member(group, group.members[member_id], out)
+        for member in [group.members[member_id] for member_id in group.pending_syncs]:
+            self.note(group, member, RebalanceCause.REBALANCE_TIMEOUT, "did not send SyncGroup in time", now)
+            self.drop_member(group, member, out)
         self.prepare(group, now, out)
 
     def assign(
@@ -234,6 +260,7 @@ class Rebalances:
             member.assignment = assignments.get(member.member_id, b"")
         group.move_to(STABLE, now.wall_ms)
         self.answer_all_syncs(group, ErrorCode.NONE, now, out)
+        self._history.end(group, group.generation, now, out)
 
     def answer_all_syncs(
         self, group: ClassicGroup, error: ErrorCode, now: MachineContext, out: Result[object]

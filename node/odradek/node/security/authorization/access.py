@@ -80,6 +80,14 @@ class Access:
     ) -> bool:
         return bool(self.operations(context, resource, name) >> operation & 1)
 
+    def may_describe(self, principal: str, host: str, topic: str) -> bool:
+        """Whether the pattern of a group member with this principal and host may match a topic."""
+        if not self.is_enabled:
+            return True
+        return bool(
+            self.authorizer.operations(principal, host, Resource.TOPIC, topic) >> Operation.DESCRIBE & 1
+        )
+
     def fast_path_allows(self, api: Api, context: RequestContext, name: str) -> bool:
         """Whether a fast path may serve the request. It leaves denials, and all that is audited, to the router."""
         assert api.operation is not None and api.resource is not None

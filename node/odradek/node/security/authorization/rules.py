@@ -7,12 +7,13 @@ Source: KafkaApis and ControllerApis of Kafka 4.4.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect
+from odradek.node.groups.streams.topology import topics_of
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.requests.api import Api, Owner, Resource
@@ -169,6 +170,49 @@ def _operations_on_groups(check: Check, response: Any) -> Steps[None]:
     for one in response.groups:
         one.authorized_operations = check.authorized(one.authorized_operations, GROUP, one.group_id)
         yield
+
+
+def _describes(names_of: Callable[[Any], Iterable[str]]) -> Clause:
+    """Build a clause by which a heartbeat needs Describe on each topic that it names."""
+
+    def clause(check: Check) -> Steps[None]:
+        for name in names_of(check.request):
+            if (refusal := check.refusal(Op.DESCRIBE, TOPIC, name)) is not None:
+                return (yield from check.refuse(refusal._replace(message=f"{refusal.message}: {name}")))
+            yield
+
+    return clause
+
+
+def _described_groups(names_of: Callable[[Any], Iterable[str]]) -> Rule:
+    """Build the rule that shows a consumer or streams group only to a client that may describe all its topics."""
+
+    def hide(check: Check, response: Any) -> Steps[None]:
+        for at, one in enumerate(response.groups):
+            for name in names_of(one):
+                if check.refusal(Op.DESCRIBE, TOPIC, name):
+                    message = "The group has topics that the client is not authorized to describe."
+                    response.groups[at] = type(one)(
+                        group_id=one.group_id, error_code=_HIDDEN, error_message=message
+                    )
+                    break
+                yield
+            yield
+
+    return (
+        each(Op.DESCRIBE, GROUP, "group_ids", "groups"),
+        afterwards(_operations_on_groups),
+        afterwards(hide),
+    )
+
+
+def _assigned_topics(group: Any) -> Iterable[str]:
+    assignments = (one for member in group.members for one in (member.assignment, member.target_assignment))
+    return (topic.topic_name for one in assignments for topic in one.topic_partitions)
+
+
+def _topology_topics(message: Any) -> Iterable[str]:
+    return () if message.topology is None else topics_of(message.topology)
 
 
 def _offset_fetch(check: Check) -> Steps[None]:
@@ -380,7 +424,10 @@ _RULES: Final[dict[Key, Rule]] = {
     Key.SYNC_GROUP: (_MEMBER,),
     Key.HEARTBEAT: (_MEMBER,),
     Key.LEAVE_GROUP: (_MEMBER,),
-    Key.CONSUMER_GROUP_HEARTBEAT: (_MEMBER,),
+    Key.CONSUMER_GROUP_HEARTBEAT: (_MEMBER, _describes(lambda request: request.subscribed_topic_names or ())),
+    Key.CONSUMER_GROUP_DESCRIBE: _described_groups(_assigned_topics),
+    Key.STREAMS_GROUP_HEARTBEAT: (_MEMBER, _describes(_topology_topics)),
+    Key.STREAMS_GROUP_DESCRIBE: _described_groups(_topology_topics),
     Key.SHARE_GROUP_HEARTBEAT: (_MEMBER,),
     Key.DESCRIBE_GROUPS: (each(Op.DESCRIBE, GROUP, "groups", "groups"), afterwards(_operations_on_groups)),
     Key.LIST_GROUPS: (unless(_may(Op.DESCRIBE), _listed(GROUP, "groups", "group_id")),),

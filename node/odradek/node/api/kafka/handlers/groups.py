@@ -1,4 +1,4 @@
-"""Handles FindCoordinator and the APIs of classic consumer groups. The group's state machine is in `groups`.
+"""Handles FindCoordinator and the APIs of classic groups, some of which serve all types. Their rules are in `groups`.
 
 Source: Kafka's `GroupCoordinatorService` for the checks before the shard is asked.
 """
@@ -22,7 +22,6 @@ from odradek.node.requests.api import Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.runtime.deferred import Deferred
-from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
@@ -48,10 +47,6 @@ from odradek.proto.kafka.schema import Message
 _GROUP, _TRANSACTION, _SHARE = range(3)
 _INTERNAL_TOPICS: Final = {_GROUP: CONSUMER_OFFSETS, _TRANSACTION: TRANSACTION_STATE}
 _LEAVING_PER_STEP: Final = 100
-_UNSUPPORTED: Final = {
-    _GROUP: "group.protocol=consumer: set group.protocol=classic",
-    _SHARE: "share groups: use a consumer group",
-}
 
 
 def find_coordinator(
@@ -107,17 +102,17 @@ def _find(node: Node, context: RequestContext, kind: int, key: str) -> FindCoord
 
 
 def unsupported(node: Node, context: RequestContext, request: Message, version: int) -> Any:
-    """Reject the heartbeats of KIP-848 and KIP-932, as a Kafka does that has these protocols switched off.
+    """Reject ShareGroupHeartbeat, as a Kafka does that has share groups switched off.
 
-    They are advertised because librdkafka waits without an error for a cluster that has them.
+    It is advertised because librdkafka waits without an error for a cluster that has it.
     """
-    kind = _SHARE if request.INFO.key == ApiKey.SHARE_GROUP_HEARTBEAT else _GROUP
-    return error_response(request, ErrorCode.UNSUPPORTED_VERSION, _reject(node, context, kind))
+    return error_response(request, ErrorCode.UNSUPPORTED_VERSION, _reject(node, context, _SHARE))
 
 
 def _reject(node: Node, context: RequestContext, kind: int) -> str:
     """Return the error message for an unsupported kind of group. Logs it too, as some clients show only the code."""
-    message = f"this cluster does not support {_UNSUPPORTED.get(kind, 'this type of coordinator')}"
+    what = "share groups: use a consumer group" if kind == _SHARE else "this type of coordinator"
+    message = f"this cluster does not support {what}"
     node.warnings.warn(
         message, "rejected client %r at %s: %s", context.client_id, context.client_host, message
     )
@@ -181,6 +176,7 @@ def join_group(
         tuple(commands.GroupProtocol(protocol.name, protocol.metadata) for protocol in request.protocols),
         known_member_id_required=version >= 4,
         can_skip_assignment=version >= 9,
+        reason=request.reason,
     )
     return _write(node, GroupShard.join, command).map(respond)
 

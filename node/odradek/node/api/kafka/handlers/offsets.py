@@ -1,7 +1,7 @@
 """Handles OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete. It resolves topics for `groups/offsets`.
 
 A request is one entry of the shard's log, so it takes effect as a whole or not at all.
-From version 10 on (TxnOffsetCommit: 6), topics are named by id. Member epochs (OffsetFetch 9) are not implemented.
+From version 10 on (TxnOffsetCommit: 6), topics are named by id.
 
 Source: KIP-211, KIP-447, KIP-709, KIP-848; Kafka's `KafkaApis` for topic resolution.
 """
@@ -38,6 +38,7 @@ from odradek.proto.kafka.messages.transactions import TxnOffsetCommitRequest, Tx
 from odradek.proto.kafka.schema import ZERO_UUID
 
 _FIRST_WITH_GROUPS: Final = 8
+_FIRST_WITH_MEMBER_EPOCH: Final = 9
 _FIRST_WITH_TOPIC_IDS: Final = 10
 _FIRST_OF_V2: Final = 5
 _FIRST_TXN_WITH_TOPIC_IDS: Final = 6
@@ -124,6 +125,9 @@ class _Commit:
     ) -> None:
         self._node, self._request = node, request
         self._admission = _Admission(node, context, request, version)
+        self._has_member_epoch = version >= _FIRST_WITH_MEMBER_EPOCH or isinstance(
+            response, TxnOffsetCommitResponse
+        )
         self.response: Any = response
         self.transaction: tuple[int, int] | None = None
         self.offsets: list[OffsetToCommit] = []
@@ -164,7 +168,13 @@ class _Commit:
         member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
         retention_ms = -1 if self.transaction else request.retention_time_ms
         command = CommitOffsets(
-            request.group_id, *member, retention_ms, tuple(self.offsets), self.transaction, self._admission
+            request.group_id,
+            *member,
+            retention_ms,
+            tuple(self.offsets),
+            self.transaction,
+            self._admission,
+            self._has_member_epoch,
         )
         return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
 
@@ -196,10 +206,12 @@ async def offset_fetch(node: Node, context: RequestContext, request: OffsetFetch
     def fetch_all() -> Steps[list[_Group]]:
         groups = []
         for one, shard in zip(asked, shards, strict=True):
-            if errors[shard]:
-                groups.append(_Group(group_id=one.group_id, error_code=errors[shard]))
+            machine, error = shard.machine(GroupShard), errors[shard]
+            if not error and version >= _FIRST_WITH_MEMBER_EPOCH:
+                error = machine.check_fetch(one.group_id, one.member_id, one.member_epoch)
+            if error:
+                groups.append(_Group(group_id=one.group_id, error_code=error))
             else:
-                machine = shard.machine(GroupShard)
                 offsets = machine.committed_offsets(one.group_id)
                 unstable = (
                     machine.unstable_partitions(one.group_id) if request.require_stable else frozenset()

@@ -1,12 +1,9 @@
-import time
 from unittest.mock import Mock
 
 import pytest
-from confluent_kafka import Consumer, KafkaError
 from tests.unit.node.api.kafka.handlers.responses import NOT_ASKED, error, pick
 
 from odradek.node.groups.shard import GroupShard
-from odradek.testing import BrokerThread
 
 JOIN = {
     "group_id": "g",
@@ -154,28 +151,6 @@ async def test_a_coordinator_that_is_loading_or_on_another_node(kafka):
     kafka.node.coordinators.stop()
     assert error(await kafka.ask("HEARTBEAT", **member)) == "NOT_COORDINATOR"
     assert pick(await kafka.ask("LIST_GROUPS"), "error_code groups") == (0, [])
-
-
-def test_a_consumer_of_kip_848_gets_an_error(caplog):
-    with BrokerThread() as broker:
-        broker.create_topic("orders")
-        consumer = Consumer(
-            {
-                "bootstrap.servers": broker.bootstrap_servers,
-                "group.id": "g",
-                "group.protocol": "consumer",
-                "log_level": 0,
-            }
-        )
-        consumer.subscribe(["orders"])
-        message = None
-        deadline_s = time.monotonic() + 30
-        while message is None and time.monotonic() < deadline_s:
-            message = consumer.poll(0.1)
-        consumer.close()
-    error = None if message is None else message.error()
-    assert error is not None and error.code() == KafkaError._FATAL
-    assert "set group.protocol=classic" in caplog.text
 
 
 async def test_many_members_leave_in_the_order_of_the_request(kafka):

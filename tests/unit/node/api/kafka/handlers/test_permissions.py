@@ -94,7 +94,7 @@ def test_each_version_that_names_topics_by_id_has_a_row_with_an_id():
         (name, version)
         for name, api in APIS.items()
         for version in range(api.min_version, api.max_version + 1)
-        if name not in (*BETWEEN_NODES, "CONSUMER_GROUP_HEARTBEAT")  # which is always refused
+        if name not in (*BETWEEN_NODES, "CONSUMER_GROUP_HEARTBEAT")  # whose ids only say what a member owns
         and has_id(request_class(api.key), version)
     }
     with_row = {(row.api, one) for row in ROWS if "topic_id" in repr(row.fields) for one in row.versions}

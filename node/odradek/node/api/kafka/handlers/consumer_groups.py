@@ -1,0 +1,147 @@
+"""Handles ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848). The state machine is in `groups/consumer`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from odradek.common.slices import Steps, in_order
+from odradek.node.api.kafka.handlers.modern_groups import (
+    check_size,
+    describe_each,
+    heartbeat_of,
+    require,
+    result_of,
+    serve,
+    units_of,
+)
+from odradek.node.groups.commands import HeartbeatResult, Unit
+from odradek.node.groups.consumer.group import ConsumerGroup
+from odradek.node.groups.group import CONSUMER, GroupError
+from odradek.node.groups.history import topic_name
+from odradek.node.groups.modern.group import AWAY, JOINING, by_scope
+from odradek.node.groups.shard import GroupShard
+from odradek.node.log_dirs.identity import format_uuid, random_uuid
+from odradek.node.node import Node
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.consumer_group import (
+    ConsumerGroupDescribeRequest,
+    ConsumerGroupDescribeResponse,
+    ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse,
+)
+
+_Described = ConsumerGroupDescribeResponse
+
+
+def heartbeat(
+    node: Node, context: RequestContext, request: ConsumerGroupHeartbeatRequest, version: int
+) -> Steps[Any]:
+    return serve(node, context, request, CONSUMER, _heartbeat(node, context, request, version))
+
+
+def _heartbeat(
+    node: Node, context: RequestContext, request: ConsumerGroupHeartbeatRequest, version: int
+) -> Steps[Any]:
+    names, pattern, owned = (
+        request.subscribed_topic_names,
+        request.subscribed_topic_regex,
+        request.topic_partitions,
+    )
+    member_id = request.member_id
+    if not member_id and version == 0 and request.member_epoch in (JOINING, AWAY):
+        member_id = format_uuid(random_uuid(node.random.randbytes))
+    if names:
+        yield from check_size(request, version)
+    fields: dict[str, object] = {
+        "topics": names and (yield from in_order(set(names))),
+        "pattern": pattern,
+        "principal": context.principal,
+        "assignor": request.server_assignor,
+        "session_timeout_ms": 0,
+        "protocols": [],
+    }
+    command = heartbeat_of(node, context, request, version, member_id, fields)
+    has_subscription = names is not None or pattern is not None
+    if command.epoch == JOINING:
+        require(owned == [], "TopicPartitions must be empty when (re-)joining.")
+        require(
+            has_subscription,
+            "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
+        )
+    if (assignor := request.server_assignor) is not None:
+        offered = node.coordinator_config.of_group(node.image, CONSUMER, command.group_id).assignors
+        if assignor not in offered:
+            message = f"ServerAssignor {assignor[:200]} is not supported. Supported assignors: {', '.join(offered)}."
+            raise GroupError(ErrorCode.UNSUPPORTED_ASSIGNOR, message)
+    if owned is not None:
+        units = yield from units_of((one.topic_id, one.partitions) for one in owned)
+        command = command._replace(
+            owned=units, is_full=has_subscription and request.rebalance_timeout_ms != -1
+        )
+    return node.coordinators.write(GroupShard, command.group_id, GroupShard.consumer_heartbeat, command).map(
+        _response
+    )
+
+
+def _response(answer: HeartbeatResult | ErrorCode) -> ConsumerGroupHeartbeatResponse:
+    result = result_of(answer)
+    response = ConsumerGroupHeartbeatResponse(
+        error_code=result.error,
+        error_message=result.message,
+        member_id=result.member_id,
+        member_epoch=result.epoch,
+        heartbeat_interval_ms=result.interval_ms,
+    )
+    if result.assigned is not None:
+        topics = by_scope(result.assigned).items()
+        response.assignment = response.Assignment(
+            topic_partitions=[
+                response.TopicPartitions(topic_id=key, partitions=numbers) for key, numbers in topics
+            ]
+        )
+    return response
+
+
+def describe(
+    node: Node, context: RequestContext, request: ConsumerGroupDescribeRequest, version: int
+) -> Steps[Any]:
+    return serve(
+        node, context, request, CONSUMER, describe_each(node, request, _Described(), ConsumerGroup, _describe)
+    )
+
+
+def _describe(node: Node, group: ConsumerGroup) -> Steps[_Described.DescribedGroup]:
+    now = node.coordinators.now()
+
+    def assignment(units: Iterable[Unit]) -> _Described.Assignment:
+        return _Described.Assignment(
+            topic_partitions=[
+                _Described.TopicPartitions(topic_id=topic_id, topic_name=name, partitions=numbers)
+                for topic_id, numbers in by_scope(units).items()
+                if (name := topic_name(topic_id, now)) is not None
+            ]
+        )
+
+    offered = node.coordinator_config.of_group(now.image, CONSUMER, group.group_id).assignors
+    described = _Described.DescribedGroup(assignor_name=group.assignor(offered))
+    for profile, current, target in [
+        (one.profile, one.current, one.target) for one in group.members.values()
+    ]:
+        member = _Described.Member(
+            member_id=profile.member_id,
+            instance_id=profile.instance_id,
+            rack_id=profile.rack_id,
+            member_epoch=current.epoch,
+            client_id=profile.client_id,
+            client_host=profile.client_host,
+            subscribed_topic_names=profile.topics,
+            subscribed_topic_regex=profile.pattern,
+            assignment=assignment([*current.assigned, *current.revoking]),
+            target_assignment=assignment(target),
+            member_type=0 if profile.protocols else 1,
+        )
+        described.members.append(member)
+        yield
+    return described

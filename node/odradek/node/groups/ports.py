@@ -1,0 +1,30 @@
+"""Defines what the group coordinator takes from the rest of its node. All shards of a node share it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from odradek.node.metadata.image import TopicImage
+
+
+@dataclass(slots=True)
+class RebalanceTotals:
+    """Sums up the rebalances that have ended on this node, for its metrics. The keys are group types."""
+
+    count: Counter[tuple[str, str]] = field(default_factory=Counter)  # by type and cause
+    duration_ms: Counter[str] = field(default_factory=Counter)
+    waited_ms: Counter[str] = field(default_factory=Counter)
+    moved: Counter[str] = field(default_factory=Counter)
+
+
+@dataclass(frozen=True, slots=True)
+class GroupPorts:
+    """The defaults are those of a node without internal topics and ACLs, in a cluster of an earlier data format."""
+
+    internal_topic: Callable[[str], TopicImage | None] = lambda name: None
+    may_describe: Callable[[str, str, str], bool] = lambda principal, host, topic: True
+    stores_history: Callable[[], bool] = lambda: False
+    """Whether all nodes can read a `RebalanceRecord`. Until then the history is only in the leader's memory."""
+    totals: RebalanceTotals = field(default_factory=RebalanceTotals)

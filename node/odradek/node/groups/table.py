@@ -1,0 +1,60 @@
+"""Holds the groups of a shard's leader and their timers. Groups of all types share one namespace of ids."""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+from odradek.node.coordinator.config import CoordinatorConfig
+from odradek.node.coordinator.result import MachineContext
+from odradek.node.coordinator.timers import Timers
+from odradek.node.groups.group import AnyGroup
+
+G = TypeVar("G", bound=AnyGroup)
+
+TimerKey = tuple[str, str, str]
+"""Identifies a group's timer: its kind, the group id, and the member id or ""."""
+
+SESSION: Final = "session"
+JOIN: Final = "join"
+SYNC: Final = "sync"
+EXPIRY: Final = "expiry"
+
+
+class GroupTable(dict[str, AnyGroup]):
+    """The groups of a shard by id."""
+
+    def __init__(self, config: CoordinatorConfig) -> None:
+        super().__init__()
+        self._config = config
+        self.timers: Timers[TimerKey] = Timers()
+
+    def of_type(self, kind: type[G], group_id: str) -> G | None:
+        group = self.get(group_id)
+        return group if isinstance(group, kind) else None
+
+    def add(self, group: G, now: MachineContext) -> G:
+        """Add a group. It takes over the offsets and the history from a group of another type that has its id."""
+        if (old := self.get(group.group_id)) is not None:
+            group.commits, group.rebalance, group.rebalances = old.commits, old.rebalance, old.rebalances
+            old.is_dead = True
+        self[group.group_id] = group
+        self.check_expiry_soon(group, now)
+        return group
+
+    def forget(self, group: AnyGroup) -> None:
+        """Remove a deleted group. It must be empty, so it has no parked requests."""
+        assert group.is_empty, f"{group.group_id} is {group.state_name}"
+        group.is_dead = group.commits.is_deleted = True
+        self.timers.cancel((EXPIRY, group.group_id, ""))
+        del self[group.group_id]
+
+    def check_expiry_soon(self, group: AnyGroup, now: MachineContext) -> None:
+        """Schedule a check for expired offsets of the group, at most once per retention check interval."""
+        self.check_expiry_in(group, 0, now)
+
+    def check_expiry_in(self, group: AnyGroup, delay_ms: int, now: MachineContext) -> None:
+        key = (EXPIRY, group.group_id, "")
+        deadline_ms = now.monotonic_ms + max(delay_ms, self._config.offsets_retention_check_interval_ms)
+        current_ms = self.timers.deadline_of(key)
+        if current_ms is None or deadline_ms < current_ms:
+            self.timers.set(key, deadline_ms)
