@@ -264,7 +264,7 @@ async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, m
     events = [json.loads(line) for line in audit.read_text().splitlines()]
     assert {one["host"] for one in events} == {CONTEXT.client_host}
     deletions = [one for one in events if (one["event"], one.get("api")) == ("change", "DELETE_GROUPS")]
-    assert [one["node"] for one in deletions] == [3] * 6  # three versions, two coordinators
+    assert [one["node"] for one in deletions] == [3] * 8  # four versions, two coordinators
 
 
 @pytest.mark.long
