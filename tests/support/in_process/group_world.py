@@ -51,6 +51,9 @@ class Answer:
 class World:
     """`hold = True` keeps proposals from committing until `release()`."""
 
+    image = EMPTY_IMAGE
+    ports = None
+
     def __init__(self, config: CoordinatorConfig | None = None) -> None:
         self.config = config or coordinator_config()
         self.now_ms = 0
@@ -63,7 +66,7 @@ class World:
         self._tokens = 0
         self._ids = 0
         self._generations: dict[str, int] = {}
-        self.shard = GroupShard(self.config, self._new_id)
+        self.shard = GroupShard(self.config, self._new_id, self.ports)
         self._finish(finish(self.shard.lead(self.now)))
 
     def _new_id(self, prefix: str) -> str:
@@ -71,7 +74,7 @@ class World:
         return f"{prefix}-{self._ids}"
 
     def now(self) -> MachineContext:
-        return MachineContext(self.now_ms, WALL_MS + self.now_ms, EMPTY_IMAGE)
+        return MachineContext(self.now_ms, WALL_MS + self.now_ms, self.image)
 
     # What the runtime does
 
@@ -142,7 +145,7 @@ class World:
         lost, self.due = list(self.due), {}
         self._proposed.clear()
         snapshot = encode_entry(()) + b"".join(self.shard.snapshot())
-        self.shard = GroupShard(self.config, self._new_id)
+        self.shard = GroupShard(self.config, self._new_id, self.ports)
         apply_entry(self.shard.stored, snapshot)
         self._generations.clear()
         self._finish(finish(self.shard.lead(self.now)))

@@ -1,0 +1,185 @@
+import pytest
+from tests.support.in_process.modern_world import REBALANCE_MS, SESSION_MS, ModernWorld, T, numbers
+
+from odradek.node.groups import jobs
+from odradek.node.groups.commands import DeleteGroup, DeleteOffsets
+from odradek.node.groups.shard import GroupShard
+from odradek.proto.kafka.errors import ErrorCode
+
+OK, STALE, FENCED = ErrorCode.NONE, ErrorCode.STALE_MEMBER_EPOCH, ErrorCode.FENCED_MEMBER_EPOCH
+UNKNOWN = ErrorCode.UNKNOWN_MEMBER_ID
+DAY_MS = 86_400_000
+
+
+@pytest.fixture
+def world():
+    world = ModernWorld()
+    world.join("a")
+    return world
+
+
+def handover(world):
+    """b joins, and a is told to give up two partitions. Returns those that a keeps, and the others."""
+    world.join("b")
+    kept = numbers(world.beat("a").assigned)
+    return kept, sorted({0, 1, 2, 3} - set(kept))
+
+
+def test_the_first_member_gets_epoch_2_and_a_heartbeat_without_news_writes_nothing():
+    world = ModernWorld()
+    joined = world.join("a")
+    assert (joined.epoch, numbers(joined.assigned), joined.interval_ms) == (2, [0, 1, 2, 3], 5000)
+    entries = len(world.log)
+    assert world.beat("a") == joined._replace(assigned=None) == world.beat("a", owned=range(4))
+    assert (len(world.log), world.group.state_name) == (entries, "Stable")
+
+
+def test_a_partition_moves_only_after_its_owner_has_given_it_up(world):
+    kept, moved = handover(world)
+    assert (len(kept), world.epochs, world.group.state_name) == (2, {"a": 2, "b": 3}, "Reconciling")
+    world.beat("a", owned=range(4))
+    waiting = world.beat("b")
+    assert (waiting.assigned, waiting.interval_ms, world.epochs["a"]) == (None, 200, 2)
+    assert world.beat("a", owned=kept).epoch == 3
+    given = world.beat("b")
+    assert (numbers(given.assigned), given.interval_ms, world.group.state_name) == (moved, 5000, "Stable")
+
+
+def test_a_member_that_leaves_moves_only_its_partitions(world):
+    world.join("b"), world.join("c")
+    a, b, _ = world.confirm("a", "b", "c")
+    assert world.beat("c", -1).epoch == -1 and world.group.state_name == "Assigning"
+    after = world.confirm("a", "b")
+    assert set(a) <= set(after[0]) and set(b) <= set(after[1]) and sorted(after[0] + after[1]) == [0, 1, 2, 3]
+
+
+def test_the_previous_epoch_passes_only_if_the_member_owns_nothing_else(world):
+    kept, _ = handover(world)
+    world.beat("a", owned=kept)
+    assert [world.beat("a", 2, owned).error for owned in (None, range(4), kept)] == [FENCED, FENCED, OK]
+    assert numbers(world.join("a").assigned) == kept
+
+
+def test_targets_are_computed_at_most_once_per_interval():
+    world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"})
+    world.join("a")
+    early = world.join("b")
+    assert (early.epoch, early.interval_ms, world.group.state_name) == (2, 200, "Assigning")
+    world.advance(999)
+    assert world.beat("b").epoch == 2
+    world.advance(1)
+    assert world.beat("b").epoch == 3
+
+
+def test_a_silent_member_is_removed_after_its_session(world):
+    world.advance(SESSION_MS - 1)
+    world.join("b")
+    world.advance(1)
+    assert world.confirm("b") == [[0, 1, 2, 3]]
+    assert (world.beat("a").error, world.commit("a", 2)) == (UNKNOWN, UNKNOWN)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_member_that_does_not_revoke_is_removed_after_its_rebalance_timeout(world, restarts):
+    handover(world)
+    if restarts:
+        world.restart()
+    world.advance(REBALANCE_MS - 1)
+    assert not world.beat("a").error and world.confirm("b") == [[]]
+    world.advance(1)
+    assert world.beat("a").error is UNKNOWN and world.confirm("b") == [[0, 1, 2, 3]]
+
+
+def test_a_new_coordinator_keeps_the_epochs_and_repeats_the_assignment_once(world):
+    world.restart()
+    first, second = world.beat("a"), world.beat("a")
+    assert (first.epoch, numbers(first.assigned), second.assigned, world.group.epoch) == (
+        2,
+        [0, 1, 2, 3],
+        None,
+        2,
+    )
+
+
+def test_a_repeated_request_is_not_answered_before_the_first_is_committed():
+    world = ModernWorld()
+    world.hold = True
+    command = world.command("a", 0, (), topics=["t"], rebalance_timeout_ms=1)
+    world.do(GroupShard.consumer_heartbeat, command)
+    world.settle()
+    world.do(GroupShard.consumer_heartbeat, command)
+    assert not world.answers
+    world.release()
+    assert [answer.value.epoch for answer in world.answers] == [2, 2]
+
+
+def test_others_are_served_while_the_assignor_runs(world, monkeypatch):
+    monkeypatch.setattr(jobs, "STEPS_AT_ONCE", 0)
+    join = world.command("b", 0, (), topics=["t"], rebalance_timeout_ms=1)
+    overtaken = world.do(GroupShard.consumer_heartbeat, join)
+    assert world.answer(world.do(GroupShard.consumer_heartbeat, world.command("a"))).epoch == 2
+    assert world.answer(world.do(GroupShard.consumer_heartbeat, join)).epoch == 2
+    world.do(GroupShard.consumer_heartbeat, world.command("a", -1))
+    monkeypatch.undo()
+    world.settle()
+    assert world.answer(overtaken).error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    assert (world.group.epoch, world.group.assignment_epoch) == (4, 3)
+    assert numbers(world.beat("b", 2).assigned) == [0, 1, 2, 3]
+
+
+def test_a_static_member_comes_back_without_a_rebalance():
+    world = ModernWorld()
+    world.join("a", instance_id="i"), world.join("b")
+    mine, _ = world.confirm("a", "b")
+    assert world.join("a2", instance_id="i").error is ErrorCode.UNRELEASED_INSTANCE_ID
+    assert numbers(world.join("a", instance_id="i").assigned) == mine  # its first response may have been lost
+    assert world.beat("a", -2, instance_id="i").epoch == -2
+    assert world.beat("b").assigned is None
+    back = world.join("a2", instance_id="i")
+    assert (back.epoch, numbers(back.assigned), world.group.state_name) == (3, mine, "Stable")
+    assert (world.beat("a", 3, instance_id="i").error, world.commit("a", 3)) == (
+        ErrorCode.FENCED_INSTANCE_ID,
+        UNKNOWN,
+    )
+
+
+def test_an_older_epoch_commits_only_partitions_that_the_member_has_had_since(world):
+    kept, moved = handover(world)
+    assert world.commit("a", 2, moved[0]) is OK
+    world.confirm("a", "b")
+    assert [world.commit("a", 2, kept[0]), world.commit("a", 2, moved[0]), world.commit("a", 4)] == [
+        OK,
+        STALE,
+        STALE,
+    ]
+    world.beat("b", -1)
+    assert world.confirm("a") == [[0, 1, 2, 3]]
+    assert [world.commit("a", 3, moved[0]), world.commit("a", 4, moved[0])] == [STALE, OK]
+    assert world.commit("a", 3, moved[0], transaction=(7, 0)) is STALE
+
+
+def test_only_an_empty_group_takes_commits_without_a_member(world):
+    assert [world.commit("", -1), world.commit("", -1, transaction=(7, 0))] == [UNKNOWN, OK]
+    assert world.ask(GroupShard.delete_group, DeleteGroup("g")) is ErrorCode.NON_EMPTY_GROUP
+    world.beat("a", -1)
+    assert world.commit("", -1) is OK
+    assert world.ask(GroupShard.delete_group, DeleteGroup("g")) is OK and not world.shard.stored.groups
+
+
+def test_offsets_stay_while_subscribed_and_for_the_retention_after_the_last_member():
+    day = str(DAY_MS)
+    world = ModernWorld(
+        {"group.consumer.session.timeout.ms": day, "group.consumer.max.session.timeout.ms": day}
+    )
+    world.join("a")
+    world.commit("a", 2)
+    deleted = world.ask(GroupShard.delete_offsets, DeleteOffsets("g", (("t", 0),)))
+    assert deleted.errors == (ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,)
+    for _ in range(20):
+        world.advance(DAY_MS // 2)
+        world.beat("a")
+    world.beat("a", -1)
+    world.advance(7 * DAY_MS - 1)
+    assert world.shard.committed_offsets("g")["t"][0].topic_id == T
+    world.advance(DAY_MS)
+    assert not world.shard.groups and not world.shard.stored.groups
