@@ -137,6 +137,11 @@ class Client:
         self._open = [one for one in self._open if not one.has_ended_there] + [wire]
         return cast(Wire, wire)
 
+    def close(self, purpose: str) -> None:
+        """Close the connections of one purpose."""
+        for key in [key for key in self._wires if key[1] == purpose]:
+            self._wires.pop(key).close()
+
     async def until_closes_have_arrived(self) -> None:
         while any(one.is_lost and not one.has_ended_there for one in self._open):  # noqa: ASYNC110
             await asyncio.sleep(0.001)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from tests.sim.administering import move_away_and_back
 from tests.sim.disk import DiskHealth
+from tests.sim.group_load import ConsumerLoad, StreamsLoad
 from tests.sim.ledger import STATE
 from tests.sim.wal_watch import WalWatch
 
@@ -190,6 +191,16 @@ def moves_while_down(world: World, random: Random) -> None:
     world.nemesis.at_start.append(partial(world.add_client, "mover", moves))
 
 
+def consumer_groups(world: World, random: Random) -> None:
+    """A group has members of the consumer protocol and of the classic one, and migrates between them."""
+    world.group_loads.append(ConsumerLoad(world, random))
+
+
+def streams_groups(world: World, random: Random) -> None:
+    """The members of a streams group share active and standby tasks."""
+    world.group_loads.append(StreamsLoad(world, random))
+
+
 CONDITIONS: Final[dict[Condition, float]] = {
     separate_roles: 0.15,
     metadata_folder: 0.25,
@@ -205,6 +216,8 @@ CONDITIONS: Final[dict[Condition, float]] = {
     transactions: 0.4,
     impatient_clients: 0.25,
     moves_while_down: 0.15,
+    consumer_groups: 0.3,
+    streams_groups: 0.2,
 }
 """Each with the share of seeds that have it."""
 

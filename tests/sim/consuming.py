@@ -150,7 +150,7 @@ class Member:
         self._judge(E(synced.error_code))
         if members:  # only now is the generation sure to last
             self._history.on_members(self._group, joined.generation_id, members)
-        owned = _partitions_in(synced.assignment)
+        owned = partitions_in(synced.assignment)
         self._history.on_assigned(self._group, joined.generation_id, self._member_id, owned)
         place = _Place(joined.generation_id)
         for tp, offset in (await self._committed(owned)).items():
@@ -250,7 +250,8 @@ async def committed_offsets(
     ]
     asked = history.invoke(client.loop.name, "committed", {"group": group})
     request = OffsetFetchRequest(
-        groups=[OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group, topics=topics)]
+        groups=[OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group, topics=topics)],
+        require_stable=True,
     )
     response = await client.ask(coordinator, request, 8, OffsetFetchResponse, purpose="group")
     found = response.groups[0]
@@ -266,7 +267,7 @@ async def committed_offsets(
     return offsets
 
 
-def _partitions_in(assignment: bytes) -> list[TopicPartition]:
+def partitions_in(assignment: bytes) -> list[TopicPartition]:
     if not assignment:
         return []
     found = decode(ConsumerProtocolAssignment, 0, assignment, 2)

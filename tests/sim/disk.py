@@ -20,7 +20,7 @@ from odradek.storage.disk.flusher import Flusher, SyncRound, sync_each
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
 from odradek.storage.disk.worker import Post, Worker
-from odradek.storage.log.journal_format import Write, journal_files, read_journal
+from odradek.storage.log.journal_format import PREFIX, Write, journal_files, read_journal
 from odradek.storage.segment.segment import segment_name
 
 _CALLS_PER_EVICTION = 20
@@ -110,9 +110,8 @@ class SimDisk(MemoryDisk):
 
     def journaled(self, directory: str) -> dict[str, list[Write]]:
         """What a log directory's journal durably has, by the path of the segment."""
-        names = journal_files(
-            path[len(directory) + 1 :] for path in self._durable if path.startswith(directory)
-        )
+        prefix = f"{directory}/{PREFIX}"
+        names = journal_files(path[len(directory) + 1 :] for path in self._durable if path.startswith(prefix))
         files = {f"{directory}/{name}": self._durable[f"{directory}/{name}"].durable for name in names}
         if directory not in self._journals or self._journals[directory][0] != files:
             files, segments = {path: bytes(data) for path, data in files.items()}, {}
@@ -124,9 +123,9 @@ class SimDisk(MemoryDisk):
             self._journals[directory] = files, segments
         return self._journals[directory][1]
 
-    def replayed_view(self, path: str) -> bytearray | _Patched | None:
+    def replayed_view(self, journaled: dict[str, list[Write]], path: str) -> bytearray | _Patched | None:
         """A segment as a power cut and a replay of the journal would leave it: not to be changed or kept."""
-        data, writes = self.durable_view(path), self.journaled(path.partition("/")[0]).get(path, ())
+        data, writes = self.durable_view(path), journaled.get(path, ())
         stored = data or bytearray()
         lacking = [write for write in writes if not stored.startswith(write.data, write.position)]
         if not lacking or (start := lacking[0].position) > len(stored):

@@ -24,6 +24,8 @@ from tests.sim.losses import lose_of_partition, lose_of_raft
 from tests.sim.network import Weather
 from tests.sim.verdict import Verdict
 
+from odradek.node.quorum.quorum import METADATA_GROUP
+
 _RESTART_US = (50_000, 4_000_000)
 _CUT_US = [(100_000, 1_500_000), (2_500_000, 6_000_000)]
 """How long a link is cut: shorter than a session, or longer."""
@@ -156,6 +158,13 @@ class Nemesis:
     def freeze(self, node: Node) -> None:
         node.freeze()
         self._later((10_000, 6_000_000), node.thaw)
+
+    def depose_coordinator(self, _: Node) -> None:
+        """A node that leads a coordinator shard is cut off, killed or frozen."""
+        for node in self._cluster.nodes:
+            if any(group.is_leader for number, group in node.groups.items() if number != METADATA_GROUP):
+                self._random.choice([self.isolate, self.kill, self.freeze])(node)
+                return
 
     def pause_controllers(self) -> None:
         """For longer than a lease, while the brokers run. Their disks are slow, so that writes wait when it ends."""

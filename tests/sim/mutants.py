@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from tests.sim import planted_consensus as consensus
 from tests.sim import planted_edges as edges
+from tests.sim import planted_groups as groups
 from tests.sim import planted_journal as journal
 from tests.sim import planted_service as service
 from tests.sim import planted_transactions as transactions
@@ -45,6 +46,7 @@ class Mutant(NamedTuple):
 _SHARD = "tests/unit/node/transactions/test_shard.py"
 _HANDLERS = "tests/unit/node/api/kafka/handlers/test_transactions.py"
 _JOURNAL = "tests/unit/storage/log/test_journal.py"
+_CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
 MUTANTS = [
@@ -78,6 +80,17 @@ MUTANTS = [
     Mutant(service.producer_ids_given_twice, 10),
     Mutant(service.committed_offsets_lost_with_their_coordinator, 40),
     Mutant(service.commits_of_an_old_generation_taken, 20),
+    Mutant(groups.partition_handed_over_before_its_release, 20, conditions=_CONSUMERS),
+    Mutant(groups.member_epoch_of_a_commit_not_checked, 20, conditions=_CONSUMERS),
+    Mutant(groups.transactions_commit_for_a_removed_member, 40, conditions=_CONSUMERS),
+    Mutant(groups.member_answered_before_its_record_is_committed, 60, conditions=_CONSUMERS + _STREAMS),
+    Mutant(groups.revocations_of_members_forgotten_on_load, 60, conditions=_CONSUMERS + _STREAMS),
+    Mutant(groups.migration_forgets_what_classic_members_own, 40, conditions=_CONSUMERS),
+    Mutant(groups.replaced_static_member_can_still_commit, 60, conditions=_CONSUMERS + _STREAMS),
+    Mutant(groups.late_heartbeat_of_a_member_taken, 60, conditions=_CONSUMERS + _STREAMS),
+    Mutant(groups.active_task_given_while_another_process_has_it, 20, conditions=_STREAMS),
+    Mutant(groups.standby_task_given_to_a_process_that_has_the_task, 40, conditions=_STREAMS),
+    Mutant(groups.tasks_not_repeated_after_a_lost_response, 60, conditions=_STREAMS),
     Mutant(edges.sessions_of_the_controllers_own_setting, 40, conditions=("settings_that_differ",)),
     Mutant(
         edges.voters_confirmed_before_the_groups_followed,

@@ -181,11 +181,16 @@ class ReplicaChecks:
         cursor = self._cursors.get(key)
         if cursor is None:
             folder = f"{directory}/{tp[0]}-{tp[1]}/"
-            disk = node.disk
-            cursor = LogCursor(
-                lambda: disk.segments(folder, durable=durable),
-                disk.replayed_view if durable else disk.view,
-            )
+            disk, journaled = node.disk, {}
+
+            def segments() -> list[str]:
+                nonlocal journaled
+                if durable:  # once for all segments, of which there may be hundreds
+                    journaled = disk.journaled(directory)
+                return disk.segments(folder, durable=durable)
+
+            view = (lambda path: disk.replayed_view(journaled, path)) if durable else disk.view
+            cursor = LogCursor(segments, view)
             self._cursors[key] = cursor
         cursor.refresh()
         return cursor

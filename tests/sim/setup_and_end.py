@@ -24,7 +24,10 @@ _NOTHING: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType({})
 
 
 async def create_topics(
-    partitions: list[TopicPartition], client: Client, configs: Mapping[str, Mapping[str, str]] = _NOTHING
+    partitions: list[TopicPartition],
+    client: Client,
+    configs: Mapping[str, Mapping[str, str]] = _NOTHING,
+    replicas: int = -1,
 ) -> None:
     """Until each exists, with as many partitions as named. `configs`: settings by topic."""
     counts = Counter(topic for topic, _ in partitions)
@@ -32,7 +35,7 @@ async def create_topics(
         topic = CreateTopicsRequest.CreatableTopic(
             name=name,
             num_partitions=count,
-            replication_factor=-1,
+            replication_factor=replicas,
             configs=[
                 CreateTopicsRequest.CreatableTopicConfig(name=key, value=value)
                 for key, value in configs.get(name, {}).items()

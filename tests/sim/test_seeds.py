@@ -21,7 +21,26 @@ USUAL = (
     "with small steps",
     "transactions committed",
     "records compacted away",
+    "settled groups of consumers",
+    "settled groups of streams",
+    "commits with an old epoch",
+    "taken from a zombie",
 )
+OF_GROUPS = (
+    *(
+        f"{how} migrations to {protocol}"
+        for how in ("online", "offline")
+        for protocol in ("classic", "consumer")
+    ),
+    *(f"commits of {whom}" for whom in ("fenced members", "a member that left", "a replaced member")),
+    "commits in transactions",
+    "assignments by a pattern",
+    "assignments with standby tasks",
+    "revocations of consumers",
+    "revocations of streams",
+    "fault depose_coordinator",
+)
+WITH_GROUPS = ("--with", "consumer_groups", "--with", "streams_groups")
 OPERATIONS = ("changes of the voters", "changes of the listener", "disks replaced")
 CONDITIONS = tuple(f"with {condition}" for condition in names())
 
@@ -56,8 +75,15 @@ def test_no_seed_breaks_an_invariant(seeds: int, expected: tuple[str, ...]) -> N
         assert what in told, f"no {what} in {seeds} seeds: the runs test nothing\n{told}"
 
 
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_groups_migrate_and_fence_their_members_under_faults() -> None:
+    told = simulate("--seeds", "30", *WITH_GROUPS)
+    assert [what for what in OF_GROUPS if what not in told] == [], told
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", ["5", pytest.param("11", marks=pytest.mark.long)])
 def test_a_seed_is_the_same_run_every_time(seed: str) -> None:
-    runs = [simulate(seed, "--chaos", "3", *more) for more in ([], ["--twice"])]
+    runs = [simulate(seed, "--chaos", "3", *WITH_GROUPS, *more) for more in ([], ["--twice"])]
     assert len({told.rpartition("trace ")[2].split()[0] for told in runs}) == 1

@@ -90,7 +90,8 @@ class Requests:
             with suppress(Unanswered):
                 address = await self._address(owner)
                 if random.random() < self._late_chance:
-                    await self._send_late(address, request, version)
+                    self._verdict.count("late requests")
+                    await send_late(self.client, address, request, version)
                 response = await self.client.ask(address, request, version, response_class(ApiKey[api]))
                 if not (error := error_in(response)):
                     return response
@@ -107,14 +108,15 @@ class Requests:
                 raise Broken
             await self.client.pause(5, 100)
 
-    async def _send_late(self, address, request, version):
-        await self.client.ask(address, *_HANDSHAKE)  # as real clients do on each connection
-        wire = await self.client.wire(address, "")
-        wire._transport.out.hold(self.client.random.randint(10_000, 600_000))
-        wire.send(request, version, expects_answer=False)
-        wire.close()
-        self._verdict.count("late requests")
-        raise Unanswered("the client has given up")
+
+async def send_late(client, address, request, version, purpose=""):
+    """The request is held back on a connection that the client then closes. Raises Unanswered."""
+    await client.ask(address, *_HANDSHAKE, purpose=purpose)  # as real clients do on each connection
+    wire = await client.wire(address, purpose)
+    wire._transport.out.hold(client.random.randint(10_000, 600_000))
+    wire.send(request, version, expects_answer=False)
+    wire.close()
+    raise Unanswered("the client has given up")
 
 
 _HANDSHAKE = request_class(ApiKey.API_VERSIONS)(), 0, response_class(ApiKey.API_VERSIONS)

@@ -20,6 +20,7 @@ from tests.sim.cluster import Cluster, Node
 from tests.sim.conditions import arrange
 from tests.sim.consuming import Member
 from tests.sim.faults import Nemesis
+from tests.sim.group_load import GroupLoad
 from tests.sim.history import History, TopicPartition
 from tests.sim.invariants import Invariants
 from tests.sim.liveness import check_others_go_on, check_removed_voters_can_go
@@ -96,6 +97,9 @@ class World:
         self.has_impatient_clients = False
         self.impatient: list[Impatient] = []
         self.ledger = ledger.Ledger(self.verdict)
+        self.group_loads: list[GroupLoad] = []
+        self.unread_partitions: list[TopicPartition] = []
+        """Those that the members of `group_loads` share out. They stay empty, and have one replica."""
 
     def new_random(self, concern: str) -> Random:
         return Random(f"{self.seed}/{concern}")
@@ -112,6 +116,12 @@ class World:
         self.finish(
             "topics are created", partial(create_topics, partitions, configs=self.topic_configs), BOOT_S
         )
+        if self.unread_partitions:
+            self.finish(
+                "topics of groups are created",
+                partial(create_topics, self.unread_partitions, replicas=1),
+                BOOT_S,
+            )
         self._start_clients()
         self.nemesis.start()
         self.run(chaos_s)
@@ -134,11 +144,15 @@ class World:
             producer.stop()
         for client in (*self.administrators, *self.transactors, *self.impatient):
             client.is_stopping = True
+        for load in self.group_loads:
+            load.is_calm = True
         self.until(
             lambda: all(task.done() for task in (*self.producing, *self.administering)),
             CONVERGE_S,
             "L1 a healed cluster takes every write",
         )
+        for load in self.group_loads:
+            self.finish(f"the group of {load.group} settles", load.settle, CONVERGE_S)
         self.finish("all is there", partial(check_end, self), CONVERGE_S)
         if self.transactors:
             check = partial(transacting.check_end, self.ledger, self.transactional_ids)
@@ -175,6 +189,8 @@ class World:
             client = self.new_client(f"impatient to {work.__name__}")
             self.impatient.append(Impatient(client, self.verdict, client.loop.name, self.partitions[0]))
             self._spawn(client.loop, partial(work, self.impatient[-1]), self.producing)
+        for load in self.group_loads:
+            load.start()
 
     def add_producer(self, client: Client, tp: TopicPartition, pause_ms: int) -> Producer:
         """It sends until `read_back`."""
