@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from odradek.jepsen import history
 from odradek.jepsen.db import capabilities
 
 _RUN = (
@@ -53,6 +54,12 @@ def test_a_short_run_is_valid(tmp_path: Path) -> None:
     assert verdict["power_cuts_of_all"] >= 1
     assert "</html>" in (folder / "report.html").read_text()
     assert (folder / "junit.xml").exists()
+    events = [event for event in history.join(folder.glob("history/*.jsonl")) if event.type == "ok"]
+    protocols = {event.process: event.more.get("protocol") for event in events if event.f == "subscribe"}
+    commits = {
+        (event.value["group"], protocols.get(event.process)) for event in events if event.f == "commit"
+    }
+    assert {("migrating", "classic"), ("migrating", "consumer"), ("streams", None)} <= commits
 
 
 def test_faults_whose_programs_are_missing_are_left_out_and_the_rest_runs(tmp_path: Path) -> None:

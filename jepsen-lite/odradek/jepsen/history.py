@@ -24,7 +24,7 @@ integer that is sent once in a run):
     so-far           an info under the number of an open txn, with the value and `more` that it has by now. They stand
                      in for its completion if none comes
     assign           [key, ...]; more: "seek": "beginning" or {key: offset}
-    subscribe        [topic, ...]; more: "group"
+    subscribe        [topic, ...]; more: "group", and of a member that commits "protocol"
     crash            null: the client was torn down
     assigned,        {"group": g, "member": m, "keys": [key, ...]}; ok, at the moment when the client was told;
     revoked          revoked has more: "lost": true when the group had already dropped the member

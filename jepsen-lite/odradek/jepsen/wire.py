@@ -59,7 +59,14 @@ class Wire:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
         self._socket.close()
+
+    def renew(self, timeout_s: float) -> None:
+        """Give it that much time from now on."""
+        self._deadline = time.monotonic() + timeout_s
 
     def connect(self, address: tuple[str, int], ca: str, login: Login, within_s: float = 60.0) -> None:
         """With TLS and a login, unless `ca` is empty. `within_s` limits the wait for TCP. Raises LoginRefused too."""

@@ -14,6 +14,18 @@ from odradek.jepsen.db.roles import Roles
 
 CLIENT, INTERNAL, CONTROLLER, GRPC, HTTP = "CLIENT", "INTERNAL", "CONTROLLER", "GRPC", "HTTP"
 KAFKA_PORTS: Mapping[str, int] = {CLIENT: 9092, INTERNAL: 9093, CONTROLLER: 9094}
+GROUP_SETTINGS: Mapping[str, str] = {
+    **{
+        f"group.{protocol}.{bound}{name}": value
+        for protocol in ("consumer", "streams")
+        for bound in ("", "min.")
+        for name, value in (("heartbeat.interval.ms", "500"), ("session.timeout.ms", "6000"))
+    },
+    "group.initial.rebalance.delay.ms": "100",
+    "group.streams.initial.rebalance.delay.ms": "100",
+    "group.streams.num.standby.replicas": "1",
+}
+"""Sessions are as short as those that the classic members ask for."""
 
 
 def has_listener(roles: Roles, node: int, listener: str) -> bool:
@@ -47,7 +59,7 @@ def common_properties(node: int, addresses: Mapping[int, str], roles: Roles, dat
         "default.replication.factor": str(replication),
         "min.insync.replicas": str(min(2, replication)),
         "auto.create.topics.enable": "false",
-        "group.initial.rebalance.delay.ms": "100",
+        **GROUP_SETTINGS,
         "log.cleaner.backoff.ms": "1000",
     }
 

@@ -171,6 +171,8 @@ def _needs(spec: WorkerSpec) -> Iterator[tuple[logins.Login, int, int, str]]:
     if "transactional_id" in options:
         yield user, _WRITE, _TRANSACTIONAL_ID, options["transactional_id"]
         yield user, _READ, _GROUP, options["transactional_id"]
+    if spec.role == "kafka-streams":
+        yield from ((user, operation, _TOPIC, f"{options['group']}-*") for operation in (_CREATE, _READ))
     if spec.role == "kafka-admin":
         for topic in metadata.TOPICS:
             yield from ((user, operation, _TOPIC, topic) for operation in (_CREATE, _DELETE, _ALTER_CONFIGS))

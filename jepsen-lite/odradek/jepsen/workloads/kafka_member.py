@@ -29,6 +29,8 @@ _WAIT_S: Final = 0.2
 _CLOSE_S: Final = 8.0
 #: Names of assignors, by how members give partitions up: all of them at every rebalance, or only those that go.
 ASSIGNORS: Final = {"eager": "range,roundrobin", "cooperative": "cooperative-sticky"}
+CONSUMER: Final = "consumer"
+"""The style of members with `group.protocol=consumer`, whose partitions the coordinator assigns."""
 
 
 class KafkaMember:
@@ -41,7 +43,7 @@ class KafkaMember:
         self._group = group
         self._moved: set[str] = set()
         self._consumer = Consumer(dict(properties))
-        more = {"group": group}
+        more = {"group": group, "protocol": properties.get("group.protocol", "classic")}
         op = recorder.invoke("subscribe", topics, more)
         self._consumer.subscribe(
             topics, on_assign=self._on_assign, on_revoke=self._on_revoke, on_lost=self._on_lost
@@ -103,22 +105,34 @@ class KafkaMember:
         return self._recorder.successor()
 
 
+def _properties(spec: WorkerSpec, style: str) -> dict[str, Any]:
+    properties = kafka_client.consumer(spec, str(spec.options["group"])) | {"max.poll.interval.ms": 10_000}
+    if style != CONSUMER:
+        return properties | {"partition.assignment.strategy": ASSIGNORS[style], "heartbeat.interval.ms": 500}
+    del properties["session.timeout.ms"], properties["heartbeat.interval.ms"]  # the coordinator has these
+    return properties | {"group.protocol": CONSUMER}
+
+
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Live one life after another. Options: "group", "style" ("eager" or "cooperative"), "life_s" and "away_s" (how
-    long a member stays and stays away, on average: 10 and 1; with three of them somebody comes or goes every 2 s)."""
-    group = str(spec.options["group"])
-    properties = kafka_client.consumer(spec, group) | {
-        "partition.assignment.strategy": ASSIGNORS[spec.options.get("style", "eager")],
-        "heartbeat.interval.ms": 500,
-        "max.poll.interval.ms": 10_000,
-    }
+    """Live one life after another. Options: "group", "style" ("eager", "cooperative" or "consumer"), "life_s" and
+    "away_s" (how long a member stays and stays away, on average: 10 and 1; with three of them somebody comes or goes
+    every 2 s), and "migrate_s": so often the members change between their style and the consumer protocol."""
     life_s, away_s = float(spec.options.get("life_s", 10.0)), float(spec.options.get("away_s", 1.0))
-    lives = Lives(Random(spec.seed + spec.incarnation), life_s, away_s)
+    period_ns = int(float(spec.options.get("migrate_s", 0)) * 1e9)
+    random = Random(spec.seed + spec.incarnation)
+    lives = Lives(random, life_s, away_s)
     recorder = Recorder(writer, spec.name)
     pace = Pace(spec.rate, monotonic_ns())
     while not stopping.is_set():
-        member = KafkaMember(properties, recorder, group, list(spec.topics))
-        end = monotonic_ns() + lives.stay_ns()
+        style, end = spec.options.get("style", "eager"), monotonic_ns() + lives.stay_ns()
+        if period_ns:
+            # All workers have the same clock. They change one by one, in the first third of a period.
+            period = monotonic_ns() // period_ns
+            style = CONSUMER if period % 2 else style
+            end = min(end, (period + 1) * period_ns + random.randrange(period_ns // 3))
+        member = KafkaMember(
+            _properties(spec, style), recorder, str(spec.options["group"]), list(spec.topics)
+        )
         while monotonic_ns() < end and not stopping.is_set():
             pace.due(monotonic_ns())
             pace.take(1)

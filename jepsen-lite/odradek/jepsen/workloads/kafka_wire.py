@@ -5,13 +5,17 @@ Decides: whether a request certainly never left (NotSent), or nobody knows (NoAn
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from random import Random
 from typing import Final, NamedTuple
 
 from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.wire import M, Wire
+from odradek.proto.kafka.messages.coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from odradek.proto.kafka.schema import Message
 
 _CONNECT_S: Final = 2.0
+_COORDINATOR_ANSWER_S: Final = 3.0
 
 
 class Address(NamedTuple):
@@ -41,3 +45,39 @@ def ask(address: Address, request: Message, version: int, response: type[M], tim
             return wire.ask(request, version, response)
         except OSError as error:
             raise NoAnswer(f"{address}: {error!r}") from None
+
+
+class GroupCoordinator:
+    """A connection to the coordinator of a group. It is kept until a request fails, because logins are costly."""
+
+    def __init__(self, group: str, bootstrap: Sequence[Address], random: Random) -> None:
+        self.group = group
+        self._bootstrap = bootstrap
+        self._random = random
+        self._wire: Wire | None = None
+
+    def ask(self, request: Message, version: int, response: type[M]) -> M:
+        """NotSent, NoAnswer."""
+        try:
+            wire = self._wire or self._connect()
+            wire.renew(_COORDINATOR_ANSWER_S)
+            return wire.ask(request, version, response)
+        except OSError as error:
+            self.forget()
+            raise NoAnswer(f"the coordinator of {self.group}: {error!r}") from None
+
+    def forget(self) -> None:
+        """The next request looks for the coordinator again."""
+        if self._wire is not None:
+            self._wire.close()
+            self._wire = None
+
+    def _connect(self) -> Wire:
+        address = self._random.choice(self._bootstrap)
+        request = FindCoordinatorRequest(key=self.group)
+        found = ask(address, request, 3, FindCoordinatorResponse, _COORDINATOR_ANSWER_S)
+        if found.error_code:
+            raise NotSent(f"{address} knows no coordinator of {self.group}: error {found.error_code}")
+        self._wire = Wire(_COORDINATOR_ANSWER_S)
+        self._wire.connect((found.host, found.port), address.ca, WORKLOAD, _CONNECT_S)
+        return self._wire

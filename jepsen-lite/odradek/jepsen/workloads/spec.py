@@ -154,15 +154,18 @@ def _idempotent(place: _Place) -> _Lines:
 
 
 def _groups(place: _Place) -> _Lines:
-    """Two groups, one of either style, whose members come and go; the eager one has members of both APIs."""
+    """Groups whose members come and go: a classic one of either style, one that migrates between the classic and the
+    consumer protocol, and a streams group. The eager one has members of both APIs."""
     rate = float(place.options.get("rate", 600))
     lines = place.worker("kafka-send", 1, rate)
     lines += place.worker("kafka-member", 3, 6, group="eager", style="eager")
     lines += place.worker("kafka-member", 3, 6, group="cooperative", style="cooperative")
     if place.grpc:
         lines += place.worker("grpc-member", 1, 6, group="eager")
-    lines += place.worker("kafka-committed", 1, 4, groups=["eager", "cooperative"])
-    return lines + place.worker("kafka-watermarks", 1, 6)
+    lines += place.worker("kafka-committed", 1, 6, groups=["eager", "cooperative", "migrating"])
+    lines += place.worker("kafka-watermarks", 1, 6)
+    lines += place.worker("kafka-member", 3, 6, group="migrating", migrate_s=15)
+    return lines + place.worker("kafka-streams", 1, group="streams")
 
 
 def _transactions(place: _Place) -> _Lines:

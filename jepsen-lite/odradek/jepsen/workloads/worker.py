@@ -33,6 +33,7 @@ _ROLES: Final = {
     "kafka-watermarks": "kafka_watermarks",
     "kafka-final": "kafka_final",
     "kafka-member": "kafka_member",
+    "kafka-streams": "kafka_streams",
     "kafka-committed": "kafka_committed",
     "kafka-admin": "kafka_admin",
     "grpc-named-send": "grpc_named_sender",

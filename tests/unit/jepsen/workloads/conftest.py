@@ -8,7 +8,15 @@ from odradek.testing.broker_thread import BrokerThread
 
 @pytest.fixture(scope="session")
 def _broker():
-    with BrokerThread(grpc=True, settings={"group.initial.rebalance.delay.ms": 0}) as broker:
+    settings = {
+        "group.initial.rebalance.delay.ms": 0,
+        "group.streams.initial.rebalance.delay.ms": 0,
+        "group.streams.assignment.interval.ms": 0,
+        "group.consumer.assignment.interval.ms": 0,
+        "group.consumer.min.heartbeat.interval.ms": 100,
+        "group.consumer.heartbeat.interval.ms": 100,
+    }
+    with BrokerThread(grpc=True, settings=settings) as broker:
         yield broker
 
 
