@@ -13,11 +13,31 @@ from pathlib import Path
 from odradek.node.api.kafka.handlers.groups import unsupported
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.config.definitions import broker_definition, broker_names
-from odradek.proto.kafka.api import request_class
+from odradek.proto.kafka.api import APIS, ApiKey, request_class, versions
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 _OF_KAFKA = r" \(Apache Kafka: (\d+)\)"
 _API_COLUMNS = 3
+_WHY_NOT_SERVED = {
+    "Share groups are not supported yet. Key 76 is advertised and always refused, because librdkafka otherwise waits"
+    " without an error.": (76, 77, 78, 79, 90, 91, 92),
+    "Kafka's brokers store the state of share groups with them.": (83, 84, 85, 86, 87),
+    "In Kafka it needs a Java plug-in that stores descriptions of topologies. Without one, no member sends it.": (
+        93,
+    ),
+    "Only Kafka's controllers send them. Odradek's have their own Raft protocol, and do not form a quorum with"
+    " Kafka's.": (52, 53, 54, 59, 70),
+    "Served only between the nodes of a cluster, and not advertised to clients.": (
+        56,
+        58,
+        62,
+        63,
+        67,
+        73,
+        82,
+    ),
+}
+"""The keys of Kafka that clients cannot use, by reason."""
 
 
 def _table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
@@ -36,6 +56,27 @@ def api_table() -> str:
     cells += [("", "", "")] * (height * _API_COLUMNS - len(cells))
     rows = [[text for cell in cells[row::height] for text in cell] for row in range(height)]
     return _table(["key", "API", "versions"] * _API_COLUMNS, rows)
+
+
+def unserved_table() -> str:
+    """The APIs of Kafka that clients cannot use. Fails unless all others are served in each of Kafka's versions."""
+    served = {
+        api.key
+        for api in TABLE
+        if not api.is_inter_broker
+        and api.handler is not unsupported
+        and (api.min_version, api.max_version) == versions(api.key)
+    }
+    unserved = {key for key in APIS if key < ApiKey.OPEN_RAFT_STREAM} - served
+    wrong = unserved ^ {key for keys in _WHY_NOT_SERVED.values() for key in keys}
+    assert not wrong, f"add or remove the keys {sorted(map(int, wrong))} in _WHY_NOT_SERVED"
+
+    def named(key: int) -> str:
+        low, high = versions(ApiKey(key))
+        return f"{key} {APIS[key].name} ({high if low == high else f'{low}-{high}'})"
+
+    rows = [(", ".join(map(named, keys)), reason) for reason, keys in _WHY_NOT_SERVED.items()]
+    return _table(("Key, API and versions", "Why"), rows)
 
 
 def _settings() -> Iterator[tuple[str, str, str]]:
@@ -66,6 +107,7 @@ def pages() -> dict[Path, str]:
     made: dict[Path, str] = {}
     for file, name, table in (
         ("reference/protocol.md", "api-table", api_table()),
+        ("reference/protocol.md", "unserved-table", unserved_table()),
         ("reference/settings.md", "other-defaults", other_defaults()),
         ("reference/settings.md", "own-settings", own_settings()),
     ):

@@ -11,6 +11,7 @@ from dataclasses import replace
 from itertools import count
 
 import pytest
+from tests.support.in_process.group_members import ConsumerMember
 from tests.support.in_process.handlers import CONTEXT
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.security import grpc_permissions as grpc
@@ -227,10 +228,30 @@ async def check_lag_in_time(cluster, key):
     assert 0 < answer.offsets[0].lag_ms < 60_000
 
 
+async def check_moves_of_hidden_topics(cluster, key):
+    await cluster.create("secret", 3)
+    member = ConsumerMember(cluster.nodes[3], key, "m", subscribed_topic_names=["t", "secret"])
+    await member.until_it_has(2)
+    group = {"group_id": key}
+    user = await cluster.user("READ GROUP *", "DESCRIBE TOPIC t")
+    assert (await grpc.call(cluster.nodes[3], user, "GetGroup", group)).reason == "TOPIC_AUTHORIZATION_FAILED"
+    assert f'"{key}"' in str(await grpc.call(cluster.nodes[3], user, "ListGroups", {}))
+    await grpc.call(cluster.nodes[3], user, "RemoveGroupMember", group | {"member_id": "m"})
+    for entrance in 1, 3:
+        answer = await grpc.call(cluster.nodes[entrance], user, "GetGroup", group)
+        shown = [(one.moved, [move.name for move in one.moves]) for one in answer.group.rebalances]
+        assert shown == [(2, ["t"]), (2, ["t"])] and "secret" not in str(answer)
+
+
+async def test_groups_are_described_through_a_broker_without_hidden_topics():
+    async with running(SECURED) as cluster:
+        await check_lag_in_time(cluster, cluster.key_at(2))
+        await check_moves_of_hidden_topics(cluster, cluster.key_at(2))
+
+
 async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, monkeypatch):
     audit = tmp_path / "audit.log"
     async with running(SECURED | {"odradek.audit.log": str(audit)}) as cluster:
-        await check_lag_in_time(cluster, cluster.key_at(2))
         for key in map(cluster.key_at, (1, 2)):
             await check_offsets_by_id(cluster, key, monkeypatch)
             for row in ROWS:
@@ -243,7 +264,7 @@ async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, m
     events = [json.loads(line) for line in audit.read_text().splitlines()]
     assert {one["host"] for one in events} == {CONTEXT.client_host}
     deletions = [one for one in events if (one["event"], one.get("api")) == ("change", "DELETE_GROUPS")]
-    assert [one["node"] for one in deletions] == [3] * 6  # three versions, two coordinators
+    assert [one["node"] for one in deletions] == [3] * 8  # four versions, two coordinators
 
 
 @pytest.mark.long

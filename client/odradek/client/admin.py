@@ -196,21 +196,29 @@ class Admin:
 
     # -- groups
 
-    async def list_groups(self, states: Iterable[str] = ()) -> AsyncIterator[Group]:
-        """Yield the consumer groups in order of name, without members. `states` ("stable", "empty", ...) filters them.
+    async def list_groups(
+        self, states: Iterable[str] = (), types: Iterable[str] = ()
+    ) -> AsyncIterator[Group]:
+        """Yield the groups in order of name, without members. `states` ("stable", "empty", ...) and `types` ("classic",
+        "consumer", "streams") filter them.
 
         If a coordinator does not answer, its groups are missing, and the error is raised at the end of the list."""
-        request = group_pb.ListGroupsRequest(states=[f"GROUP_STATE_{state.upper()}" for state in states])
+        request = group_pb.ListGroupsRequest(
+            states=[f"GROUP_STATE_{state.upper()}" for state in states],
+            types=[f"GROUP_TYPE_{kind.upper()}" for kind in types],
+        )
         failed = []
         async for page in self._pages(_LIST_GROUPS, request):
             for message in page.groups:
-                yield group_of(message)
+                # A node of an earlier release ignores the types.
+                if not request.types or (message.type or group_pb.GROUP_TYPE_CLASSIC) in request.types:
+                    yield group_of(message)
             failed += page.errors
         if failed:
             raise from_proto(failed[0])
 
     async def get_group(self, group_id: str) -> Group:
-        """Describe a consumer group, including its members."""
+        """Describe a group of any type, including its members and its last rebalances."""
         return group_of((await self._call(_GET_GROUP, group_pb.GetGroupRequest(group_id=group_id))).group)
 
     async def delete_group(self, group_id: str) -> None:

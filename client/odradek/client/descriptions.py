@@ -93,29 +93,101 @@ class ConfigChange(NamedTuple):
     operation: str = "set"
 
 
+class GroupTask(NamedTuple):
+    """A task of a streams group. `role` is "active", "standby" or "warmup"."""
+
+    subtopology_id: str
+    partition: int
+    role: str
+
+
+class Subtopology(NamedTuple):
+    """A part of a streams group's topology. Its task N reads partition N of each source topic."""
+
+    subtopology_id: str
+    source_topics: tuple[str, ...]
+
+
 class GroupMember(NamedTuple):
-    """A member of a consumer group, with its assigned partitions."""
+    """A member of a group, with its assigned partitions. In a streams group, they are those of its active tasks."""
 
     member_id: str
     instance_id: str
     client_id: str
     client_host: str
     partitions: tuple[tuple[str, int], ...]
+    #: The member epoch, or the generation of a classic group. -2: a static member that has left and may come back.
+    epoch: int = 0
+    #: A consumer group has classic members while it migrates.
+    is_classic: bool = True
+    #: Consumer and streams groups: what `partitions` will be when the rebalance is over.
+    target_partitions: tuple[tuple[str, int], ...] = ()
+    rack: str = ""
+    #: Consumer groups: the subscription.
+    topics: tuple[str, ...] = ()
+    topic_pattern: str = ""
+    #: Streams groups. `endpoint` is host:port for interactive queries.
+    tasks: tuple[GroupTask, ...] = ()
+    target_tasks: tuple[GroupTask, ...] = ()
+    process_id: str = ""
+    endpoint: str = ""
+
+
+class RebalanceMove(NamedTuple):
+    """Partitions of a topic, or tasks of a subtopology, that went from one member to another. "" is nobody."""
+
+    name: str
+    partitions: tuple[int, ...]
+    from_member: str
+    to_member: str
+
+
+class GroupRebalance(NamedTuple):
+    """One rebalance of a group: what began it, which member it waited for, and what moved."""
+
+    #: The type that the group had then.
+    type: str
+    #: The generation or group epoch at its end.
+    epoch: int
+    start_time_ms: int
+    duration_ms: int
+    is_in_progress: bool
+    #: A fixed word, such as "member_joined". `reason` is a sentence, and may quote a client.
+    cause: str
+    reason: str
+    #: How many more changes came before it ended.
+    further_causes: int
+    #: The id of the member that it waited for longest, or waits for now, or "".
+    waited_for: str
+    waited_client: str
+    waited_ms: int
+    #: How many partitions or tasks changed their owner. `moves` has the first few.
+    moved: int
+    moves: tuple[RebalanceMove, ...]
 
 
 class Group(NamedTuple):
-    """A consumer group with its state, coordinator and members."""
+    """A group with its state, coordinator and members. `list_groups` leaves out members, epochs and rebalances."""
 
     group_id: str
-    #: "empty", "preparing_rebalance", "completing_rebalance", "stable" or "dead".
+    #: "empty", "stable" or "dead"; in a classic group "preparing_rebalance" or "completing_rebalance"; in the others
+    #: "assigning" or "reconciling"; in a streams group "not_ready".
     state: str
     protocol_type: str
     assignor: str
     coordinator_id: int
-    #: The generation id, which every rebalance raises; 0 in `list_groups`.
+    #: The generation id or group epoch, which every rebalance raises.
     generation: int
-    #: Empty in `list_groups`.
     members: tuple[GroupMember, ...] = ()
+    #: "classic", "consumer" or "streams".
+    type: str = "classic"
+    #: Consumer and streams groups: the group epoch for which the targets of the members were computed.
+    assignment_epoch: int = 0
+    #: The last few, oldest first, and then the one in progress.
+    rebalances: tuple[GroupRebalance, ...] = ()
+    #: Streams groups.
+    topology_epoch: int = 0
+    subtopologies: tuple[Subtopology, ...] = ()
 
 
 class GroupOffset(NamedTuple):
@@ -355,11 +427,36 @@ def config_of(message: Any) -> Config:
 
 
 def group_of(message: Any) -> Group:
-    members = tuple(
-        value_of(GroupMember, one, partitions=tuple((tp.topic, tp.partition) for tp in one.partitions))
-        for one in message.members
+    kind = enum_text(message, "type") if message.type else "classic"  # an earlier release sends no type
+    return value_of(
+        Group,
+        message,
+        type=kind,
+        state=enum_text(message, "state"),
+        members=tuple(_member_of(one, kind) for one in message.members),
+        rebalances=tuple(map(_rebalance_of, message.rebalances)),
+        subtopologies=tuple(value_of(Subtopology, one) for one in message.subtopologies),
     )
-    return value_of(Group, message, members=members, state=enum_text(message, "state"))
+
+
+def _member_of(message: Any, group_type: str) -> GroupMember:
+    def tasks(messages: Any) -> tuple[GroupTask, ...]:
+        return tuple(value_of(GroupTask, one, role=enum_text(one, "role")) for one in messages)
+
+    return value_of(
+        GroupMember,
+        message,
+        is_classic=message.is_classic or group_type == "classic",
+        partitions=tuple((tp.topic, tp.partition) for tp in message.partitions),
+        target_partitions=tuple((tp.topic, tp.partition) for tp in message.target_partitions),
+        tasks=tasks(message.tasks),
+        target_tasks=tasks(message.target_tasks),
+    )
+
+
+def _rebalance_of(message: Any) -> GroupRebalance:
+    moves = tuple(value_of(RebalanceMove, one) for one in message.moves)
+    return value_of(GroupRebalance, message, type=enum_text(message, "type"), moves=moves)
 
 
 def group_offset_of(message: Any) -> GroupOffset:

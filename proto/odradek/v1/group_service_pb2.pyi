@@ -17,15 +17,43 @@ class GroupState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     GROUP_STATE_COMPLETING_REBALANCE: _ClassVar[GroupState]
     GROUP_STATE_STABLE: _ClassVar[GroupState]
     GROUP_STATE_DEAD: _ClassVar[GroupState]
+    GROUP_STATE_ASSIGNING: _ClassVar[GroupState]
+    GROUP_STATE_RECONCILING: _ClassVar[GroupState]
+    GROUP_STATE_NOT_READY: _ClassVar[GroupState]
+
+class GroupType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    GROUP_TYPE_UNSPECIFIED: _ClassVar[GroupType]
+    GROUP_TYPE_CLASSIC: _ClassVar[GroupType]
+    GROUP_TYPE_CONSUMER: _ClassVar[GroupType]
+    GROUP_TYPE_STREAMS: _ClassVar[GroupType]
+
+class TaskRole(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    TASK_ROLE_UNSPECIFIED: _ClassVar[TaskRole]
+    TASK_ROLE_ACTIVE: _ClassVar[TaskRole]
+    TASK_ROLE_STANDBY: _ClassVar[TaskRole]
+    TASK_ROLE_WARMUP: _ClassVar[TaskRole]
 GROUP_STATE_UNSPECIFIED: GroupState
 GROUP_STATE_EMPTY: GroupState
 GROUP_STATE_PREPARING_REBALANCE: GroupState
 GROUP_STATE_COMPLETING_REBALANCE: GroupState
 GROUP_STATE_STABLE: GroupState
 GROUP_STATE_DEAD: GroupState
+GROUP_STATE_ASSIGNING: GroupState
+GROUP_STATE_RECONCILING: GroupState
+GROUP_STATE_NOT_READY: GroupState
+GROUP_TYPE_UNSPECIFIED: GroupType
+GROUP_TYPE_CLASSIC: GroupType
+GROUP_TYPE_CONSUMER: GroupType
+GROUP_TYPE_STREAMS: GroupType
+TASK_ROLE_UNSPECIFIED: TaskRole
+TASK_ROLE_ACTIVE: TaskRole
+TASK_ROLE_STANDBY: TaskRole
+TASK_ROLE_WARMUP: TaskRole
 
 class Group(_message.Message):
-    __slots__ = ("group_id", "state", "protocol_type", "assignor", "members", "coordinator_id", "generation")
+    __slots__ = ("group_id", "state", "protocol_type", "assignor", "members", "coordinator_id", "generation", "type", "assignment_epoch", "rebalances", "topology_epoch", "subtopologies")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_TYPE_FIELD_NUMBER: _ClassVar[int]
@@ -33,6 +61,11 @@ class Group(_message.Message):
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     COORDINATOR_ID_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    ASSIGNMENT_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    REBALANCES_FIELD_NUMBER: _ClassVar[int]
+    TOPOLOGY_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    SUBTOPOLOGIES_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     state: GroupState
     protocol_type: str
@@ -40,31 +73,118 @@ class Group(_message.Message):
     members: _containers.RepeatedCompositeFieldContainer[GroupMember]
     coordinator_id: int
     generation: int
-    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., protocol_type: _Optional[str] = ..., assignor: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., coordinator_id: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
+    type: GroupType
+    assignment_epoch: int
+    rebalances: _containers.RepeatedCompositeFieldContainer[Rebalance]
+    topology_epoch: int
+    subtopologies: _containers.RepeatedCompositeFieldContainer[Subtopology]
+    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., protocol_type: _Optional[str] = ..., assignor: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., coordinator_id: _Optional[int] = ..., generation: _Optional[int] = ..., type: _Optional[_Union[GroupType, str]] = ..., assignment_epoch: _Optional[int] = ..., rebalances: _Optional[_Iterable[_Union[Rebalance, _Mapping]]] = ..., topology_epoch: _Optional[int] = ..., subtopologies: _Optional[_Iterable[_Union[Subtopology, _Mapping]]] = ...) -> None: ...
+
+class Subtopology(_message.Message):
+    __slots__ = ("subtopology_id", "source_topics")
+    SUBTOPOLOGY_ID_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_TOPICS_FIELD_NUMBER: _ClassVar[int]
+    subtopology_id: str
+    source_topics: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, subtopology_id: _Optional[str] = ..., source_topics: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class GroupMember(_message.Message):
-    __slots__ = ("member_id", "instance_id", "client_id", "client_host", "partitions")
+    __slots__ = ("member_id", "instance_id", "client_id", "client_host", "partitions", "epoch", "is_classic", "target_partitions", "rack", "topics", "topic_pattern", "tasks", "target_tasks", "process_id", "endpoint")
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
     CLIENT_HOST_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    IS_CLASSIC_FIELD_NUMBER: _ClassVar[int]
+    TARGET_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    RACK_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_PATTERN_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    TARGET_TASKS_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_ID_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINT_FIELD_NUMBER: _ClassVar[int]
     member_id: str
     instance_id: str
     client_id: str
     client_host: str
     partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartition]
-    def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartition, _Mapping]]] = ...) -> None: ...
+    epoch: int
+    is_classic: bool
+    target_partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartition]
+    rack: str
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    topic_pattern: str
+    tasks: _containers.RepeatedCompositeFieldContainer[GroupTask]
+    target_tasks: _containers.RepeatedCompositeFieldContainer[GroupTask]
+    process_id: str
+    endpoint: str
+    def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartition, _Mapping]]] = ..., epoch: _Optional[int] = ..., is_classic: _Optional[bool] = ..., target_partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartition, _Mapping]]] = ..., rack: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., topic_pattern: _Optional[str] = ..., tasks: _Optional[_Iterable[_Union[GroupTask, _Mapping]]] = ..., target_tasks: _Optional[_Iterable[_Union[GroupTask, _Mapping]]] = ..., process_id: _Optional[str] = ..., endpoint: _Optional[str] = ...) -> None: ...
+
+class GroupTask(_message.Message):
+    __slots__ = ("subtopology_id", "partition", "role")
+    SUBTOPOLOGY_ID_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    ROLE_FIELD_NUMBER: _ClassVar[int]
+    subtopology_id: str
+    partition: int
+    role: TaskRole
+    def __init__(self, subtopology_id: _Optional[str] = ..., partition: _Optional[int] = ..., role: _Optional[_Union[TaskRole, str]] = ...) -> None: ...
+
+class Rebalance(_message.Message):
+    __slots__ = ("type", "epoch", "start_time_ms", "duration_ms", "is_in_progress", "cause", "reason", "further_causes", "waited_for", "waited_client", "waited_ms", "moved", "moves")
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    START_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_IN_PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    FURTHER_CAUSES_FIELD_NUMBER: _ClassVar[int]
+    WAITED_FOR_FIELD_NUMBER: _ClassVar[int]
+    WAITED_CLIENT_FIELD_NUMBER: _ClassVar[int]
+    WAITED_MS_FIELD_NUMBER: _ClassVar[int]
+    MOVED_FIELD_NUMBER: _ClassVar[int]
+    MOVES_FIELD_NUMBER: _ClassVar[int]
+    type: GroupType
+    epoch: int
+    start_time_ms: int
+    duration_ms: int
+    is_in_progress: bool
+    cause: str
+    reason: str
+    further_causes: int
+    waited_for: str
+    waited_client: str
+    waited_ms: int
+    moved: int
+    moves: _containers.RepeatedCompositeFieldContainer[RebalanceMove]
+    def __init__(self, type: _Optional[_Union[GroupType, str]] = ..., epoch: _Optional[int] = ..., start_time_ms: _Optional[int] = ..., duration_ms: _Optional[int] = ..., is_in_progress: _Optional[bool] = ..., cause: _Optional[str] = ..., reason: _Optional[str] = ..., further_causes: _Optional[int] = ..., waited_for: _Optional[str] = ..., waited_client: _Optional[str] = ..., waited_ms: _Optional[int] = ..., moved: _Optional[int] = ..., moves: _Optional[_Iterable[_Union[RebalanceMove, _Mapping]]] = ...) -> None: ...
+
+class RebalanceMove(_message.Message):
+    __slots__ = ("name", "partitions", "from_member", "to_member")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    FROM_MEMBER_FIELD_NUMBER: _ClassVar[int]
+    TO_MEMBER_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    from_member: str
+    to_member: str
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., from_member: _Optional[str] = ..., to_member: _Optional[str] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
-    __slots__ = ("page_size", "page_token", "states")
+    __slots__ = ("page_size", "page_token", "states", "types")
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
+    TYPES_FIELD_NUMBER: _ClassVar[int]
     page_size: int
     page_token: str
     states: _containers.RepeatedScalarFieldContainer[GroupState]
-    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., states: _Optional[_Iterable[_Union[GroupState, str]]] = ...) -> None: ...
+    types: _containers.RepeatedScalarFieldContainer[GroupType]
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., states: _Optional[_Iterable[_Union[GroupState, str]]] = ..., types: _Optional[_Iterable[_Union[GroupType, str]]] = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
     __slots__ = ("groups", "next_page_token", "errors", "coordinators")

@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class GroupServiceStub:
-    """Consumer groups: their members and committed offsets. Any node serves every call, and forwards it to the coordinator
-    of the group.
+    """Groups of all types: their members, rebalances and committed offsets. Any node serves every call, and forwards it to
+    the coordinator of the group.
 
     Every call may end with UNAVAILABLE (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS: retry).
     """
@@ -76,8 +76,8 @@ class GroupServiceStub:
 
 
 class GroupServiceServicer:
-    """Consumer groups: their members and committed offsets. Any node serves every call, and forwards it to the coordinator
-    of the group.
+    """Groups of all types: their members, rebalances and committed offsets. Any node serves every call, and forwards it to
+    the coordinator of the group.
 
     Every call may end with UNAVAILABLE (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS: retry).
     """
@@ -90,7 +90,8 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetGroup(self, request, context):
-        """One group with its members. NOT_FOUND (GROUP_ID_NOT_FOUND).
+        """One group with its members and last rebalances. NOT_FOUND (GROUP_ID_NOT_FOUND). PERMISSION_DENIED
+        (TOPIC_AUTHORIZATION_FAILED): a consumer or streams group has a topic that the caller may not describe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -180,8 +181,8 @@ def add_GroupServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class GroupService:
-    """Consumer groups: their members and committed offsets. Any node serves every call, and forwards it to the coordinator
-    of the group.
+    """Groups of all types: their members, rebalances and committed offsets. Any node serves every call, and forwards it to
+    the coordinator of the group.
 
     Every call may end with UNAVAILABLE (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS: retry).
     """

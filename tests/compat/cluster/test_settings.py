@@ -3,7 +3,7 @@
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from tests.support.clients import confluent
-from tests.support.clients.kafka_messages import build
+from tests.support.clients.kafka_messages import ask
 from tests.support.clients.toolchains import kafka_tool
 from tests.support.processes.clusters import until
 from tests.support.processes.roles import Isolated
@@ -12,21 +12,11 @@ from tests.support.processes.servers import HOST, Odradek, Server, free_port, qu
 from odradek.client import sync
 from odradek.client.descriptions import ConfigChange
 from odradek.client.descriptions import ConfigResource as Resource
-from odradek.proto.kafka.api import ApiKey, request_class, response_class
-from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
 
 pytestmark = pytest.mark.timeout(240)
 LOGGER, SESSION = "odradek.node.net", "consumer.session.timeout.ms"
-
-
-def ask(server, key, version, **fields):
-    request = build(request_class(key), fields)
-    with server.connect() as connection:
-        connection.send(b"".join(encode_request_frame(RequestHeader(key, version, 0, "test"), request)))
-        frame = connection.receive()
-    return decode(response_class(key), version, frame, decode_response_header(frame, key, version)[1])
 
 
 def check_identity(server, cluster_id, node_id):

@@ -4,7 +4,8 @@
 stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop.
 That of format 3 has a transaction too, which committed the same offsets again. That of format 4 also has a user, and a
 compacted topic whose tombstone is gone. That of format 5 has the purge point of that topic. That of format 6 has the
-feature level 6. A change of the format adds the file of the one before.
+feature level 6. That of format 7 has a record in the journal. That of format 8 has a consumer group and a streams
+group, with their settings and rebalances. `make_stored.py` makes the file of a format from that of the one before.
 """
 
 from __future__ import annotations
@@ -17,19 +18,27 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+from tests.compat.node.make_stored import KEEPING, new_consumer, unpack
 from tests.compat.node.reading import read_all
 from tests.support.clients import confluent
 from tests.support.clients.compacted import configure, put, read_table
+from tests.support.clients.kafka_messages import ask
 from tests.support.clients.large_requests import Request
+from tests.support.in_process.handlers import CONTEXT, Kafka
 from tests.support.processes.clusters import until
-from tests.support.processes.servers import Odradek, Server
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant, revoke
 from tests.support.security.logins import SCRAM
 from tests.support.security.sasl_client import Client
 
 from odradek.common.slices import finish
+from odradek.node.cli import main
 from odradek.node.controller.features import DATA_VERSION
+from odradek.node.groups.shard import GroupShard
+from odradek.node.requests.router import after
 from odradek.node.security.authorization import acls
+from odradek.proto.kafka.api import ApiKey, request_class
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.storage.disk.os_disk import OsDisk
@@ -46,7 +55,9 @@ MOSTLY_LONG = [
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
-@pytest.mark.parametrize("archive", STORED[:-1], ids=lambda archive: archive.name.partition(".")[0])
+@pytest.mark.parametrize(
+    "archive", [*STORED[:5], *MOSTLY_LONG[5:]], ids=lambda archive: archive.name.partition(".")[0]
+)
 def test_data_of_an_earlier_release_opens_whole_and_takes_a_user(archive: Path, tmp_path: Path) -> None:
     with tarfile.open(archive) as stored:
         stored.extractall(tmp_path / "data", filter="data")
@@ -112,8 +123,7 @@ def test_a_transaction_continues_the_records_and_offsets_of_an_earlier_release(
 
 def test_the_journal_is_used_once_the_level_is_raised_and_restores_what_a_log_lacks(tmp_path: Path) -> None:
     data = tmp_path / "data"
-    with tarfile.open(STORED[-1]) as stored:
-        stored.extractall(data, filter="data")
+    unpack("format-6", tmp_path)
     with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
         node.start()
         check(node)
@@ -131,6 +141,92 @@ def test_the_journal_is_used_once_the_level_is_raised_and_restores_what_a_log_la
         put(node, "empty", [(b"key", b"last")])
         node.stop()
     assert b"last" in segment.read_bytes() and not list(data.glob(".odradek-journal.*"))
+
+
+def test_groups_of_an_earlier_release_get_the_consumer_protocol_with_the_upgrade(
+    tmp_path, capsys, monkeypatch
+) -> None:
+    """`groups-4.tar.xz` also has the stable classic group `shipping`, with a static member."""
+    unpack("groups-4", tmp_path)
+    monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
+    grpc = f"{HOST}:{free_port()}"
+    joining = {"member_id": "new", "rebalance_timeout_ms": 1000, "subscribed_topic_names": ["orders"]}
+    with Server(Odradek(), tmp_path, KEEPING | {"odradek.grpc.listener": grpc}) as node:
+        node.start()
+        check(node)
+        (shipping,) = ask(node, ApiKey.DESCRIBE_GROUPS, 5, groups=["shipping"]).groups
+        assert (shipping.group_state, [one.group_instance_id for one in shipping.members]) == (
+            "Stable",
+            ["dock"],
+        )
+        refused = ask(
+            node, ApiKey.CONSUMER_GROUP_HEARTBEAT, 1, group_id="billing", topic_partitions=[], **joining
+        )
+        assert refused.error_code == ErrorCode.UNSUPPORTED_VERSION
+        assert "odradek cluster features upgrade" in refused.error_message
+
+        assert main(["cluster", "features", "upgrade", "--dry-run", "-s", grpc]) == 0
+        assert "group.version: could be raised from 0 to 1" in capsys.readouterr().out
+        assert main(["cluster", "features", "upgrade", "group.version", "--yes", "-s", grpc]) == 0
+        out, err = capsys.readouterr()
+        assert out == "group.version: raised from 0 to 1\nodradek.data.version: raised from 4 to 8\n"
+        assert "no way back" in err
+        assert main(["cluster", "features", "upgrade", "--yes", "-s", grpc]) == 0
+        assert "streams.version: raised from 0 to 1" in capsys.readouterr().out
+
+        member = new_consumer(node, "billing")
+        member.subscribe(["orders"])
+        found = sorted((one.partition(), one.offset()) for one in confluent.poll(member, 36))
+        member.close()
+        assert found == [(0, offset) for offset in range(11, 35)] + [(1, offset) for offset in range(23, 35)]
+        joined = ask(
+            node, ApiKey.CONSUMER_GROUP_HEARTBEAT, 1, group_id="shipping", topic_partitions=[], **joining
+        )
+        assert not joined.error_code
+        node.kill()
+        node.start()
+        (mixed,) = ask(node, ApiKey.CONSUMER_GROUP_DESCRIBE, 1, group_ids=["shipping"]).groups
+        held = {
+            one.member_id: [of.partitions for of in one.assignment.topic_partitions] for one in mixed.members
+        }
+        assert held == {shipping.members[0].member_id: [[0, 1]], "new": []}
+        fetched = ask(node, ApiKey.OFFSET_FETCH, 7, group_id="shipping", topics=None)
+        assert fetched.topics[0].partitions[0].committed_offset == 13
+
+
+async def test_groups_of_format_8_open_with_their_members_settings_and_rebalances(tmp_path: Path) -> None:
+    unpack("format-8", tmp_path)
+    async with Broker(
+        settings=KEEPING | {"odradek.coordinator.shards": 8}, data=tmp_path / "data", grpc=False
+    ) as broker:
+        kafka = Kafka(broker, None)
+
+        async def described(api, group_id):
+            request = request_class(ApiKey[api])(group_ids=[group_id])
+            return (await kafka.node.router.send(CONTEXT, request, after(10))).groups[0]
+
+        (member,) = (await described("CONSUMER_GROUP_DESCRIBE", "packing")).members
+        (held,) = member.assignment.topic_partitions
+        assert (member.instance_id, held.topic_name, sorted(held.partitions)) == ("bench", "orders", [0, 1])
+        counting = await described("STREAMS_GROUP_DESCRIBE", "counting")
+        assert (counting.group_state, counting.topology.subtopologies[0].source_topics) == (
+            "Stable",
+            ["orders"],
+        )
+        assert [sorted(one.partitions) for one in counting.members[0].assignment.active_tasks] == [[0, 1]]
+        node = kafka.node
+        assert (
+            node.coordinator_config.of_group(node.image, "consumer", "packing").session_timeout_ms == 60_000
+        )
+        fetched = await kafka.ask("OFFSET_FETCH", 7, group_id="packing", topics=None)
+        assert fetched.topics[0].partitions[0].committed_offset == 14
+        shards = [one.machine(GroupShard) for one in node.coordinators.state_machines()]
+        causes = {
+            name: [one.cause for one in group.rebalances]
+            for shard in shards
+            for name, group in shard.groups.items()
+        }
+        assert causes["packing"] == causes["counting"] == ["member_joined"]
 
 
 async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_path: Path) -> None:

@@ -16,7 +16,9 @@ from random import Random
 from typing import Any
 
 from odradek.proto.kafka.api import APIS, request_class, response_class
+from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
 from odradek.proto.kafka.layout import Item, layout_of
 from odradek.proto.kafka.schema import Message, Struct, resolve
 
@@ -128,3 +130,12 @@ def build(cls, value):
         return value
     nested = {field.name: resolve(cls, field) for field in cls.FIELDS if field.kind in ("array", "struct")}
     return cls(**{name: build(nested.get(name), inner) for name, inner in value.items()})
+
+
+def ask(server, key, version, **fields):
+    """The response of a running server to one request."""
+    request = build(request_class(key), fields)
+    with server.connect() as connection:
+        connection.send(b"".join(encode_request_frame(RequestHeader(key, version, 0, "test"), request)))
+        frame = connection.receive()
+    return decode(response_class(key), version, frame, decode_response_header(frame, key, version)[1])

@@ -12,6 +12,7 @@ from itertools import pairwise
 from typing import Final, Literal
 
 from odradek.client.cli.quantities import format_duration_ms, format_size
+from odradek.client.cli.rendering import printable
 
 Severity = Literal["critical", "warning", "note"]
 SEVERITIES: Final[tuple[Severity, ...]] = ("critical", "warning", "note")
@@ -26,6 +27,8 @@ LITTLE_SPACE: Final = 0.10
 NO_SPACE: Final = 0.03
 #: A group that rebalances this often while it is watched gets a warning.
 FLAPS: Final = 2
+#: So does one that waits this long for a member. A few heartbeat intervals are normal.
+LONG_WAIT_MS: Final = 30_000
 
 _LOOPBACK: Final = ("localhost", "127.", "::1", "[::1]")
 _WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
@@ -98,6 +101,10 @@ class GroupSample:
     state: str
     members: frozenset[str]
     generation: int = 0
+    type: str = "classic"
+    #: The member that a rebalance in progress waits for, and since how long.
+    waited_for: str = ""
+    waited_ms: int = 0
 
 
 @dataclass(frozen=True)
@@ -422,13 +429,14 @@ def _groups(facts: Facts) -> Iterator[DoctorFinding]:
     for group_id, seen in sorted(samples.items()):
         joined = {member for sample in seen for member in sample.members}
         steady = frozenset.intersection(*(sample.members for sample in seen))
-        flaps = _changes(seen)
+        flaps, last = _changes(seen), seen[-1]
+        member = f"member {printable(last.waited_for)}" if last.waited_for else "a member"
         if flaps >= FLAPS:
             yield DoctorFinding(
                 "warning", "group", group_id,
                 f"Group {group_id} rebalanced about {flaps} times in {watched}"
-                f" ({len(joined)} members seen, {len(steady)} of them all the time). It reads little"
-                " during a rebalance.",
+                f" ({len(joined)} members seen, {len(steady)} of them all the time)."
+                + (" It reads little during a rebalance." if last.type == "classic" else ""),
                 "Either members crash and restart (read their logs), or they take longer for the records of a poll than"
                 " max.poll.interval.ms allows: let them fetch fewer, or raise the limit. With group.instance.id a"
                 " restart causes no rebalance.",
@@ -436,8 +444,20 @@ def _groups(facts: Facts) -> Iterator[DoctorFinding]:
         elif len(seen) > 2 and all("rebalance" in sample.state for sample in seen):
             yield DoctorFinding(
                 "warning", "group", group_id,
-                f"Group {group_id} has been rebalancing for {watched}: a member does not rejoin.",
+                f"Group {group_id} has been rebalancing for {watched}: {member} does not rejoin.",
                 "Find the member that is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
+            )  # fmt: skip
+        elif last.waited_ms >= LONG_WAIT_MS:
+            yield DoctorFinding(
+                "warning", "group", group_id,
+                f"A rebalance of group {group_id} has waited {format_duration_ms(last.waited_ms)} for {member}.",
+                "See whether that member is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
+            )  # fmt: skip
+        elif len(seen) > 2 and all(sample.state == "not_ready" for sample in seen):
+            yield DoctorFinding(
+                "warning", "group", group_id,
+                f"Streams group {group_id} gets no tasks: topics are missing, or have the wrong number of partitions.",
+                f"`odradek group describe {group_id}` lists its source topics. The application's log names the cause.",
             )  # fmt: skip
 
 
@@ -445,7 +465,9 @@ def _changes(seen: Sequence[GroupSample]) -> int:
     """Estimate how often a group rebalanced: from its generations if known, else from changes of members and state."""
     generations = [sample.generation for sample in seen if sample.generation > 0]
     if len(generations) > 1:
-        return max(generations) - min(generations)
+        # The epoch of other types rises with each member, so a group that only grows or shrinks is not flapping.
+        resized = 0 if seen[-1].type == "classic" else abs(len(seen[-1].members) - len(seen[0].members))
+        return max(generations) - min(generations) - resized
     pairs = list(pairwise(seen))
     members = sum(before.members != after.members for before, after in pairs)
     began = sum("rebalance" in after.state and "rebalance" not in before.state for before, after in pairs)

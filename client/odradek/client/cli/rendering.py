@@ -67,7 +67,14 @@ def cell(value: Any) -> str:
         return ",".join(f"{name}={cell(one)}" for name, one in value.items())
     if isinstance(value, float):
         return f"{value:.1f}"
-    return str(value)
+    return printable(str(value))
+
+
+def printable(text: str) -> str:
+    """Escape what a terminal would obey or hide, such as line breaks and escape sequences in a client's id."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
 def properties(data: Mapping[str, Any]) -> Table:

@@ -157,6 +157,19 @@ def test_members_that_flap(seen):
     assert found.check == "group" and "2 times in 4.0 s" in found.problem
 
 
+def test_a_consumer_group_may_grow_and_reconcile_but_not_flap_or_wait_long():
+    def sample(members, epoch, waited_ms=4000):
+        return GroupSample("g", "reconciling", frozenset(members), epoch, "consumer", "a\x1b", waited_ms)
+
+    assert not diagnose(_with(groups=(sample("a", 1), sample("abc", 3), sample("abcd", 4))))
+    assert "2 times" in _only(_with(groups=(sample("ab", 1), sample("ab", 3)))).problem
+    assert r"waited 31.0 s for member a\x1b" in _only(_with(groups=(sample("a", 1, 31_000),))).problem
+
+
+def test_a_streams_group_that_is_not_ready():
+    assert "gets no tasks" in _only(_with(groups=_samples(*[("not_ready", "a", 1)] * 3))).problem
+
+
 def test_one_rebalance_is_none_to_speak_of():
     assert (
         diagnose(_with(groups=_samples(("stable", "a", 3), ("stable", "a b", 4), ("stable", "a b", 4)))) == []

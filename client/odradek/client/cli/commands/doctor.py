@@ -305,24 +305,31 @@ async def _log_dirs(admin: Admin, cluster: Cluster, unknown: list[str]) -> tuple
 
 async def _watch_groups(admin: Admin, watch_ms: int, only: list[str]) -> tuple[GroupSample, ...]:
     """Sample the state and members of groups repeatedly for `watch_ms`."""
-    from odradek.client.errors import UnknownGroupError
+    from odradek.client.errors import OdradekError
 
     loop = asyncio.get_running_loop()
     deadline = loop.time() + watch_ms / 1000
     names = only or [
-        group.group_id async for group in admin.list_groups() if group.protocol_type in ("consumer", "")
+        group.group_id
+        async for group in admin.list_groups()
+        if group.protocol_type in ("consumer", "streams", "")
     ]
     samples: list[GroupSample] = []
     while names:
         for name in names[:_MAX_GROUPS]:
             try:
                 group = await admin.get_group(name)
-            except UnknownGroupError:
-                if only:
+            except OdradekError as error:
+                # A consumer or streams group is hidden from those who may not describe all of its topics.
+                if only or error.reason not in ("GROUP_ID_NOT_FOUND", "TOPIC_AUTHORIZATION_FAILED"):
                     raise
                 continue
             members = frozenset(member.member_id for member in group.members)
-            samples.append(GroupSample(name, group.state, members, group.generation))
+            sample = GroupSample(name, group.state, members, group.generation, group.type)
+            if group.rebalances and (last := group.rebalances[-1]).is_in_progress and last.waited_for:
+                waited_for = f"{last.waited_for} ({last.waited_client})"
+                sample = replace(sample, waited_for=waited_for, waited_ms=last.waited_ms)
+            samples.append(sample)
         if loop.time() + SAMPLE_PERIOD_S >= deadline:
             break
         await asyncio.sleep(SAMPLE_PERIOD_S)

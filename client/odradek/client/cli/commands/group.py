@@ -21,7 +21,6 @@ from odradek.client.cli.main import (
     with_unit,
 )
 from odradek.client.cli.partitions import parse_topic_partitions
-from odradek.client.cli.quantities import counted, format_duration_ms
 from odradek.client.cli.times import ALLOWED as TIMES
 
 if TYPE_CHECKING:
@@ -29,7 +28,17 @@ if TYPE_CHECKING:
     from odradek.client.cli.positions import OffsetSpec
     from odradek.client.records import TopicPartition
 
-STATES = ("empty", "preparing_rebalance", "completing_rebalance", "stable", "dead")
+STATES = (
+    "empty",
+    "preparing_rebalance",
+    "completing_rebalance",
+    "stable",
+    "dead",
+    "assigning",
+    "reconciling",
+    "not_ready",
+)
+TYPES = ("classic", "consumer", "streams")
 
 
 def fill(parser: CommandParser) -> None:
@@ -38,10 +47,13 @@ def fill(parser: CommandParser) -> None:
     listing.add_argument(
         "--state", choices=STATES, action="append", default=[], help="only groups in this state; repeatable"
     )
+    listing.add_argument(
+        "--type", choices=TYPES, action="append", default=[], help="only groups of this type; repeatable"
+    )
     describe = verbs.add(
         "describe",
         _describe,
-        "describe groups: members, their partitions, committed offsets and lag",
+        "describe groups: members, their partitions, committed offsets, lag and the last rebalances",
         output=True,
     )
     _groups(describe)
@@ -108,13 +120,14 @@ async def _list(options: argparse.Namespace) -> int:
     code = exits.OK
     async with open_admin(options) as admin:
         try:
-            async for group in admin.list_groups(options.state):
+            async for group in admin.list_groups(options.state, options.type):
                 rows.append(  # noqa: PERF401  rows that arrived before an error are still shown
                     {
                         "group": group.group_id,
                         "state": group.state,
                         "protocol_type": group.protocol_type,
                         "coordinator": group.coordinator_id,
+                        "type": group.type,
                     }
                 )
         except Exception as error:
@@ -122,98 +135,28 @@ async def _list(options: argparse.Namespace) -> int:
                 raise
             report(error)
             code = exits.PARTLY
-    show_rows(options, rows, ("group", "state", "protocol_type", "coordinator"))
+    show_rows(options, rows, ("group", "state", "protocol_type", "coordinator", "type"))
     return code
 
 
 async def _describe(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.group_views import group_data, group_text
 
     described, codes = [], []
     async with open_admin(options) as admin:
         for group_id in options.groups:
             try:
-                described.append(await _description(admin, group_id))
+                group = await admin.get_group(group_id)
+                offsets = [one async for one in admin.list_group_offsets(group_id, include_lag_ms=True)]
+                described.append((group, group_data(group, offsets)))
                 codes.append(exits.OK)
             except Exception as error:
                 codes.append(report(error, group_id))
-    tables = []
-    for group in described:
-        head = (
-            f"{group['group']}: {group['state']}, {counted(len(group['members']), 'member')}, lag {group['lag']},"
-            f" coordinator {group['coordinator']}, assignor {group['assignor'] or '-'}"
-        )
-        if group["lag_ms"]:
-            head += f", {format_duration_ms(group['lag_ms'])} behind"
-        columns = (
-            "topic",
-            "partition",
-            "offset",
-            "high_watermark:END",
-            "lag",
-            "member",
-            "instance",
-            "client",
-            "host",
-            "behind",
-        )
-        rows = [
-            row | {"behind": row["lag_ms"] and format_duration_ms(row["lag_ms"])}
-            for row in group["partitions"]
-        ]
-        tables.append(Table(rows, columns, head))
-    if described:
-        show(options, described, tables)
+    if described and options.output == "table":
+        say("\n".join(group_text(group, data) for group, data in described))
+    elif described:
+        show(options, [data for _, data in described], ())
     return exits.worst(codes)
-
-
-async def _description(admin: Admin, group_id: str) -> dict[str, Any]:
-    group = await admin.get_group(group_id)
-    offsets = {
-        (one.topic, one.partition): one
-        async for one in admin.list_group_offsets(group_id, include_lag_ms=True)
-    }
-    owners = {tp: member for member in group.members for tp in member.partitions}
-    rows: list[dict[str, Any]] = []
-    for topic, partition in sorted(offsets.keys() | owners.keys()):
-        offset, owner = offsets.get((topic, partition)), owners.get((topic, partition))
-        rows.append(
-            {
-                "topic": topic,
-                "partition": partition,
-                "offset": None if offset is None else offset.offset,
-                "high_watermark": None
-                if offset is None or offset.high_watermark < 0
-                else offset.high_watermark,
-                "lag": None if offset is None else offset.lag,
-                "member": owner.member_id if owner else None,
-                "instance": owner.instance_id or None if owner else None,
-                "client": owner.client_id if owner else None,
-                "host": owner.client_host if owner else None,
-                "lag_ms": None if offset is None else offset.lag_ms,
-            }
-        )
-    return {
-        "group": group.group_id,
-        "state": group.state,
-        "protocol_type": group.protocol_type,
-        "assignor": group.assignor,
-        "coordinator": group.coordinator_id,
-        "generation": group.generation,
-        "lag": sum(row["lag"] or 0 for row in rows),
-        "lag_ms": max((row["lag_ms"] for row in rows if row["lag_ms"] is not None), default=None),
-        "members": [
-            {
-                "member": member.member_id,
-                "instance": member.instance_id or None,
-                "client": member.client_id,
-                "host": member.client_host,
-                "partitions": [f"{topic}/{partition}" for topic, partition in member.partitions],
-            }
-            for member in group.members
-        ],
-        "partitions": rows,
-    }
 
 
 async def _seek(options: argparse.Namespace) -> int:

@@ -1,14 +1,14 @@
-"""Implements gRPC's GroupService: consumer groups and their committed offsets."""
+"""Implements gRPC's GroupService: groups of all types and their committed offsets."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
-from contextlib import suppress
 from typing import Any, Final
 
-from odradek.common.slices import Steps, collect, in_order, release, run
+from odradek.common.slices import Steps, collect, release, run
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of, required
+from odradek.node.api.grpc.group_descriptions import DESCRIBING, STATES, TYPES, describe_group
 from odradek.node.api.grpc.log_service import timestamp_of
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
@@ -16,11 +16,6 @@ from odradek.node.api.grpc.refusal import RefusalError, check, error_message, in
 from odradek.node.api.grpc.topic_service import require
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained, list_offsets
-from odradek.node.groups.classic.consumer_protocol import (
-    CONSUMER_PROTOCOL_TYPE,
-    MalformedAssignmentError,
-    decode_assignment,
-)
 from odradek.node.requests.api import Operation
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.requests.router import NoAnswerError
@@ -33,16 +28,10 @@ from odradek.proto.kafka.messages.classic_group import (
 )
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
+from odradek.proto.kafka.messages.streams import StreamsGroupHeartbeatRequest
 from odradek.v1 import group_service_pb2 as pb
 
 LIST_TIMEOUT_S: Final = 2.0
-_STATES: Final = {
-    "Empty": pb.GROUP_STATE_EMPTY,
-    "PreparingRebalance": pb.GROUP_STATE_PREPARING_REBALANCE,
-    "CompletingRebalance": pb.GROUP_STATE_COMPLETING_REBALANCE,
-    "Stable": pb.GROUP_STATE_STABLE,
-    "Dead": pb.GROUP_STATE_DEAD,
-}
 _BY_MEMBERS: Final = (
     ErrorCode.UNKNOWN_MEMBER_ID,
     ErrorCode.ILLEGAL_GENERATION,
@@ -58,14 +47,21 @@ async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListG
     result depends on the shards that have answered, and not on the nodes that were expected to lead them."""
     for state in request.states:
         one_of(state, {name: number for name, number in pb.GroupState.items() if number}, "states")
-    paging = Paging("groups", sorted(set(request.states)), request.page_size, request.page_token)
-    states = [name for name, number in _STATES.items() if number in request.states]
+    for kind in request.types:
+        one_of(kind, {name: number for name, number in pb.GroupType.items() if number}, "types")
+    asked = ListGroupsRequest(
+        states_filter=[name for name, number in STATES.items() if number in request.states],
+        types_filter=[name for name, number in TYPES.items() if number in request.types],
+        include_shards=True,
+    )
+    filters: list[int | str] = [*sorted(set(request.states)), *asked.types_filter]
+    paging = Paging("groups", filters, request.page_size, request.page_token)
     if call.is_forwarded:  # the calling node merges the pages itself, and needs `coordinators` for that
-        return await _groups_at(call, call.node.node_id, states, paging)
+        return await _groups_at(call, call.node.node_id, asked, paging)
     leaders = [proxy_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
     nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
-    parts = await asyncio.gather(*(_groups_at(call, node, states, paging) for node in nodes))
+    parts = await asyncio.gather(*(_groups_at(call, node, asked, paging) for node in nodes))
     groups = {group.group_id: group for part in parts for group in part.groups}
     errors = [error for part in parts for error in part.errors]
     answered = {shard for part in parts for shard in part.coordinators}
@@ -80,25 +76,24 @@ async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListG
     return pb.ListGroupsResponse(groups=[groups[one] for one in page], next_page_token=token, errors=errors)
 
 
-async def _groups_at(call: GrpcCall, node: int, states: list[str], paging: Paging) -> pb.ListGroupsResponse:
+async def _groups_at(
+    call: GrpcCall, node: int, asked: ListGroupsRequest, paging: Paging
+) -> pb.ListGroupsResponse:
     """Return a page of the groups that one node coordinates."""
     answer = pb.ListGroupsResponse()
     try:
-        asked = ListGroupsRequest(states_filter=states, include_shards=True)
         listed = await call.send_to(node, asked, LIST_TIMEOUT_S)
         page, answer.next_page_token = await run(
             paging.take(drained(listed.groups), lambda one: (one.group_id,))
         )
-        by_id = {group.group_id: group for group in page}
-        # Kafka's ListGroups lacks the assignor.
-        for group in (
-            await call.send_to(node, DescribeGroupsRequest(groups=list(by_id)), LIST_TIMEOUT_S)
-        ).groups:
+        assignors = await _assignors(call, node, page)
+        for group in page:
             answer.groups.add(
                 group_id=group.group_id,
-                state=_STATES.get(by_id[group.group_id].group_state),
-                protocol_type=by_id[group.group_id].protocol_type,
-                assignor=group.protocol_data,
+                state=STATES.get(group.group_state),
+                type=TYPES.get(group.group_type),
+                protocol_type=group.protocol_type,
+                assignor=assignors.get(group.group_id),
                 coordinator_id=node,
             )
         shards = listed.shards
@@ -113,40 +108,22 @@ async def _groups_at(call: GrpcCall, node: int, states: list[str], paging: Pagin
     return answer
 
 
-async def get_group(call: GrpcCall, request: pb.GetGroupRequest) -> pb.GetGroupResponse:
-    asked = DescribeGroupsRequest(groups=[required(request.group_id, "group_id")], include_generations=True)
-    response = await call.send(asked)
-    (described,) = response.groups
-    check(described.error_code, group_id=request.group_id)
-    coordinator_id = proxy_of(call.node.image, call.node.router.owner(asked))
-    group = pb.Group(
-        group_id=request.group_id,
-        state=_STATES.get(described.group_state),
-        protocol_type=described.protocol_type,
-        assignor=described.protocol_data,
-        coordinator_id=-1 if coordinator_id is None else coordinator_id,
-        generation=max([0, *response.generations]),  # a node of an earlier release sends no generations
-    )
-    answer = pb.GetGroupResponse(group=group)
-
-    def add_members() -> Steps[None]:
-        for one in described.members:
-            member = answer.group.members.add(
-                member_id=one.member_id,
-                instance_id=one.group_instance_id,
-                client_id=one.client_id,
-                client_host=one.client_host,
+async def _assignors(call: GrpcCall, node: int, groups: list[Any]) -> dict[str, str]:
+    """Ask for the assignors of listed groups, which Kafka's ListGroups lacks."""
+    found = {}
+    for kind in TYPES:
+        if ids := [group.group_id for group in groups if group.group_type == kind]:
+            asked = (
+                DESCRIBING[kind](group_ids=ids) if kind in DESCRIBING else DescribeGroupsRequest(groups=ids)
             )
-            if described.protocol_type == CONSUMER_PROTOCOL_TYPE:
-                with suppress(MalformedAssignmentError):
-                    assignment = yield from decode_assignment(one.member_assignment)
-                    for topic, partitions in (yield from in_order(assignment.items())):
-                        for index in sorted(partitions):
-                            member.partitions.add(topic=topic, partition=index)
-                            yield
-            yield
+            for one in (await call.send_to(node, asked, LIST_TIMEOUT_S)).groups:
+                found[one.group_id] = one.assignor_name if kind in DESCRIBING else one.protocol_data
+    return found
 
-    await run(add_members())
+
+async def get_group(call: GrpcCall, request: pb.GetGroupRequest) -> pb.GetGroupResponse:
+    answer = pb.GetGroupResponse()
+    await describe_group(call, required(request.group_id, "group_id"), answer.group)
     return answer
 
 
@@ -168,8 +145,30 @@ async def remove_group_member(
         reason="removed by an administrator",
     )
     response = await call.send(LeaveGroupRequest(group_id=group_id, members=[member]))
-    check(response.error_code or response.members[0].error_code, group_id=group_id)
+    error = response.error_code or response.members[0].error_code
+    if error == ErrorCode.UNKNOWN_MEMBER_ID:
+        error = await _remove_streams_member(call, request)
+    check(error, group_id=group_id)
     return pb.RemoveGroupMemberResponse()
+
+
+async def _remove_streams_member(call: GrpcCall, request: pb.RemoveGroupMemberRequest) -> int:
+    """Send the member's last heartbeat, because LeaveGroup does not know streams groups. Returns the error code."""
+    (group,) = (
+        await call.send(DescribeGroupsRequest(groups=[request.group_id], include_rebalances=True))
+    ).groups
+    if group.group_type != "streams":
+        return ErrorCode.UNKNOWN_MEMBER_ID
+    member_id = request.member_id
+    if not member_id:
+        (group,) = (await call.send(DESCRIBING["streams"](group_ids=[request.group_id]))).groups
+        member_id = next(
+            (one.member_id for one in group.members if one.instance_id == request.instance_id), ""
+        )
+        if not member_id:
+            return group.error_code or ErrorCode.UNKNOWN_MEMBER_ID
+    leaving = StreamsGroupHeartbeatRequest(group_id=request.group_id, member_id=member_id, member_epoch=-1)
+    return int((await call.send(leaving)).error_code)
 
 
 async def list_group_offsets(

@@ -1,4 +1,4 @@
-"""Writes the metrics of consumer groups, with kafka_exporter's names: committed offsets, lag, members.
+"""Writes the metrics of groups: committed offsets, lag and members with kafka_exporter's names, and rebalances.
 
 The leader of a partition reports its lag: it knows the high watermark, and its replica of the coordinator shard has the
 committed offsets. So no node asks another one, and each lag is reported once. The leader of the group's shard reports
@@ -10,15 +10,25 @@ committed offset, and nobody the lag.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from prometheus_client import Metric
 
 from odradek.node.api.http.text import Page, labels
 from odradek.node.groups.commands import CommittedOffset
+from odradek.node.groups.group import CLASSIC, CONSUMER, STREAMS
+from odradek.node.groups.history import RebalanceCause
 from odradek.node.groups.shard import GroupShard
 from odradek.node.node import Node
 from odradek.proto.kafka.schema import ZERO_UUID
+
+_STATES: Final = {
+    CLASSIC: ("Empty", "PreparingRebalance", "CompletingRebalance", "Stable"),
+    CONSUMER: ("Empty", "Assigning", "Reconciling", "Stable"),
+    STREAMS: ("Empty", "NotReady", "Assigning", "Reconciling", "Stable"),
+}
 
 
 def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int], int]) -> Iterator[None]:
@@ -80,3 +90,36 @@ def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int
             if (live := machine.groups.get(group_id)) is not None:
                 members.add(live.size, labels(consumergroup=group_id))
             yield
+    yield from _write_rebalances(page, node)
+
+
+def _write_rebalances(page: Page, node: Node) -> Iterator[None]:
+    """Write the states and rebalances of the groups coordinated here. Series start at 0, so `increase` sees all."""
+    counts = Counter({(kind, state): 0 for kind, states in _STATES.items() for state in states})
+    oldest_ms, now_ms = dict.fromkeys(_STATES, 0), node.wall_ms()
+    for shard in node.coordinators.state_machines():
+        groups = shard.machine(GroupShard).groups
+        for group in list(groups.values()) if shard.is_leading else ():
+            counts[group.TYPE, group.state_name] += 1
+            if group.rebalance is not None:
+                oldest_ms[group.TYPE] = max(oldest_ms[group.TYPE], now_ms - group.rebalance.record.started_ms)
+            yield
+    states = page.gauge("odradek_groups", "Groups that this node coordinates")
+    for (kind, state), count in counts.items():
+        states.add(count, labels(type=kind, state=state))
+    prefix, totals = "odradek_group_", node.group_ports.totals
+    ended = page.counter(prefix + "rebalances", "Rebalances that have ended, by what began them")
+    took = page.counter(prefix + "rebalance_seconds", "Duration of the rebalances that have ended")
+    waited = page.counter(
+        prefix + "rebalance_wait_seconds", "Time that rebalances waited for their slowest member"
+    )
+    moved = page.counter(prefix + "rebalance_moves", "Partitions or active tasks that changed their owner")
+    oldest = page.gauge(prefix + "oldest_rebalance_seconds", "Age of the oldest rebalance in progress")
+    for kind in _STATES:
+        for cause in RebalanceCause:
+            ended.add(totals.count[kind, cause], labels(type=kind, cause=cause))
+        series = labels(type=kind)
+        took.add(totals.duration_ms[kind] / 1000, series)
+        waited.add(totals.waited_ms[kind] / 1000, series)
+        moved.add(totals.moved[kind], series)
+        oldest.add(oldest_ms[kind] / 1000, series)

@@ -215,6 +215,14 @@ def _topology_topics(message: Any) -> Iterable[str]:
     return () if message.topology is None else topics_of(message.topology)
 
 
+def _visible_moves(check: Check, response: Any) -> Steps[None]:
+    for group in response.groups:
+        for one in group.rebalances:
+            if one.group_type != "streams":  # its moves name subtopologies
+                one.moves = yield from check.visible(one.moves, TOPIC, "name")
+        yield
+
+
 def _offset_fetch(check: Check) -> Steps[None]:
     """Authorize OffsetFetch: groups in the request, and topics in the response, by their ids from version 10 on."""
     is_batched = check.version >= 8
@@ -429,7 +437,11 @@ _RULES: Final[dict[Key, Rule]] = {
     Key.STREAMS_GROUP_HEARTBEAT: (_MEMBER, _describes(_topology_topics)),
     Key.STREAMS_GROUP_DESCRIBE: _described_groups(_topology_topics),
     Key.SHARE_GROUP_HEARTBEAT: (_MEMBER,),
-    Key.DESCRIBE_GROUPS: (each(Op.DESCRIBE, GROUP, "groups", "groups"), afterwards(_operations_on_groups)),
+    Key.DESCRIBE_GROUPS: (
+        each(Op.DESCRIBE, GROUP, "groups", "groups"),
+        afterwards(_operations_on_groups),
+        afterwards(_visible_moves),
+    ),
     Key.LIST_GROUPS: (unless(_may(Op.DESCRIBE), _listed(GROUP, "groups", "group_id")),),
     Key.DELETE_GROUPS: (each(Op.DELETE, GROUP, "groups_names", "results"),),
     Key.OFFSET_COMMIT: (_MEMBER, each(Op.READ, TOPIC)),

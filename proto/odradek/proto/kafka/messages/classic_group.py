@@ -13,6 +13,7 @@ from odradek.proto.kafka.schema import (
     boolean,
     int16,
     int32,
+    int64,
     octets,
     string,
 )
@@ -110,6 +111,7 @@ class DescribeGroupsRequest(Message, key=15, versions="0-6", flexible="5+"):
     groups: list[str] = array(string, "0+")
     include_authorized_operations: bool = boolean("3+")
     include_generations: bool = boolean("5+", tag=10000)
+    include_rebalances: bool = boolean("5+", tag=10001)
 
 
 class DescribeGroupsResponse(Message, key=15, versions="0-6", flexible="5+"):
@@ -126,6 +128,8 @@ class DescribeGroupsResponse(Message, key=15, versions="0-6", flexible="5+"):
         protocol_data: str = string("0+")
         members: list[DescribeGroupsResponse.DescribedGroupMember] = array("DescribedGroupMember", "0+")
         authorized_operations: int = int32("3+", default=-2147483648)
+        group_type: str = string("5+", tag=10000)
+        rebalances: list[DescribeGroupsResponse.Rebalance] = array("Rebalance", "5+", tag=10001)
 
     class DescribedGroupMember(Struct):
         member_id: str = string("0+")
@@ -134,6 +138,27 @@ class DescribeGroupsResponse(Message, key=15, versions="0-6", flexible="5+"):
         client_host: str = string("0+")
         member_metadata: bytes = octets("0+")
         member_assignment: bytes = octets("0+")
+
+    class Rebalance(Struct):
+        group_type: str = string("5+")
+        epoch: int = int32("5+")
+        started_ms: int = int64("5+")
+        duration_ms: int = int64("5+")
+        is_in_progress: bool = boolean("5+")
+        cause: str = string("5+")
+        reason: str = string("5+")
+        further_causes: int = int32("5+")
+        waited_for: str = string("5+")
+        waited_client: str = string("5+")
+        waited_ms: int = int64("5+")
+        moved: int = int32("5+")
+        moves: list[DescribeGroupsResponse.Move] = array("Move", "5+")
+
+    class Move(Struct):
+        name: str = string("5+")
+        partitions: list[int] = array(int32, "5+")
+        from_member: str = string("5+")
+        to_member: str = string("5+")
 
 
 class ListGroupsRequest(Message, key=16, versions="0-5", flexible="3+"):

@@ -1,8 +1,12 @@
 import json
+import time
+from contextlib import closing
 
 import pytest
+from confluent_kafka import Consumer
 
 from odradek.client.cli import exits
+from odradek.client.sync import Admin
 
 
 @pytest.fixture
@@ -49,3 +53,21 @@ def test_who_is_not_there(orders):
     assert orders("group", "seek", "g-none", "--to", "noon").code == exits.USAGE
     assert orders("group", "seek", "g-none", "--to-group", "g-none").code == exits.NOT_FOUND
     assert orders("group", "remove-member", "g-none", "--member", "m").code == exits.NOT_FOUND
+
+
+def test_a_group_of_the_consumer_protocol(orders, server):
+    with Admin(server) as admin:
+        (node,) = admin.get_cluster().nodes
+    (kafka,) = (f"{one.host}:{one.port}" for one in node.listeners if one.name == "PLAINTEXT")
+    settings = {"group.id": "g-new", "group.protocol": "consumer", "client.id": "a\x1b[2J"}
+    with closing(Consumer(settings | {"bootstrap.servers": kafka})) as consumer:
+        consumer.subscribe(["g-orders"])
+        deadline = time.monotonic() + 20
+        while "moved   1 partition" not in (shown := orders("group", "describe", "g-new").out):
+            assert time.monotonic() < deadline, shown
+            consumer.poll(0.05)
+        assert "type consumer" in shown and r"(a\x1b[2J at " in shown and "\x1b" not in shown
+        listed = json.loads(orders("group", "list", "--type", "consumer", "-o", "json").out)
+        assert [(row["group"], row["type"]) for row in listed] == [("g-new", "consumer")]
+        assert "g-new" not in orders("group", "list", "--type", "classic").out
+    assert orders("group", "delete", "g-new").code == exits.OK

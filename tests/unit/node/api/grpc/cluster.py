@@ -43,6 +43,8 @@ SETTINGS = {
     "controller.quorum.fetch.timeout.ms": "5000",
     "broker.session.timeout.ms": "30000",
     "group.initial.rebalance.delay.ms": "0",
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "group.consumer.assignment.interval.ms": "0",
     "odradek.coordinator.shards": "3",
     "odradek.grpc.listener": "127.0.0.1:0",
 }

@@ -5,42 +5,24 @@ import time
 from types import SimpleNamespace
 
 import pytest
+from tests.support.in_process.group_members import join_classic
 from tests.unit.node.api.grpc.cluster import at, fields, giving_up_early
 
 from odradek.common.slices import finish
 from odradek.node.api.grpc import group_service
-from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.gateway import partition_requests
 from odradek.node.groups.classic.consumer_protocol import encode_assignment
-from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
     DescribeGroupsRequest,
-    JoinGroupRequest,
     ListGroupsRequest,
-    SyncGroupRequest,
 )
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.v1 import group_service_pb2
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 LATEST = {"edge": "EDGE_LATEST"}
-
-
-async def join(client, group, assignment=b"", protocol_type="consumer"):
-    """The member id of the one member of a new, stable group. It subscribes to the topic of the group's name."""
-    context = RequestContext("reader", "User:ANONYMOUS", "PLAINTEXT", "", 0, "test", "127.0.0.1")
-    call = GrpcCall(client.node, context)
-    subscription = b"\0\0\0\0\0\1" + len(group).to_bytes(2) + group.encode() + b"\xff" * 4
-    member = {"group_id": group, "group_instance_id": "static", "protocol_type": protocol_type}
-    asked = JoinGroupRequest(**member, session_timeout_ms=60_000, rebalance_timeout_ms=60_000)
-    asked.protocols = [asked.JoinGroupRequestProtocol(name="range", metadata=subscription)]
-    member_id = (await call.send(asked)).member_id
-    asked = SyncGroupRequest(**member, member_id=member_id, generation_id=1, protocol_name="range")
-    asked.assignments = [asked.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)]
-    assert not (await call.send(asked)).error_code
-    return member_id
 
 
 def unreachable(node_id, times=10**6):
@@ -93,7 +75,9 @@ async def test_without_a_coordinator_the_refusal_arrives_before_the_deadline(cli
 
 
 async def test_every_node_describes_a_group_with_its_generation(cluster, client):
-    member_id = await join(client, "described", finish(encode_assignment({"u": [0], "t": [1, 0]})))
+    member_id = await join_classic(
+        client.node, "described", finish(encode_assignment({"u": [0], "t": [1, 0]}))
+    )
     for one in cluster.clients.values():
         group = (await one.ask("GetGroup", group_id="described")).group
         assert (group.state, group.assignor, group.generation) == (
@@ -111,7 +95,7 @@ async def test_every_node_describes_a_group_with_its_generation(cluster, client)
 
 async def test_an_assignment_of_another_protocol_has_no_partitions(client):
     for kind, assignment in (("consumer", b"\0"), ("connect", finish(encode_assignment({"t": [0]})))):
-        await join(client, kind, assignment, kind)
+        await join_classic(client.node, kind, assignment, kind)
         assert not (await client.ask("GetGroup", group_id=kind)).group.members[0].partitions
 
 
@@ -133,7 +117,7 @@ async def test_offsets_of_a_group_with_members_stay(cluster, client, staged):
     name = await cluster.topic([1])
     setting = {"group_id": name, "positions": [at(name, position=LATEST)]}
     await client.ask("SetGroupOffsets", **setting)
-    await join(client, name)
+    await join_classic(client.node, name)
     assert await client.refusal("SetGroupOffsets", "NON_EMPTY_GROUP", **setting) == {"group_id": name}
     # As if the member had joined while the positions were looked up.
     staged.edits[DescribeGroupsRequest] = lambda response, _: response.groups[0].members.clear()
@@ -208,7 +192,9 @@ def listed(staged):
         if told[to] is None:
             unreachable(to)(response, to)
         response.error_code, response.shards = told[to].get("error", 0), told[to]["shards"]
-        response.groups = [response.ListedGroup(group_id=name) for name in told[to]["groups"]]
+        response.groups = [
+            response.ListedGroup(group_id=name, group_type="classic") for name in told[to]["groups"]
+        ]
 
     staged.coordinators = SimpleNamespace(leaders=lambda: [1, 2, 3])
     staged.edits[ListGroupsRequest] = edit
@@ -247,7 +233,7 @@ async def test_a_list_says_which_coordinators_it_lacks(client, listed, of_node_2
 async def test_a_node_of_an_earlier_release_gets_only_the_part_of_the_node_it_asks(
     cluster, client, monkeypatch
 ):
-    await join(client, "part")
+    await join_classic(client.node, "part")
     await cluster.everywhere(lambda node: set(node.coordinators.leaders()) == {1, 2, 3})
     assert ("part",) not in fields(
         (await client.ask("ListGroups", states=["GROUP_STATE_EMPTY"])).groups, "group_id"

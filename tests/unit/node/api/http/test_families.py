@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 from prometheus_client import parser
 from prometheus_client.openmetrics import parser as openmetrics_parser
+from tests.support.in_process.group_members import ConsumerMember
 
 from odradek.common.durations import SUM, new_durations
 from odradek.common.slices import finish
@@ -186,6 +187,28 @@ async def test_lag_is_of_the_partitions_led_here_and_never_negative(server, node
         assert found["kafka_consumergroup_lag"] == {"g t 0": 6, "g t 1": 0}
     else:
         assert b'partition="' not in b"".join(await page(server))
+
+
+async def test_rebalances_are_counted_by_type_and_cause(server, node):
+    first, second = (ConsumerMember(node, "g", name, subscribed_topic_names=["t"]) for name in "ab")
+    await first.until_it_has(3)
+    await second.beat()
+    await asyncio.sleep(0.02)
+    found = await scrape(server)
+    assert found["odradek_group_oldest_rebalance_seconds"]["consumer"] >= 0.015
+    assert found["odradek_group_rebalances_total"]["consumer member_joined"] == 1
+    await asyncio.gather(first.until_it_has(2), second.until_it_has(1))
+    found = await scrape(server)
+    assert {series: count for series, count in found["odradek_groups"].items() if count} == {
+        "consumer Stable": 1
+    }
+    ended = found["odradek_group_rebalances_total"]
+    assert (ended["consumer member_joined"], ended["streams session_timeout"]) == (2, 0)
+    names = (
+        "rebalance_seconds_total rebalance_wait_seconds_total rebalance_moves_total oldest_rebalance_seconds"
+    )
+    took, waited, moved, oldest = values(found, "odradek_group_", names, "consumer")
+    assert 0 < waited <= took < 20 and (moved, oldest) == (4, 0)
 
 
 async def test_scrapers_share_a_scrape_even_if_one_leaves(server):

@@ -15,6 +15,7 @@ from odradek.common.slices import Steps, collect, release, run
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.groups import commands
 from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
+from odradek.node.groups.records import RebalanceRecord
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, TRANSACTION_STATE
 from odradek.node.node import Node
@@ -286,11 +287,42 @@ def describe_groups(
         group = (
             GroupDescription(shard, name, state="") if isinstance(shard, ErrorCode) else shard.describe(name)
         )
-        response.groups.append((yield from _described(group, request.include_authorized_operations)))
+        kind, rebalances = "", []
+        if request.include_rebalances and not isinstance(shard, ErrorCode) and name in shard.groups:
+            kind, rebalances = shard.groups[name].TYPE, shard.rebalances(name, node.coordinators.now())
+        described = yield from _described(group, request.include_authorized_operations)
+        described.group_type, described.rebalances = kind, list(map(_rebalance, rebalances))
+        response.groups.append(described)
         if request.include_generations:
             response.generations.append(group.generation)
         yield
     return response
+
+
+def _rebalance(one: RebalanceRecord) -> DescribeGroupsResponse.Rebalance:
+    return DescribeGroupsResponse.Rebalance(
+        group_type=one.group_type,
+        epoch=one.epoch,
+        started_ms=one.started_ms,
+        duration_ms=one.duration_ms,
+        is_in_progress=one.is_in_progress,
+        cause=one.cause,
+        reason=one.reason,
+        further_causes=one.further_causes,
+        waited_for=one.waited_for,
+        waited_client=one.waited_client,
+        waited_ms=one.waited_ms,
+        moved=one.moved,
+        moves=[
+            DescribeGroupsResponse.Move(
+                name=move.name,
+                partitions=move.partitions,
+                from_member=move.from_member,
+                to_member=move.to_member,
+            )
+            for move in one.moves
+        ],
+    )
 
 
 def _described(

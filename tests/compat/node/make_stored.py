@@ -1,0 +1,125 @@
+"""Makes an archive of `stored/` from an earlier one: `python -m tests.compat.node.make_stored NAME [CHECKOUT]`.
+
+The node runs the code of CHECKOUT, by default this one. It opens the earlier archive, gets what the new one adds, and
+is killed. `groups-4` is made with commit f31506b, and `format-7` with commit 8445ff77.
+"""
+
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+from confluent_kafka import Consumer, TopicPartition
+from tests.support.clients import confluent
+from tests.support.clients.compacted import put
+from tests.support.clients.kafka_messages import ask
+from tests.support.places import ROOT
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
+
+from odradek.client import sync
+from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.proto.kafka.api import ApiKey
+
+FOLDER = Path(__file__).parent / "stored"
+KEEPING = {"offsets.retention.minutes": "2147483647"}
+
+
+class Checkout(Odradek):
+    """A node that runs the code of another checkout, without its compiled core."""
+
+    def __init__(self, root):
+        self._path = ":".join(f"{root}/{one}" for one in ("node", "raft", "storage", "proto", "client"))
+
+    def command(self, folder, port, properties):
+        return [
+            "env",
+            f"PYTHONPATH={self._path}",
+            "ODRADEK_PURE_PYTHON=1",
+            *super().command(folder, port, properties),
+        ]
+
+
+def new_consumer(node, group, **settings):
+    """A consumer with the consumer protocol, which refuses the timeouts that `confluent.consumer` sets."""
+    own = {"bootstrap.servers": node.bootstrap, "group.id": group, "group.protocol": "consumer"}
+    return Consumer(own | {"enable.auto.commit": False} | confluent.dotted(settings))
+
+
+def stay(member, offset):
+    """Joins, commits for partition 0 of `orders`, and closes. A static member stays in the group."""
+    member.subscribe(["orders"])
+    confluent.poll_until([member], lambda: len(member.assignment()) == 2)
+    member.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
+    member.close()
+
+
+def add_classic_group(node):
+    timeouts = {"session_timeout_ms": 1_800_000, "max_poll_interval_ms": 1_800_000}
+    stay(confluent.consumer(node, "shipping", group_instance_id="dock", **timeouts), 13)
+
+
+def add_journal(node):
+    update = {"feature": "odradek.data.version", "max_version_level": 7, "upgrade_type": 1}
+    assert not ask(node, ApiKey.UPDATE_FEATURES, 1, feature_updates=[update], timeout_ms=30_000).error_code
+    put(node, "empty", [(b"key", b"in the journal")], partition=2)
+
+
+def streams_heartbeat(node, epoch, **fields):
+    """A heartbeat of the only member of the streams group `counting`."""
+    member = {"group_id": "counting", "member_id": "counter", "member_epoch": epoch}
+    response = ask(node, ApiKey.STREAMS_GROUP_HEARTBEAT, 0, **member, **fields)
+    assert not response.error_code, response
+    return response
+
+
+def add_new_groups(node):
+    with sync.Admin(node.properties["odradek.grpc.listener"]) as admin:
+        admin.upgrade_features()
+        admin.update_configs(
+            ConfigResource.group("packing"), [ConfigChange("consumer.session.timeout.ms", 60_000)]
+        )
+        no_delay = ConfigChange("streams.initial.rebalance.delay.ms", 0)
+        admin.update_configs(ConfigResource.group("counting"), [no_delay])
+    stay(new_consumer(node, "packing", group_instance_id="bench"), 14)
+    joining = {
+        "process_id": "process",
+        "rebalance_timeout_ms": 60_000,
+        "standby_tasks": [],
+        "warmup_tasks": [],
+    }
+    topology = {"subtopologies": [{"subtopology_id": "0", "source_topics": ["orders"]}]}
+    response = streams_heartbeat(node, 0, topology=topology, active_tasks=[], **joining)
+    while not response.active_tasks:
+        response = streams_heartbeat(node, response.member_epoch)
+    tasks = [{"subtopology_id": "0", "partitions": [0, 1]}]
+    streams_heartbeat(node, response.member_epoch, active_tasks=tasks, standby_tasks=[], warmup_tasks=[])
+
+
+RECIPES = {
+    "groups-4": ("format-4", add_classic_group),
+    "format-7": ("format-6", add_journal),
+    "format-8": ("format-7", add_new_groups),
+}
+
+
+def unpack(name, folder):
+    with tarfile.open(FOLDER / f"{name}.tar.xz") as stored:
+        stored.extractall(folder / "data", filter="data")
+
+
+def main(name, checkout=ROOT):
+    earlier, add = RECIPES[name]
+    with tempfile.TemporaryDirectory() as temporary:
+        folder = Path(temporary)
+        unpack(earlier, folder)
+        with Server(
+            Checkout(checkout), folder, KEEPING | {"odradek.grpc.listener": f"{HOST}:{free_port()}"}
+        ) as node:
+            node.start()
+            add(node)
+        with tarfile.open(FOLDER / f"{name}.tar.xz", "w:xz") as archive:
+            archive.add(folder / "data", ".")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
