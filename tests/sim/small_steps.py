@@ -17,6 +17,7 @@ LIMITS = {
     "node.metadata.records": {"_LONG_RECORD_BYTES": 30},
     "node.metadata.partition_changes": {"_TOPICS_PER_RECORD": 1},
     "node.metadata.persistent_map": {"_KEYS_PER_STEP": 1},
+    "node.groups.jobs": {"STEPS_AT_ONCE": 1},
     "node.groups.pending": {"_STEP_ITEMS": 1},
     "node.groups.stored": {"STEP_ITEMS": 1, "_UNPAUSED_OFFSETS_MAX": 2},
     "node.coordinator.records": {"_STEP_BYTES": 30},

@@ -356,6 +356,10 @@ class GroupShard(Machine):
             return self._migrating.heartbeat(group, command, now_ms)
         return self._protocol.heartbeat(command, now_ms)
 
+    def keep_consumer_alive(self, command: GroupHeartbeat, now: MachineContext) -> int | None:
+        """Extend a session and return the heartbeat interval, or return None if `consumer_heartbeat` must answer."""
+        return self._consumers.keep_alive(command, now)
+
     def committed_offsets(self, group_id: str) -> TopicOffsets:
         """Committed offsets by topic and partition as of this call, not to be changed; empty for an unknown group."""
         return self.stored.frozen_offsets(group_id)

@@ -82,7 +82,7 @@ TABLE: Final = (
         own_version=2),
     # After a lost response, a member must send all its fields to get its assignment again. So a proxy never retries.
     Api(Key.CONSUMER_GROUP_HEARTBEAT, 0, 1, consumer_groups.heartbeat, COORDINATOR, GROUP, Op.READ, by.group_id,
-        once=True),
+        once=True, fast_path=consumer_groups.fast_path),
     Api(Key.CONSUMER_GROUP_DESCRIBE, 0, 1, consumer_groups.describe, COORDINATOR, GROUP, Op.DESCRIBE,
         by.first_group_id),
     Api(Key.STREAMS_GROUP_HEARTBEAT, 0, 1, streams_groups.heartbeat, COORDINATOR, GROUP, Op.READ, by.group_id,

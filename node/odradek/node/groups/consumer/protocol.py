@@ -97,7 +97,7 @@ class ConsumerProtocol(ModernProtocol[ConsumerGroup]):
         return assign()
 
     def _is_hurried(self, group: ConsumerGroup, member: ModernMember) -> bool:
-        return member.current.is_waiting or (group.epoch > group.assignment_epoch and not member.target)
+        return member.current.is_waiting or group.epoch > group.assignment_epoch
 
     def _response(
         self,

@@ -47,7 +47,7 @@ _MISSED: Final = {REVOKE: "give up its partitions", JOIN: "join again", SYNC: "s
 """The timers of a member that end after its rebalance timeout, with what it has to do until then."""
 _HURRIED_MS: Final = 200
 _HURRIED_MS_EACH: Final = 2
-"""Members that wait for partitions get a short heartbeat interval, but together send at most 500 a second."""
+"""Members that wait for partitions or targets get a short heartbeat interval: together at most 500 a second."""
 _STEP_MEMBERS: Final = 25
 
 _NewTargets = list[tuple[ModernMember, dict[Unit, None], MemberTargetRecord]]
@@ -205,9 +205,7 @@ class ModernProtocol(ABC, Generic[G]):
         before = None if member is None else member.profile
         profile = changed(before, group.group_id, command.member_id, command.changes)
         member = self.enroll(group, member, profile, prepared, now, out)
-        self._timers.set(
-            (SESSION, group.group_id, profile.member_id), now.monotonic_ms + settings.session_timeout_ms
-        )
+        self._extend_session(group, member, settings, now)
         member.heartbeats += 1
         respond = partial(
             self._respond, group, member, member.heartbeats, command, token, profile is not before
@@ -231,16 +229,47 @@ class ModernProtocol(ABC, Generic[G]):
         before = member.current
         if is_changed or member in group.unsettled:
             self.reconcile(group, member, command.owned, now, out)
-        interval_ms = self.settings(group, now).heartbeat_interval_ms
-        if self._is_hurried(group, member):
-            group.hurried.add(member)
-            interval_ms = min(interval_ms, max(_HURRIED_MS, _HURRIED_MS_EACH * len(group.hurried)))
-        else:
-            group.hurried.discard(member)
+        settings = self.settings(group, now)
+        self._extend_session(group, member, settings, now)  # again, as it may have waited for the assignor
         result = self._response(group, member, before, command, now)._replace(
-            member_id=command.member_id, epoch=member.current.epoch, interval_ms=interval_ms
+            member_id=command.member_id,
+            epoch=member.current.epoch,
+            interval_ms=self._interval_ms(group, member, settings),
         )
-        self.reply(group, token, result, out)
+        if result.assigned is None and result.epoch == command.epoch:
+            out.reply(token, result)
+        else:
+            self.reply(group, token, result, out)
+
+    def keep_alive(self, command: GroupHeartbeat, now: MachineContext) -> int | None:
+        """Serve a heartbeat that needs nothing but a longer session, and return its interval. None for any other."""
+        group = self._groups.of_type(self.GROUP, command.group_id)
+        member = group and group.members.get(command.member_id)
+        if not group or not member or member in group.unsettled or group.resolved_index < self.topics_index:
+            return None
+        profile, settings = member.profile, self.settings(group, now)
+        if (
+            not (member.heartbeats and JOINING < command.epoch == member.current.epoch)
+            or changed(profile, group.group_id, command.member_id, command.changes) is not profile
+            or self._metadata_hash(group, settings) != group.metadata_hash
+            or self._is_assignment_due(group, now)
+        ):
+            return None
+        self._extend_session(group, member, settings, now)
+        return self._interval_ms(group, member, settings)
+
+    def _extend_session(
+        self, group: G, member: ModernMember, settings: GroupSettings, now: MachineContext
+    ) -> None:
+        key = SESSION, group.group_id, member.profile.member_id
+        self._timers.set(key, now.monotonic_ms + settings.session_timeout_ms)
+
+    def _interval_ms(self, group: G, member: ModernMember, settings: GroupSettings) -> int:
+        if not self._is_hurried(group, member):
+            group.hurried.discard(member)
+            return settings.heartbeat_interval_ms
+        group.hurried.add(member)
+        return min(settings.heartbeat_interval_ms, max(_HURRIED_MS, _HURRIED_MS_EACH * len(group.hurried)))
 
     def _is_hurried(self, group: G, member: ModernMember) -> bool:
         return member.current.is_waiting
@@ -340,13 +369,20 @@ class ModernProtocol(ABC, Generic[G]):
         out: Result[object],
     ) -> None:
         """Compute new targets if the group needs them and may have them, and then call `then`, at once or later."""
-        if group.epoch == group.assignment_epoch or group.is_assigning or self._is_delayed(group, now):
+        if not self._is_assignment_due(group, now):
             then(now, out)
             return
         group.is_assigning = True
         members = list(group.members.values())
         steps = _new_targets(members, self._assign(group, self.settings(group, now), now))
         self._jobs.start(steps, partial(self._on_assigned, group, group.epoch, then, out), now, out)
+
+    def _is_assignment_due(self, group: G, now: MachineContext) -> bool:
+        return (
+            group.epoch > group.assignment_epoch
+            and not group.is_assigning
+            and not self._is_delayed(group, now)
+        )
 
     def _is_delayed(self, group: G, now: MachineContext) -> bool:
         interval_ms = self.settings(group, now).assignment_interval_ms

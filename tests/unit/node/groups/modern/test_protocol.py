@@ -66,13 +66,19 @@ def test_targets_are_computed_at_most_once_per_interval():
     early = world.join("b")
     assert (early.epoch, early.interval_ms, world.group.state_name) == (2, 200, "Assigning")
     world.advance(999)
-    assert world.beat("b").epoch == 2
+    assert (world.beat("b").epoch, world.shard.keep_consumer_alive(world.command("a"), world.now())) == (
+        2,
+        200,
+    )
     world.advance(1)
     assert world.beat("b").epoch == 3
 
 
 def test_a_silent_member_is_removed_after_its_session(world):
     world.advance(SESSION_MS - 1)
+    assert world.shard.keep_consumer_alive(world.command("a"), world.now()) == 5000
+    world.advance(SESSION_MS - 1)
+    assert world.group.size == 1
     world.join("b")
     world.advance(1)
     assert world.confirm("b") == [[0, 1, 2, 3]]

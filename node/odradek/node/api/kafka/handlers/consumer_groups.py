@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from struct import Struct
+from typing import Any, Final
 
-from odradek.common.slices import Steps, in_order
+from odradek.common.slices import Steps, finish, in_order
 from odradek.node.api.kafka.handlers.modern_groups import (
     check_size,
     describe_each,
@@ -14,8 +15,10 @@ from odradek.node.api.kafka.handlers.modern_groups import (
     result_of,
     serve,
     units_of,
+    why_off,
 )
-from odradek.node.groups.commands import HeartbeatResult, Unit
+from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
+from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult, Unit
 from odradek.node.groups.consumer.group import ConsumerGroup
 from odradek.node.groups.group import CONSUMER, GroupError
 from odradek.node.groups.history import topic_name
@@ -24,6 +27,7 @@ from odradek.node.groups.shard import GroupShard
 from odradek.node.log_dirs.identity import format_uuid, random_uuid
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.consumer_group import (
     ConsumerGroupDescribeRequest,
@@ -33,6 +37,9 @@ from odradek.proto.kafka.messages.consumer_group import (
 )
 
 _Described = ConsumerGroupDescribeResponse
+
+_KEPT_BYTES_MAX: Final = 1024
+_HEADER: Final = Struct(">iix")  # size, correlation id, no tagged fields
 
 
 def heartbeat(
@@ -44,6 +51,57 @@ def heartbeat(
 def _heartbeat(
     node: Node, context: RequestContext, request: ConsumerGroupHeartbeatRequest, version: int
 ) -> Steps[Any]:
+    command = yield from _command(node, context, request, version)
+    answer = node.coordinators.write(GroupShard, command.group_id, GroupShard.consumer_heartbeat, command)
+    return answer.map(_response)
+
+
+def fast_path(node: Node, route: SessionRoute) -> FastPath:
+    """Serve a heartbeat without news from its frame. A member repeats the same bytes, and gets the same answer."""
+    access, context = node.access, route.context
+    last_body, command, answers = b"", None, dict[int, bytes]()
+
+    def take(frame: memoryview, correlation_id: int) -> Reply | None:
+        nonlocal last_body, command, answers
+        if len(frame) > _KEPT_BYTES_MAX:
+            return None
+        if (body := frame[route.body_at :].tobytes()) != last_body:
+            last_body, command, answers = body, _plain_command(node, route, body), {}
+        if command is None or why_off(node, CONSUMER):
+            return None
+        if access.is_enabled and not access.fast_path_allows(route.api, context, command.group_id):
+            return None
+        shard = node.coordinators.read(GroupShard, command.group_id)
+        if isinstance(shard, ErrorCode) or not (
+            interval_ms := shard.keep_consumer_alive(command, node.coordinators.now())
+        ):
+            return None
+        if interval_ms not in answers:
+            result = HeartbeatResult(
+                member_id=command.member_id, epoch=command.epoch, interval_ms=interval_ms
+            )
+            answers = {interval_ms: encode_to_bytes(_response(result), route.version)}
+        reply, answer = Reply(route, correlation_id), answers[interval_ms]
+        reply.buffers = (_HEADER.pack(_HEADER.size - 4 + len(answer), correlation_id) + answer,)
+        return reply
+
+    return take
+
+
+def _plain_command(node: Node, route: SessionRoute, body: bytes) -> GroupHeartbeat | None:
+    """Decode a valid heartbeat that names no topics and no partitions. None for any other."""
+    request = decode(ConsumerGroupHeartbeatRequest, route.version, body)
+    if request.topic_partitions is not None or request.subscribed_topic_names is not None:
+        return None
+    try:
+        return finish(_command(node, route.context, request, route.version))._replace(admit=None)
+    except GroupError:
+        return None
+
+
+def _command(
+    node: Node, context: RequestContext, request: ConsumerGroupHeartbeatRequest, version: int
+) -> Steps[GroupHeartbeat]:
     names, pattern, owned = (
         request.subscribed_topic_names,
         request.subscribed_topic_regex,
@@ -80,9 +138,7 @@ def _heartbeat(
         command = command._replace(
             owned=units, is_full=has_subscription and request.rebalance_timeout_ms != -1
         )
-    return node.coordinators.write(GroupShard, command.group_id, GroupShard.consumer_heartbeat, command).map(
-        _response
-    )
+    return command
 
 
 def _response(answer: HeartbeatResult | ErrorCode) -> ConsumerGroupHeartbeatResponse:

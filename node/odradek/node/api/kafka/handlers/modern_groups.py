@@ -32,12 +32,12 @@ def serve(
     node: Node, context: RequestContext, request: Any, group_type: str, steps: Steps[Any]
 ) -> Steps[Any]:
     """Run a handler if its type of group is switched on, and turn a GroupError into the response."""
-    if _why_off(node, group_type) is None:
+    if why_off(node, group_type) is None:
         return (yield from _checked(request, steps))
 
     async def later() -> Any:
         await node.current()  # clients give up on this error, so the metadata must not be stale
-        if (message := _why_off(node, group_type)) is None:
+        if (message := why_off(node, group_type)) is None:
             return await settled(await run(_checked(request, steps)))
         if hasattr(request, "member_id"):  # some clients show only the code
             node.warnings.warn(
@@ -48,7 +48,7 @@ def serve(
     return later()
 
 
-def _why_off(node: Node, group_type: str) -> str | None:
+def why_off(node: Node, group_type: str) -> str | None:
     if not node.image.features.get(feature := _FEATURES[group_type]):
         return f"group.protocol={group_type} needs {feature}=1: run `odradek cluster features upgrade`"
     if not node.coordinator_config.of_group(node.image, group_type, "").is_enabled:

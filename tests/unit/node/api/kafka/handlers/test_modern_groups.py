@@ -1,9 +1,20 @@
+import asyncio
+from contextlib import closing
+
 import pytest
+from tests.support.clients.kafka_messages import build
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
+from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
+from odradek.proto.kafka.messages.consumer_group import (
+    ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse,
+)
+from odradek.testing.kafka_faults import KafkaFaults
 
 CONSUMER, STREAMS = "CONSUMER_GROUP_HEARTBEAT", "STREAMS_GROUP_HEARTBEAT"
 AT_ONCE = {"group.streams.initial.rebalance.delay.ms": "0", "group.streams.assignment.interval.ms": "0"}
@@ -266,3 +277,40 @@ async def test_a_member_learns_why_an_internal_topic_cannot_be_created(start):
     await kafka.until(lambda: not kafka.node.auto_topics.is_creating("log"))
     (status,) = (await send(kafka, beat(STREAMS, 2))).status
     assert "Creation failed: log (" in status.status_detail and "3" in status.status_detail
+
+
+async def test_the_fast_path_answers_as_the_handler_and_leaves_all_news_to_it(start, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)  # it drops the fast paths
+    handled, handle = [], GroupShard.consumer_heartbeat
+    monkeypatch.setattr(GroupShard, "consumer_heartbeat", lambda *all_: handled.append(1) or handle(*all_))
+    kafka = await start(AUTHORIZER | {"super.users": "", "group.consumer.assignment.interval.ms": "0"})
+    await grant(kafka.node, "ANONYMOUS", "READ GROUP c", "READ TOPIC *")
+    reader, writer = await asyncio.open_connection(*kafka.broker.bootstrap_servers.split(":"))
+
+    async def ask(request):
+        """Returns whether the fast path has answered, and the response."""
+        handled.clear()
+        message = build(ConsumerGroupHeartbeatRequest, request[1])
+        writer.writelines(encode_request_frame(RequestHeader(68, 1, 7, "client"), message))
+        frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+        assert frame[:5] == b"\0\0\0\7\0"
+        return not handled, decode_exactly(ConsumerGroupHeartbeatResponse, 1, frame[5:])
+
+    with closing(writer):
+        await ask(join(CONSUMER, member_id="m"))
+        is_fast, plain = await ask(beat(CONSUMER, 2, topic_partitions=[]))
+        assert not is_fast and await ask(beat(CONSUMER, 2)) == (True, plain)
+        assert error_of((await ask(beat(CONSUMER, 1)))[1]) == "FENCED_MEMBER_EPOCH"
+        assert error_of((await ask(beat(CONSUMER, 2, instance_id="i")))[1]) == "UNKNOWN_MEMBER_ID"
+        await kafka.create("t")
+        assert (await ask(beat(CONSUMER, 2)))[1].member_epoch == 3
+        await ask(join(CONSUMER, subscribed_topic_names=["other"]))
+        assert (await ask(beat(CONSUMER, 3)))[1].member_epoch == 4
+        await ask(beat(CONSUMER, -1, member_id="new"))
+        assert (await ask(beat(CONSUMER, 4)))[1].member_epoch == 5
+        assert (await ask(beat(CONSUMER, 5)))[0]
+        await revoke(kafka.node, "ANONYMOUS")
+        await send(
+            kafka, beat(CONSUMER, 5), {"is_node": True, "client_host": "127.0.0.1"}
+        )  # takes in the new ACLs
+        assert error_of((await ask(beat(CONSUMER, 5)))[1]) == "GROUP_AUTHORIZATION_FAILED"
