@@ -72,7 +72,9 @@ def notes_on_ignored(settings: Mapping[str, str], listeners: Collection[str] = (
         for given in split_list(settings.get(name := f"group.{kind}.assignors", "")):
             if short_name(kind, given) is None:
                 notes.append(
-                    StartupNote(True, f"{name} has {given}, which is ignored: Java plug-ins cannot run")
+                    StartupNote(
+                        True, f"{name} has {given}, which is ignored: use {' or '.join(BUILT_IN[kind])}"
+                    )
                 )
     if unused[Support.NOT_IMPLEMENTED]:
         notes.append(

@@ -12,7 +12,6 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
-from odradek.node.config.assignors import BUILT_IN, short_name
 from odradek.node.config.definitions import (
     LISTENER_PREFIX,
     PER_LISTENER,
@@ -64,9 +63,6 @@ _ORDERED: Final = (
         for what in ("session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms")
         for low, high in (("min.", ""), ("", "max."))
     ),
-    ("group.streams.num.standby.replicas", "group.streams.max.standby.replicas"),
-    ("group.streams.num.warmup.replicas", "group.streams.max.warmup.replicas"),
-    ("group.streams.min.task.offset.interval.ms", "group.streams.task.offset.interval.ms"),
     ("group.share.min.record.lock.duration.ms", "group.share.record.lock.duration.ms"),
     ("group.share.record.lock.duration.ms", "group.share.max.record.lock.duration.ms"),
     ("group.share.min.delivery.count.limit", "group.share.delivery.count.limit"),
@@ -693,10 +689,6 @@ def _check_limits(config: NodeConfig) -> None:
         raise InvalidValueError(
             "group.coordinator.rebalance.protocols", ",".join(protocols), "the list must contain classic"
         )
-    for kind, names in BUILT_IN.items():
-        for given in config.elements(name := f"group.{kind}.assignors"):
-            if "." not in given and short_name(kind, given) is None:  # a Java plug-in only gets a warning
-                raise InvalidValueError(name, given, f"expected a list of {', '.join(names)}")
 
 
 def _check_ordered(config: NodeConfig) -> None:

@@ -361,9 +361,6 @@ def test_the_same_verdict_as_kafka(verdict, changes):
             "log.retention.minutes=0 is not valid: expected -1 for no limit, or at least 1",
         ),
         ("log.roll.jitter.ms=-1", "expected at least 0"),
-        ("group.consumer.assignors=uniform,sticky", "sticky is not valid: expected a list of uniform, range"),
-        ("group.streams.num.standby.replicas=3", "expected at most group.streams.max.standby.replicas"),
-        ("group.streams.task.offset.interval.ms=1", "expected at least group.streams.min.task.offset"),
         ("group.coordinator.rebalance.protocols=consumer", "the list must contain classic"),
         (
             "group.consumer.session.timeout.ms=1000",
