@@ -2,7 +2,10 @@
 
 Enums become lower-case strings without their prefix ("stable", "preparing_rebalance"); absent numbers become None. The
 module imports no generated code. It uses named tuples because every command defines all of these classes at its start,
-and defining a dataclass takes a millisecond or more."""
+and defining a dataclass takes a millisecond or more.
+
+Programs may unpack or compare these tuples, so a released one gets no more items. A new field is an attribute of a
+subclass, as in `os.stat_result`."""
 
 from __future__ import annotations
 
@@ -108,14 +111,19 @@ class Subtopology(NamedTuple):
     source_topics: tuple[str, ...]
 
 
-class GroupMember(NamedTuple):
-    """A member of a group, with its assigned partitions. In a streams group, they are those of its active tasks."""
+class _GroupMemberItems(NamedTuple):
+    """The items of a `GroupMember` as a tuple."""
 
     member_id: str
     instance_id: str
     client_id: str
     client_host: str
     partitions: tuple[tuple[str, int], ...]
+
+
+class GroupMember(_GroupMemberItems):
+    """A member of a group, with its assigned partitions. In a streams group, they are those of its active tasks."""
+
     #: The member epoch, or the generation of a classic group. -2: a static member that has left and may come back.
     epoch: int = 0
     #: A consumer group has classic members while it migrates.
@@ -166,8 +174,8 @@ class GroupRebalance(NamedTuple):
     moves: tuple[RebalanceMove, ...]
 
 
-class Group(NamedTuple):
-    """A group with its state, coordinator and members. `list_groups` leaves out members, epochs and rebalances."""
+class _GroupItems(NamedTuple):
+    """The items of a `Group` as a tuple."""
 
     group_id: str
     #: "empty", "stable" or "dead"; in a classic group "preparing_rebalance" or "completing_rebalance"; in the others
@@ -179,6 +187,11 @@ class Group(NamedTuple):
     #: The generation id or group epoch, which every rebalance raises.
     generation: int
     members: tuple[GroupMember, ...] = ()
+
+
+class Group(_GroupItems):
+    """A group with its state, coordinator and members. `list_groups` leaves out members, epochs and rebalances."""
+
     #: "classic", "consumer" or "streams".
     type: str = "classic"
     #: Consumer and streams groups: the group epoch for which the targets of the members were computed.
@@ -190,8 +203,8 @@ class Group(NamedTuple):
     subtopologies: tuple[Subtopology, ...] = ()
 
 
-class GroupOffset(NamedTuple):
-    """The committed offset of a group in one partition, with the high watermark for computing the lag."""
+class _GroupOffsetItems(NamedTuple):
+    """The items of a `GroupOffset` as a tuple."""
 
     topic: str
     partition: int
@@ -201,6 +214,11 @@ class GroupOffset(NamedTuple):
     metadata: str
     #: -1 if the partition's leader could not be asked.
     high_watermark: int
+
+
+class GroupOffset(_GroupOffsetItems):
+    """The committed offset of a group in one partition, with the high watermark for computing the lag."""
+
     #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
     lag_ms: int | None = None
 
@@ -237,8 +255,8 @@ class Listener(NamedTuple):
     port: int
 
 
-class ClusterNode(NamedTuple):
-    """A registered broker, with its liveness and the number of partitions that it leads and replicates."""
+class _ClusterNodeItems(NamedTuple):
+    """The items of a `ClusterNode` as a tuple."""
 
     node_id: int
     alive: bool
@@ -246,6 +264,11 @@ class ClusterNode(NamedTuple):
     leader_count: int
     replica_count: int
     listeners: tuple[Listener, ...] = ()
+
+
+class ClusterNode(_ClusterNodeItems):
+    """A registered broker, with its liveness and the number of partitions that it leads and replicates."""
+
     #: The other nodes that are processes of the same `odradek start --processes`.
     same_host_ids: tuple[int, ...] = ()
 
@@ -402,11 +425,14 @@ def value_of(cls: Callable[..., ValueT], message: Any, **given: Any) -> ValueT:
     """Build `cls` from the same-named fields of `message`; `given` overrides fields. Lists become tuples."""
     values = {}
     names: tuple[str, ...] = cls._fields  # type: ignore[attr-defined]
-    for name in names:
+    for name in dict.fromkeys((*names, *cls.__annotations__)):
         value = given[name] if name in given else getattr(message, name)
         is_plain = isinstance(value, str | bytes | int | float | tuple | dict | OdradekError)
         values[name] = value if value is None or is_plain else tuple(value)
-    return cls(**values)
+    built = cls(*map(values.pop, names))
+    for name, value in values.items():
+        setattr(built, name, value)
+    return built
 
 
 def enum_text(message: Any, name: str) -> str:

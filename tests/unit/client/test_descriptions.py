@@ -62,3 +62,9 @@ def test_resources():
     assert d.ConfigResource.topic("t") == d.ConfigResource("topic", "t")
     assert d.ConfigResource.node(3) == d.ConfigResource("node", "3")
     assert d.ConfigResource.cluster() == d.ConfigResource("node", "")
+
+
+def test_released_tuples_keep_their_length():
+    offset = d.group_offset_of(group_service_pb2.GroupOffset(topic="t", offset=5, lag_ms=7))
+    assert (offset, offset.lag_ms) == (("t", 0, 5, 0, "", 0), 7)
+    assert [len(cls._fields) for cls in (d.Group, d.GroupMember, d.ClusterNode)] == [7, 5, 6]
