@@ -342,7 +342,7 @@ async def test_a_fast_path_follows_the_acls(start, row, monkeypatch):
         return denials_in(decode(response_class(key), version, bytearray(frame), 5))
 
     with closing(writer):
-        await grant(kafka.node, "ANONYMOUS", row.needs)
+        await grant(kafka.node, "ANONYMOUS", *row.needs.split(", "))
         assert not any([await denials() for _ in range(3)])  # the first two open the log and the shortcut
         await revoke(kafka.node, "ANONYMOUS")
         assert await denials()
