@@ -72,5 +72,14 @@ async def nothing_is_left(node: NodeInside) -> None:
     assert not [
         name
         for name in names
-        if name.startswith(("StreamConsumer.", "GroupMembership.", "Fetcher.", "_read"))
+        if name.startswith(
+            (
+                "StreamConsumer.",
+                "GroupMembership.",
+                "ClassicMembership.",
+                "IncrementalMembership.",
+                "Fetcher.",
+                "_read",
+            )
+        )
     ]

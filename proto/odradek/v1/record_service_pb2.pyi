@@ -8,12 +8,21 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class GroupProtocol(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    GROUP_PROTOCOL_UNSPECIFIED: _ClassVar[GroupProtocol]
+    GROUP_PROTOCOL_CLASSIC: _ClassVar[GroupProtocol]
+    GROUP_PROTOCOL_CONSUMER: _ClassVar[GroupProtocol]
+
 class OffsetReset(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     OFFSET_RESET_UNSPECIFIED: _ClassVar[OffsetReset]
     OFFSET_RESET_EARLIEST: _ClassVar[OffsetReset]
     OFFSET_RESET_LATEST: _ClassVar[OffsetReset]
     OFFSET_RESET_NONE: _ClassVar[OffsetReset]
+GROUP_PROTOCOL_UNSPECIFIED: GroupProtocol
+GROUP_PROTOCOL_CLASSIC: GroupProtocol
+GROUP_PROTOCOL_CONSUMER: GroupProtocol
 OFFSET_RESET_UNSPECIFIED: OffsetReset
 OFFSET_RESET_EARLIEST: OffsetReset
 OFFSET_RESET_LATEST: OffsetReset
@@ -110,7 +119,7 @@ class ConsumeRequest(_message.Message):
     def __init__(self, subscribe: _Optional[_Union[Subscribe, _Mapping]] = ..., assign: _Optional[_Union[Assign, _Mapping]] = ..., acknowledge: _Optional[_Union[Acknowledge, _Mapping]] = ..., commit: _Optional[_Union[Commit, _Mapping]] = ..., seek: _Optional[_Union[Seek, _Mapping]] = ..., pause: _Optional[_Union[Pause, _Mapping]] = ..., resume: _Optional[_Union[Resume, _Mapping]] = ..., release: _Optional[_Union[Release, _Mapping]] = ..., transact: _Optional[_Union[Transact, _Mapping]] = ..., credit: _Optional[int] = ..., credit_bytes: _Optional[int] = ...) -> None: ...
 
 class Subscribe(_message.Message):
-    __slots__ = ("topics", "topic_pattern", "group_id", "instance_id", "offset_reset", "session_timeout_ms", "rebalance_timeout_ms", "commit_interval_ms", "isolation_level", "explicit_release", "exactly_once")
+    __slots__ = ("topics", "topic_pattern", "group_id", "instance_id", "offset_reset", "session_timeout_ms", "rebalance_timeout_ms", "commit_interval_ms", "isolation_level", "explicit_release", "exactly_once", "group_protocol")
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_PATTERN_FIELD_NUMBER: _ClassVar[int]
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
@@ -122,6 +131,7 @@ class Subscribe(_message.Message):
     ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     EXPLICIT_RELEASE_FIELD_NUMBER: _ClassVar[int]
     EXACTLY_ONCE_FIELD_NUMBER: _ClassVar[int]
+    GROUP_PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     topic_pattern: str
     group_id: str
@@ -133,7 +143,8 @@ class Subscribe(_message.Message):
     isolation_level: _record_pb2.IsolationLevel
     explicit_release: bool
     exactly_once: bool
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., topic_pattern: _Optional[str] = ..., group_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., offset_reset: _Optional[_Union[OffsetReset, str]] = ..., session_timeout_ms: _Optional[int] = ..., rebalance_timeout_ms: _Optional[int] = ..., commit_interval_ms: _Optional[int] = ..., isolation_level: _Optional[_Union[_record_pb2.IsolationLevel, str]] = ..., explicit_release: _Optional[bool] = ..., exactly_once: _Optional[bool] = ...) -> None: ...
+    group_protocol: GroupProtocol
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., topic_pattern: _Optional[str] = ..., group_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., offset_reset: _Optional[_Union[OffsetReset, str]] = ..., session_timeout_ms: _Optional[int] = ..., rebalance_timeout_ms: _Optional[int] = ..., commit_interval_ms: _Optional[int] = ..., isolation_level: _Optional[_Union[_record_pb2.IsolationLevel, str]] = ..., explicit_release: _Optional[bool] = ..., exactly_once: _Optional[bool] = ..., group_protocol: _Optional[_Union[GroupProtocol, str]] = ...) -> None: ...
 
 class Assign(_message.Message):
     __slots__ = ("partitions", "group_id", "offset_reset", "commit_interval_ms", "isolation_level")
@@ -298,20 +309,24 @@ class PartitionRecords(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., high_watermark: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class Assigned(_message.Message):
-    __slots__ = ("partitions", "member_id", "generation")
+    __slots__ = ("partitions", "member_id", "generation", "group_protocol")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
+    GROUP_PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartitionOffset]
     member_id: str
     generation: int
-    def __init__(self, partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartitionOffset, _Mapping]]] = ..., member_id: _Optional[str] = ..., generation: _Optional[int] = ...) -> None: ...
+    group_protocol: GroupProtocol
+    def __init__(self, partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartitionOffset, _Mapping]]] = ..., member_id: _Optional[str] = ..., generation: _Optional[int] = ..., group_protocol: _Optional[_Union[GroupProtocol, str]] = ...) -> None: ...
 
 class Revoking(_message.Message):
-    __slots__ = ("wait_ms",)
+    __slots__ = ("wait_ms", "partitions")
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     wait_ms: int
-    def __init__(self, wait_ms: _Optional[int] = ...) -> None: ...
+    partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartition]
+    def __init__(self, wait_ms: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartition, _Mapping]]] = ...) -> None: ...
 
 class Committed(_message.Message):
     __slots__ = ("request_id", "partitions")

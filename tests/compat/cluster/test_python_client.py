@@ -85,13 +85,14 @@ class Load:
 class Listener:
     """A member of a group, which keeps what it heard."""
 
-    def __init__(self, bootstrap: str, topic: str) -> None:
+    def __init__(self, bootstrap: str, topic: str, **settings: str) -> None:
+        self._settings = {"group_id": "listeners", **settings}
         self.heard: list[ConsumerRecord] = []
         self._more = asyncio.Event()
         self._task = asyncio.create_task(self._listen(bootstrap, topic))
 
     async def _listen(self, bootstrap: str, topic: str) -> None:
-        async with Consumer(bootstrap, topics=[topic], group_id="listeners") as consumer:
+        async with Consumer(bootstrap, topics=[topic], **self._settings) as consumer:
             async for record in consumer:
                 self.heard.append(record)
                 self._more.set()
@@ -121,6 +122,7 @@ async def test_every_node_is_killed_once(doors: Doors) -> None:
     cluster.await_in_sync({"numbers": PARTITIONS}, 3)
     load = Load(bootstrap, "numbers")
     listener = Listener(bootstrap, "numbers")
+    pair = [Listener(bootstrap, "numbers", group_id="pair", group_protocol="consumer") for _ in range(2)]
     for node in NODES:
         await load.reaches(300)
         cluster.kill(node)
@@ -143,6 +145,14 @@ async def test_every_node_is_killed_once(doors: Doors) -> None:
 
     await listener.stop_after(count)
     assert Counter(record.value for record in listener.heard) == values, "a group reads every record once"
+    async with asyncio.timeout(20):  # well below the session timeout
+        while sum(len(one.heard) for one in pair) < count:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+    for one in pair:
+        await one.stop_after(1)
+    assert Counter(record.value for one in pair for record in one.heard) == values, (
+        "so does the consumer protocol"
+    )
 
 
 async def test_a_member_that_is_gone_leaves_its_partitions(doors: Doors) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from odradek.node.gateway.consume import membership
+from odradek.node.gateway.consume import classic_membership
 
 SESSION_MS = 5_000
 
@@ -12,7 +12,9 @@ SESSION_MS = 5_000
 @pytest.fixture(autouse=True)
 def frequent_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
     """Members with `SESSION_MS` learn of a rebalance soon. A short session would expire on a busy machine."""
-    pause_s = membership.heartbeat_delay_s
+    pause_s = classic_membership.heartbeat_delay_s
     monkeypatch.setattr(
-        membership, "heartbeat_delay_s", lambda ms, missed: pause_s(600 if ms == SESSION_MS else ms, missed)
+        classic_membership,
+        "heartbeat_delay_s",
+        lambda ms, missed: pause_s(600 if ms == SESSION_MS else ms, missed),
     )

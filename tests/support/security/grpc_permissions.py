@@ -40,6 +40,11 @@ ROWS = [
     ("Consume", READ_T, {"credit": 1, "subscribe": {"topics": ["t"]}}),
     ("Consume", READ_T, {"credit": 1, "subscribe": {"topic_pattern": "t"}}),
     ("Consume", f"{READ_T}, {READ_G}", {"credit": 1, "subscribe": {"topics": ["t"]} | G}),
+    (
+        "Consume",
+        f"{READ_G}, {READ_T}",
+        {"credit": 1, "subscribe": {"topics": ["t"], "group_protocol": 2} | G},
+    ),
     ("Consume", f"{READ_T}, {READ_G}", {"credit": 1, "assign": {"partitions": [START]} | G}),
     (
         "Produce",

@@ -3,10 +3,12 @@
 from odradek.v1 import record_service_pb2 as pb
 
 
-def assigned(*places, generation=1, topic="t"):
+def assigned(*places, generation=1, topic="t", is_incremental=False):
     """Partitions of a topic with the offset that is read next."""
     response = pb.ConsumeResponse()
     response.assigned.generation = generation
+    if is_incremental:
+        response.assigned.group_protocol = pb.GROUP_PROTOCOL_CONSUMER
     for partition, offset in places:
         response.assigned.partitions.add(topic=topic, partition=partition, offset=offset)
     return response
@@ -21,8 +23,10 @@ def records(partition, offsets, topic="t", high_watermark=1000):
     return response
 
 
-def revoking():
-    return pb.ConsumeResponse(revoking=pb.Revoking(wait_ms=1000))
+def revoking(*partitions):
+    """Without partitions, as in the classic protocol."""
+    named = [{"topic": "t", "partition": partition} for partition in partitions]
+    return pb.ConsumeResponse(revoking=pb.Revoking(wait_ms=1000, partitions=named))
 
 
 def seeked(request_id, partition, offset, topic="t"):

@@ -17,7 +17,9 @@ OFFSET_RESETS: Final = {
     "latest": pb.OFFSET_RESET_LATEST,
     "none": pb.OFFSET_RESET_NONE,
 }
+GROUP_PROTOCOLS: Final = {"classic": pb.GROUP_PROTOCOL_UNSPECIFIED, "consumer": pb.GROUP_PROTOCOL_CONSUMER}
 
+SESSION_TIMEOUT_MS: Final = 10_000
 REBALANCE_TIMEOUT_MS: Final = 60_000
 TOPICS_ARE_A_LIST: Final = 'topics must be a list of names, for example ["orders"], and not one name'
 
@@ -32,13 +34,14 @@ class ConsumerConfig:
     group_id: str | None = None
     instance_id: str = ""
     offset_reset: str = "earliest"
-    session_timeout_ms: int = 10_000
+    session_timeout_ms: int | None = None
     rebalance_timeout_ms: int = REBALANCE_TIMEOUT_MS
     credit: int = 1000
     max_buffered_bytes: int = 50_000_000
     auto_commit: bool = True
     isolation_level: str = "read_uncommitted"
     exactly_once: bool = False
+    group_protocol: str = "classic"
     _starts: dict[TopicPartition, Position | None] = field(default_factory=dict, init=False)
 
     def __post_init__(self) -> None:
@@ -49,6 +52,14 @@ class ConsumerConfig:
             raise ValueError("give exactly one of topics, topic_pattern and partitions")
         if self.offset_reset not in OFFSET_RESETS:
             raise ValueError(f"offset_reset {self.offset_reset!r}: allowed are {', '.join(OFFSET_RESETS)}")
+        if self.group_protocol not in GROUP_PROTOCOLS:
+            raise ValueError(
+                f"group_protocol {self.group_protocol!r}: allowed are {', '.join(GROUP_PROTOCOLS)}"
+            )
+        if self.group_protocol == "consumer" and self.session_timeout_ms is not None:
+            raise ValueError(
+                'group_protocol="consumer" has no session_timeout_ms: set consumer.session.timeout.ms of the group'
+            )
         isolation_of(self.isolation_level)
         if self.exactly_once and not self.is_member:
             raise ValueError("exactly_once needs a group_id, and topics or a topic_pattern")
@@ -82,17 +93,19 @@ class ConsumerConfig:
         """Build the Subscribe or Assign request that opens a stream. On a reconnect, Assign resumes at `positions`."""
         reset, isolation = OFFSET_RESETS[self.offset_reset], isolation_of(self.isolation_level)
         if self.partitions is None:
+            session_ms = SESSION_TIMEOUT_MS if self.session_timeout_ms is None else self.session_timeout_ms
             subscribe = pb.Subscribe(
                 topics=self.topics,
                 topic_pattern=self.topic_pattern or "",
                 group_id=self.group_id or "",
                 instance_id=self.instance_id if self.group_id else "",
                 offset_reset=reset,
-                session_timeout_ms=self.session_timeout_ms if self.group_id else 0,
+                session_timeout_ms=session_ms if self.group_id and self.group_protocol == "classic" else 0,
                 rebalance_timeout_ms=self.rebalance_timeout_ms if self.group_id else 0,
                 explicit_release=self.is_member,
                 isolation_level=isolation,
                 exactly_once=self.exactly_once,
+                group_protocol=GROUP_PROTOCOLS[self.group_protocol],
             )
             return pb.ConsumeRequest(
                 subscribe=subscribe, credit=self.credit, credit_bytes=self.max_buffered_bytes

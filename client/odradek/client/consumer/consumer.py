@@ -53,6 +53,7 @@ class ConsumerSettings(TypedDict, Generic[V, K], total=False):
     topic_pattern: str | None
     partitions: Mapping[TopicPartition, Position | int | None] | None
     group_id: str | None
+    group_protocol: str
     instance_id: str | None
     offset_reset: str
     auto_commit: bool
@@ -84,6 +85,8 @@ class Consumer(Generic[V, K]):
       `offset_reset`).
     * `group_id`: the partitions of the topics are divided among the members of the group, and offsets are committed to
       it. Without it, this consumer reads all partitions alone. With `partitions`, the group only stores offsets.
+    * `group_protocol` ("classic"): with "consumer", a rebalance revokes only the partitions that move, and the others
+      are read on. Members of both protocols can share a group.
     * `instance_id`: a unique name of this member. The default is new for each consumer, and lets it keep its partitions
       when a stream breaks. With a fixed name, a process that crashes and is back within 2 s keeps them too.
     * `offset_reset` ("earliest"): where to begin without a committed offset: "earliest", "latest", or "none" for
@@ -93,15 +96,18 @@ class Consumer(Generic[V, K]):
     * `isolation_level` ("read_uncommitted"): "read_committed" hides open and aborted transactions.
     * `exactly_once` (False): only `transact` or `Producer.transaction` commits. It reads only committed records.
     * `session_timeout_ms` (10000): after the node that serves this member dies, the group removes it after so long.
+      Only for the classic protocol: the other one has the group's `consumer.session.timeout.ms` (45000).
     * `rebalance_timeout_ms` (60000): how long a rebalance waits until the records that were handed out are
-      acknowledged or committed. The consumer hands out no further records meanwhile. If it is not given, the wait is
-      only 5 s for a program that keeps polling, unless it has acknowledged or committed from another task before.
+      acknowledged or committed. The consumer hands out no further records of the revoked partitions meanwhile. If it is
+      not given, the wait is only 5 s for a program that keeps polling, unless it has acknowledged or committed from
+      another task before.
     * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes may be on their way to this consumer or
       wait in it.
     * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_deserializer`.
     * `on_assigned`, `on_revoked`: functions or coroutine functions, called with partitions. No record is handed out
-      while they run, so they must not ask for records. A rebalance calls `on_revoked` with all partitions, and waits
-      for it; if they were lost without a warning, with the lost ones. Then `on_assigned` gets the new assignment.
+      while they run, so they must not ask for records. A rebalance calls `on_revoked` with the revoked partitions (in
+      the classic protocol: all), and waits for it; if they were lost without a warning, with the lost ones. Then
+      `on_assigned` gets the whole new assignment.
     * `security`: TLS and the login, as a `Security`.
 
     When its node fails, the consumer continues at another one, after the last record that it handed out.
@@ -252,6 +258,8 @@ class Consumer(Generic[V, K]):
             )
         if stream.failure is not None:
             raise stream.failure
+        if self._state.owes_release:  # the partitions that it keeps may never run out of records
+            self._send_due(wants_more=True)
         taken = self._state.take() if self._calling is None else None
         if not taken:
             self._send_due(wants_more=True)

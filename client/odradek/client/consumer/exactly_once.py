@@ -1,7 +1,8 @@
 """The state machine of a consumer with `exactly_once`, whose offsets are committed only by transactions.
 
 Every new assignment resets the positions to the committed offsets, because another member may have processed records
-meanwhile. Records that the program got under an earlier assignment can no longer be committed.
+meanwhile. Records that the program got under an earlier assignment can no longer be committed. In the consumer
+protocol that holds only for a new stream and after a loss: the partitions that a member keeps were never revoked.
 """
 
 from __future__ import annotations
@@ -56,7 +57,13 @@ class ExactlyOnceState(ConsumerState):
         return records
 
     def is_finished(self, *, wants_more: bool) -> bool:
-        return not self._is_claiming and not self._handed
+        return not self._is_claiming and not self._handed_of_revoked()
+
+    def release(self) -> None:
+        if self.owes_release and self._leaving:
+            # Their output would be committed without their offsets.
+            self._is_outdated |= bool(self._handed_of_revoked())
+        super().release()
 
     def claim(self) -> OffsetClaim | None:
         """Return the consumed offsets for a transaction to commit, or None if another member may own them now. The
@@ -125,6 +132,18 @@ class ExactlyOnceState(ConsumerState):
         self.on_disconnected(error)
 
     def _on_assigned(self, assigned: pb.Assigned) -> None:
+        self._member_id = assigned.member_id
+        starts = {(one.topic, one.partition) for one in assigned.partitions}
+        released = () if self.owes_release else self._leaving
+        is_incremental = self._is_assigned and assigned.group_protocol == pb.GROUP_PROTOCOL_CONSUMER
+        if is_incremental and all(tp in starts or one in released for tp, one in self._partitions.items()):
+            for progress in released:
+                self._claimed.pop(progress.tp, None)
+        else:
+            self._start_over(assigned)
+        super()._on_assigned(assigned)
+
+    def _start_over(self, assigned: pb.Assigned) -> None:
         self._is_outdated |= self._is_claiming or bool(self._handed)
         # A seek that was sent for the previous assignment, to resume a partition, may still take effect.
         self._is_outdated |= self._is_assigned and bool(self._seeks)
@@ -133,7 +152,6 @@ class ExactlyOnceState(ConsumerState):
                 del self._seeks[request_id]
                 if (moved := self._partitions.get(tp)) and moved.seek and moved.seek[0] == request_id:
                     moved.seek = None
-        self._member_id = assigned.member_id
         self._handed.clear()
         self._claimed.clear()
         self._credit_due += len(self._buffer)
@@ -141,7 +159,6 @@ class ExactlyOnceState(ConsumerState):
         for one in assigned.partitions:
             if (progress := self._partitions.get(TopicPartition(one.topic, one.partition))) is not None:
                 progress.move_to(one.offset)
-        super()._on_assigned(assigned)
 
 
 def _outputs_of(records: Iterable[OutputRecord]) -> list[pb.Output]:

@@ -10,14 +10,15 @@ If the new stream would begin elsewhere, the consumer sends a seek, so no record
 Flow control: the node may send only as many records and bytes as the consumer has granted (its credit). The consumer
 grants more whenever half of that limit has been handed out or dropped.
 
-Rebalance: between `Revoking` and `Assigned` no record is handed out. The consumer sends `Release` when the program has
-finished the records that it already has. So the group waits for the work in progress, and not for the buffer.
+Rebalance: between `Revoking` and `Assigned` no record of a revoked partition is handed out. In the classic protocol all
+are revoked. The consumer sends `Release` when the program has finished the records that it already has of them. So the
+group waits for the work in progress, and not for the buffer.
 """
 
 from __future__ import annotations
 
 from asyncio import Future
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from odradek.client.consumer.config import ConsumerConfig
@@ -51,8 +52,11 @@ class ConsumerState:
         self._is_assigned = False
         """The current stream has received its assignment, so requests about partitions can be sent."""
         self._is_revoking = False
+        self._leaving: set[TopicPartitionState] = set()
+        """In the consumer protocol, the partitions that the rebalance in progress takes away."""
         self.owes_release = False
-        self._was_told_revoked = False
+        self._told_revoked: set[TopicPartition] | None = None
+        """The partitions of the "revoked" event since the last assignment."""
         self._outbox: list[pb.ConsumeRequest] = []
         self._events: list[RebalanceEvent] = []
         self._credit_due = 0
@@ -84,12 +88,12 @@ class ConsumerState:
         return found
 
     def peek(self) -> ConsumerRecord | None:
-        """Return the next record without removing it; None if none is buffered, or during a rebalance."""
-        return None if self._is_revoking else self._buffer.peek()
+        """Return the next record without removing it; None if none is buffered, or all partitions are revoked."""
+        return None if self._is_revoking and not self._leaving else self._buffer.peek()
 
     def take(self, most: int = 1) -> list[ConsumerRecord]:
-        """Remove and return up to `most` records of one partition; none if none is buffered, or during a rebalance."""
-        taken = None if self._is_revoking else self._buffer.take(most)
+        """Remove and return up to `most` records of one partition; none if none is buffered, or all are revoked."""
+        taken = None if self._is_revoking and not self._leaving else self._buffer.take(most)
         if taken is None:
             return []
         progress, records = taken
@@ -105,10 +109,13 @@ class ConsumerState:
                 self._seek(progress, Position.at(offset))
 
     def is_finished(self, *, wants_more: bool) -> bool:
-        """Return whether the program has finished all records that it got. `wants_more`: it is polling again."""
+        """Return whether the program has finished its records of the revoked partitions. `wants_more`: it polls."""
         if wants_more and self._commits_handed and not self._has_acknowledged:
             return True
-        return all((one.acknowledged or 0) >= offset for one, offset in self._handed.items())
+        return all((one.acknowledged or 0) >= self._handed[one] for one in self._handed_of_revoked())
+
+    def _handed_of_revoked(self) -> Set[TopicPartitionState]:
+        return self._handed.keys() & self._leaving if self._leaving else self._handed.keys()
 
     def release(self) -> None:
         """If a rebalance waits for this consumer, queue its last acknowledgements and then the Release request."""
@@ -169,6 +176,8 @@ class ConsumerState:
             self._outbox.append(_commit_request(request_id, wanted))
 
     def _commit_offset(self, progress: TopicPartitionState) -> int | None:
+        if progress in self._leaving and not self.owes_release:
+            return None  # released: another member may have it already
         by_hand = self._has_acknowledged or self._config.auto_commit
         offset = progress.acknowledged if by_hand else self._handed.get(progress)
         if offset is None and progress.gap and progress not in self._handed and progress.seek is None:
@@ -233,6 +242,7 @@ class ConsumerState:
         self._credit_due = self._used_bytes = 0
         self._is_assigned = False
         self._is_revoking = self.owes_release = False
+        self._leaving = set()
         for progress in self._partitions.values():
             progress.has_dropped = False
         return False
@@ -251,9 +261,7 @@ class ConsumerState:
         elif kind == "assigned":
             self._on_assigned(response.assigned)
         elif kind == "revoking":
-            self._is_revoking = self.owes_release = True
-            self._was_told_revoked = True
-            self._events.append(RebalanceEvent("revoked", tuple(self._partitions)))
+            self._on_revoking(response.revoking)
         elif kind == "committed":
             self._on_committed(response.committed)
         elif kind == "seeked":
@@ -278,6 +286,15 @@ class ConsumerState:
             ):
                 self._acknowledge(progress, progress.gap.stop, 0)
 
+    def _on_revoking(self, revoking: pb.Revoking) -> None:
+        named = [TopicPartition(one.topic, one.partition) for one in revoking.partitions]
+        self._is_revoking = self.owes_release = True
+        self._leaving = {self._partitions[tp] for tp in named}
+        for progress in self._leaving:
+            self._credit_due += self._buffer.drop(progress)
+        self._told_revoked = set(named or self._partitions)
+        self._events.append(RebalanceEvent("revoked", tuple(named or self._partitions)))
+
     def _on_assigned(self, assigned: pb.Assigned) -> None:
         starts = {TopicPartition(one.topic, one.partition): one.offset for one in assigned.partitions}
         is_first = not self._is_assigned
@@ -285,10 +302,11 @@ class ConsumerState:
         self._generation = assigned.generation
         self._is_assigned = True
         self._is_revoking = self.owes_release = False
-        lost = [tp for tp in self._partitions if tp not in starts]
-        if lost and not self._was_told_revoked:
-            self._events.append(RebalanceEvent("revoked", tuple(lost)))
-        is_news = bool(lost) or self._was_told_revoked or any(tp not in self._partitions for tp in starts)
+        lost = [tp for tp, one in self._partitions.items() if tp not in starts or one in self._leaving]
+        told, self._told_revoked, self._leaving = self._told_revoked, None, set()
+        if unannounced := tuple(tp for tp in lost if tp not in (told or ())):
+            self._events.append(RebalanceEvent("revoked", unannounced))
+        is_news = bool(lost) or told is not None or any(tp not in self._partitions for tp in starts)
         for tp in lost:
             self._lose(self._partitions.pop(tp))
         fresh: dict[TopicPartition, int] = {}
@@ -310,7 +328,6 @@ class ConsumerState:
             self._outbox.append(_commit_request(self._next_id(), fresh))
         if is_news or not self._partitions:
             self._events.append(RebalanceEvent("assigned", tuple(starts)))
-        self._was_told_revoked = False
 
     def _lose(self, progress: TopicPartitionState) -> None:
         self._credit_due += self._buffer.drop(progress)

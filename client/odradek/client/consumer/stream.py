@@ -66,6 +66,7 @@ class ReconnectingStream:
         self._is_closing = False
         self._was_answered = False
         self._is_answered = False
+        self._has_warned = False
         self._failures = self._expiries = 0
         self._begun_ms = steady_ms()
         self.failure: OdradekError | None = None
@@ -159,6 +160,7 @@ class ReconnectingStream:
                     writer = asyncio.get_running_loop().create_task(self._write(stream))
                     self._connection.on_answer(address)
                     self._on_answered()
+                    self._check_protocol(address, response)
                 self._state.on_response(response)
                 self.wake()
                 self._on_change()
@@ -184,6 +186,17 @@ class ReconnectingStream:
         if self._look_up is not None:
             self._look_up.cancel()
         self._look_up = asyncio.get_running_loop().create_task(self._learn_addresses())
+
+    def _check_protocol(self, address: str, first: pb.ConsumeResponse) -> None:
+        is_wanted = self._config.is_member and self._config.group_protocol == "consumer"
+        if is_wanted and first.assigned.group_protocol != pb.GROUP_PROTOCOL_CONSUMER and not self._has_warned:
+            self._has_warned = True
+            log.warning(
+                "%s uses the classic protocol for group %s: the consumer protocol needs upgraded nodes, the feature "
+                'group.version=1, and "consumer" in group.coordinator.rebalance.protocols',
+                address,
+                self._config.group_id,
+            )
 
     async def _write(self, stream: Stream) -> None:
         """Write the consumer's queued requests to the stream until it ends. The reading task handles its errors."""

@@ -16,6 +16,8 @@ TP = TopicPartition("t", 0)
         {"topics": "t"},
         {"topics": ("t",), "offset_reset": "newest"},
         {"topics": ("t",), "credit": 0},
+        {"topics": ("t",), "group_protocol": "streams"},
+        {"topics": ("t",), "group_protocol": "consumer", "session_timeout_ms": 10_000},
         {"partitions": {TP: -1}},
     ],
 )

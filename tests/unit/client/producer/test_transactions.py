@@ -18,7 +18,7 @@ from odradek.client import (
     TransactionAbortedError,
 )
 from odradek.client.patterns import redrive
-from odradek.node.gateway.consume.membership import GroupMembership
+from odradek.node.gateway.consume.classic_membership import ClassicMembership
 from odradek.testing import Broker
 
 COMMIT, ABORT = "TransactionService/CommitTransaction", "TransactionService/AbortTransaction"
@@ -228,17 +228,17 @@ async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker
 async def test_a_consumer_that_joins_again_is_fenced_by_a_successor_but_not_by_itself(
     broker, monkeypatch, is_replaced
 ):
-    has_joined, sync = asyncio.Event(), GroupMembership._sync
+    has_joined, sync = asyncio.Event(), ClassicMembership._sync
 
     async def sync_for_ever(*_):
-        monkeypatch.setattr(GroupMembership, "_sync", sync)
+        monkeypatch.setattr(ClassicMembership, "_sync", sync)
         has_joined.set()
         await asyncio.Event().wait()
 
     await fill(broker)
     async with reader(broker, instance_id="i") as consumer, broker.admin() as admin:
         assert await read(consumer) == [b"a", b"b"]
-        monkeypatch.setattr(GroupMembership, "_sync", sync_for_ever)
+        monkeypatch.setattr(ClassicMembership, "_sync", sync_for_ever)
         await admin.remove_group_member("g", instance_id="i")
         await has_joined.wait()
         if is_replaced:

@@ -89,6 +89,10 @@ def fill(parser: CommandParser) -> None:
         "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_uncommitted",
         help="no records of aborted transactions; a partition ends before its oldest open transaction",
     )  # fmt: skip
+    parser.add_argument(
+        "--group-protocol", choices=("classic", "consumer"),
+        help="with -g: classic (default), or consumer, in which a rebalance stops only the partitions that move",
+    )  # fmt: skip
     parser.add_argument("--no-commit", action="store_true", help="with -g: do not commit")
 
 
@@ -118,6 +122,8 @@ def _offset_spec(options: argparse.Namespace) -> OffsetSpec:
         )
     if options.group and options.partitions:
         raise exits.usage("-p and -g cannot be used together: the group assigns the partitions")
+    if options.group_protocol and not options.group:
+        raise exits.usage("--group-protocol needs a group (-g)")
     if options.num is not None and options.num < 1:
         raise exits.usage("-n must be at least 1")
     return spec
@@ -190,6 +196,7 @@ def _membership(options: argparse.Namespace, spec: OffsetSpec) -> dict[str, Any]
     return {
         **topics,
         "group_id": options.group,
+        "group_protocol": options.group_protocol or "classic",
         "offset_reset": "earliest" if spec.kind == "start" else "latest",
         "auto_commit": False,
     }

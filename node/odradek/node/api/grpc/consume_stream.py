@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from functools import partial
 from typing import Final
 
 from grpc import StatusCode
@@ -21,8 +23,12 @@ from odradek.node.api.grpc.arguments import (
 from odradek.node.api.grpc.log_service import isolation_of
 from odradek.node.api.grpc.methods import GrpcCall, Stream
 from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
+from odradek.node.controller.features import GROUP_VERSION
+from odradek.node.gateway.consume.classic_membership import ClassicMembership
 from odradek.node.gateway.consume.consumer import StreamConsumer
 from odradek.node.gateway.consume.exactly_once import TRANSACTION_TIMEOUT_MS, Transact
+from odradek.node.gateway.consume.incremental_membership import IncrementalMembership
+from odradek.node.gateway.consume.membership import GroupMembership
 from odradek.node.gateway.consume.subscription import (
     EARLIEST,
     LATEST,
@@ -88,6 +94,7 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
         subscription,
         stream.write,
         counts_bytes,
+        _membership_for(call, first.subscribe),
         publish,
     )
     consumer.grant(first.credit, first.credit_bytes)
@@ -103,6 +110,18 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
     finally:
         reading.cancel()
         call.on_throttle = None
+
+
+def _membership_for(call: GrpcCall, asked: pb.Subscribe) -> Callable[..., GroupMembership]:
+    """Choose the group protocol. Falling back to the classic one keeps a program running during a cluster's upgrade."""
+    config, image = call.node.coordinator_config, call.node.image
+    if (
+        asked.group_protocol == pb.GROUP_PROTOCOL_CONSUMER
+        and image.features.get(GROUP_VERSION)
+        and config.of_group(image, "consumer", asked.group_id).is_enabled
+    ):
+        return partial(IncrementalMembership, config, call.node.random)
+    return ClassicMembership
 
 
 class _WrongRequestError(ConsumeError):
@@ -216,6 +235,12 @@ def _subscription(asked: pb.Subscribe) -> Subscription:
     short_id(asked.instance_id, "instance_id")
     if asked.instance_id and not asked.group_id:
         raise invalid("instance_id needs a group_id")
+    if asked.group_protocol not in pb.GroupProtocol.values():
+        raise invalid(f"group_protocol {asked.group_protocol} is not a value of GroupProtocol")
+    if asked.group_protocol == pb.GROUP_PROTOCOL_CONSUMER and asked.session_timeout_ms:
+        raise invalid(
+            "GROUP_PROTOCOL_CONSUMER has no session_timeout_ms: set consumer.session.timeout.ms of the group"
+        )
     if asked.exactly_once and not asked.group_id:
         raise invalid("exactly_once needs a group_id")
     if asked.exactly_once and asked.offset_reset == pb.OFFSET_RESET_LATEST:

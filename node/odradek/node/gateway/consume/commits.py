@@ -98,6 +98,8 @@ class Committer:
         held = await run(self._add(request, offsets))
         if not held:
             return []
+        if self._membership is not None and self._membership.is_incremental and self._membership.was_lost:
+            return [ErrorCode.ILLEGAL_GENERATION] * len(held)
         try:
             response = await self._router.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
         except NoAnswerError:
@@ -119,6 +121,11 @@ class Committer:
                 held.append((self._progress.get((topic, index)), offset))
             yield
         return held
+
+    async def wait_for_sent(self) -> None:
+        """Wait until the commits and transactions that have begun are answered."""
+        async with self._turn:
+            pass
 
     def on_assigned(self) -> None:
         """Remember the generation of the new assignment. Commits carry it even if the member knows a newer one."""
@@ -192,11 +199,13 @@ def _note_committed(
     held: list[_Held], asked_at: int, response: OffsetCommitResponse
 ) -> Steps[list[ErrorCode]]:
     results = (one for topic in drained(response.topics) for one in drained(topic.partitions))
-    errors = []
+    errors: list[ErrorCode] = []
     for (progress, offset), result in zip(drained(held), results, strict=True):
         # A commit from before a seek says nothing about the records that were delivered after it.
         if not result.error_code and progress is not None and progress.moved_at < asked_at:
             progress.committed = max(progress.committed, offset)
-        errors.append(ErrorCode(result.error_code))
+        error = ErrorCode(result.error_code)
+        # Both mean that the member has lost the partition, and clients know one name for that.
+        errors.append(ErrorCode.ILLEGAL_GENERATION if error is ErrorCode.STALE_MEMBER_EPOCH else error)
         yield
     return errors

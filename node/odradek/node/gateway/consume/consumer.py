@@ -1,7 +1,8 @@
 """Serves one Consume stream: joins its group, fetches, and delivers records within the client's credit.
 
 Nothing is fetched without credit, and fetched records beyond the credit are dropped. A partition is delivered only
-while it is assigned, in order and without gaps from its position on.
+while it is assigned, in order and without gaps from its position on. A rebalance withholds the partitions that
+it may take away: all of them in the classic protocol, and only those that move in the consumer protocol.
 Source: Kafka's ConsumerCoordinator and Fetcher for the order of the steps of a rebalance.
 """
 
@@ -48,7 +49,8 @@ class StreamConsumer:
 
     Only the task in `run` writes to the client and changes the set of partitions, so it iterates without a copy. Other
     methods record a request and wake that task. The client limits delivery by granting credit: a number of records, and
-    with `counts_bytes` also of bytes. `publish` writes the output of an exactly-once stream.
+    with `counts_bytes` also of bytes. `new_membership` makes the group member, and `publish` writes the output of an
+    exactly-once stream.
     """
 
     def __init__(
@@ -61,6 +63,7 @@ class StreamConsumer:
         subscription: Subscription,
         write: Callable[[pb.ConsumeResponse | bytes], Awaitable[None]],
         counts_bytes: bool,
+        new_membership: Callable[..., GroupMembership],
         publish: PublishService | None = None,
     ) -> None:
         is_visible = partial(access.allows, context, Operation.DESCRIBE, Resource.TOPIC)
@@ -86,7 +89,7 @@ class StreamConsumer:
         self._fetcher = Fetcher(router, controller, memory, context, subscription.isolation_level, self.wake)
         self.membership: GroupMembership | None = None
         if subscription.group_id and not subscription.assigned:
-            self.membership = GroupMembership(router, controller, context, subscription, self.wake)
+            self.membership = new_membership(router, controller, context, subscription, self.wake)
         self.is_exactly_once = publish is not None
         shared = router, controller, context, subscription, self.membership, self._progress
         self._commits = Committer(*shared) if publish is None else TransactionalCommitter(publish, *shared)
@@ -212,13 +215,8 @@ class StreamConsumer:
                 await self._assign(await run(self._all_partitions()), keeps=True)
             elif self._seeks:
                 await self._seek(*self._seeks.popleft())
-            elif not await self._delivery.deliver():
-                for one in await self._positions.find_missing(self._progress.values()):
-                    reset = pb.Reset(topic=one.topic, partition=one.index, offset=one.position)
-                    await self._write(pb.ConsumeResponse(reset=reset))
-                if not self._outbox:
-                    await self._fetch()
-                    await self._wait()
+            else:
+                await self._read_on()
         self._delivery.drop()
         if self._tasks:
             await asyncio.wait(self._tasks)
@@ -243,7 +241,7 @@ class StreamConsumer:
             if leaves:
                 await self.membership.leave(reason)
             else:
-                self.membership.stop()
+                await self.membership.stop()
         return is_committed
 
     def clear(self) -> Steps[None]:
@@ -252,6 +250,27 @@ class StreamConsumer:
             while partitions:
                 partitions.popitem()
                 yield
+
+    async def _read_on(self, *, resets: bool = True) -> None:
+        """Deliver one message of records, or else fetch and wait. With `resets`, first find the missing positions."""
+        if await self._delivery.deliver():
+            return
+        if resets:
+            readable = (one for one in self._progress.values() if not one.is_withheld)
+            for one in await self._positions.find_missing(readable):
+                reset = pb.Reset(topic=one.topic, partition=one.index, offset=one.position)
+                await self._write(pb.ConsumeResponse(reset=reset))
+        if not self._outbox:
+            await self._fetch()
+            await self._wait()
+
+    async def _wait_in_rebalance(self, *, resets: bool = False) -> None:
+        """Wait for new work. A member of the consumer protocol reads the partitions that it keeps meanwhile."""
+        membership = self.membership
+        if membership is not None and membership.is_incremental and not (membership.was_lost or self._outbox):
+            await self._read_on(resets=resets)
+        else:
+            await self._wait()
 
     async def _wait(self) -> None:
         """Write one queued response to the client, or if there is none, sleep until there is new work."""
@@ -308,24 +327,57 @@ class StreamConsumer:
     async def _rebalance(self, membership: GroupMembership) -> None:
         self._delivery.drop()
         self._is_released = False
-        is_busy = await run(self._is_client_busy()) and not membership.was_lost
+        revoked = await run(self._withhold(membership))
+        is_busy = await run(self._is_client_busy(revoked)) and not membership.was_lost
         if is_busy and (self.is_exactly_once or not await membership.is_alone()):
-            await self._let_finish()
-        if self._tasks:  # the client's commits, which the next generation would reject
-            await asyncio.wait(self._tasks)
-        await self._commits.commit_all()
+            await self._let_finish(membership, revoked)
+        if not membership.is_incremental:
+            await self._commit_revoked()
+        elif revoked:
+            await self._give_up(revoked)
+            if self._is_ending:
+                return  # `close` commits before the group gets the partitions
         partitions = await self._unless_ending(membership.join())
         if partitions is not None:
-            keeps, membership.was_lost = not (membership.was_lost or self.is_exactly_once), False
+            keeps = not membership.was_lost and (membership.is_incremental or not self.is_exactly_once)
+            membership.was_lost = False
             await self._assign(partitions, keeps=keeps)
 
-    async def _unless_ending(self, work: Coroutine[Any, Any, T]) -> T | None:
+    def _withhold(self, membership: GroupMembership) -> Steps[list[ConsumeProgress]]:
+        revoked = []
+        for key in (yield from membership.revoke(self._progress)):
+            revoked.append(self._progress[key])
+            revoked[-1].is_withheld = True
+            yield
+        return revoked
+
+    async def _commit_revoked(self) -> None:
+        if self._tasks:  # the client's commits, which the group would reject after the rebalance
+            await asyncio.wait(self._tasks)
+        await self._commits.commit_all()
+
+    async def _give_up(self, revoked: list[ConsumeProgress]) -> None:
+        """Commit and forget revoked partitions. Commits of the others go on, and none may name these afterwards."""
+
+        def forget() -> Steps[None]:
+            for one in revoked:
+                self._progress.pop(one.key, None)
+                yield
+
+        await self._unless_ending(self._commit_revoked(), self._wait_in_rebalance)
+        if not self._is_ending:
+            await run(forget())
+            await self._unless_ending(self._commits.wait_for_sent(), self._wait_in_rebalance)
+
+    async def _unless_ending(
+        self, work: Coroutine[Any, Any, T], wait: Callable[[], Awaitable[None]] | None = None
+    ) -> T | None:
         """Return the result of `work`, which may wait long for other nodes, or None if the client ends first."""
         task = self._loop.create_task(work)
         task.add_done_callback(lambda _: self.wake())
         try:
             while not task.done():
-                await self._wait()
+                await (wait or self._wait)()
                 self._raise_failure()
                 if self._is_ending:
                     return None
@@ -334,30 +386,34 @@ class StreamConsumer:
             task.cancel()
             del task  # the traceback of its error refers to this frame
 
-    def _is_client_busy(self) -> Steps[bool]:
-        if self._is_released or not self._progress:
+    def _is_client_busy(self, revoked: list[ConsumeProgress]) -> Steps[bool]:
+        if self._is_released:
             return False
-        for one in self._progress.values():
+        for one in revoked:
             if self.subscription.explicit_release or not one.is_settled:
                 return True
             yield
         return False
 
-    async def _let_finish(self) -> None:
+    async def _let_finish(self, membership: GroupMembership, revoked: list[ConsumeProgress]) -> None:
         """Announce the revocation, and give the client time to acknowledge the records that it holds."""
         wait_ms = self.subscription.rebalance_timeout_ms
-        await self._write(pb.ConsumeResponse(revoking=pb.Revoking(wait_ms=wait_ms)))
+        await self._write(await run(_revoking(wait_ms, revoked if membership.is_incremental else [])))
         timer = self._loop.create_task(asyncio.sleep(wait_ms / 1000))
         timer.add_done_callback(lambda _: self.wake())
+        # The coordinator may accept a late transaction for a partition that the member gave up. So the member waits
+        # to be fenced instead.
+        is_timed = not (membership.is_incremental and self.is_exactly_once)
         try:
-            while await run(self._is_client_busy()) and not self._is_ending and not timer.done():
+            while await run(self._is_client_busy(revoked)) and not (self._is_ending or membership.was_lost):
+                if is_timed and timer.done():
+                    break
                 self._raise_failure()
-                if (
-                    self._seeks and not self._outbox
-                ):  # the client may wait for this response before it finishes
+                # The client may wait for the response to a seek before it finishes.
+                if self._seeks and not self._outbox:
                     await self._seek(*self._seeks.popleft())
                 else:
-                    await self._wait()
+                    await self._wait_in_rebalance(resets=True)
         finally:
             timer.cancel()
 
@@ -367,13 +423,13 @@ class StreamConsumer:
         fresh = await run(self._replace(partitions, self._progress if keeps else {}))
         await run(self._check_access())
         self._raise_failure()
-        await self._unless_ending(self._positions.find(fresh))
-        await self._write(await run(self._assigned()))
+        await self._unless_ending(self._positions.find(fresh), self._wait_in_rebalance)
+        await self._write(await run(self._announce()))
 
     def _replace(self, partitions: Iterable[TopicPartition], kept: Progress) -> Steps[list[ConsumeProgress]]:
         progress, fresh = {}, []
         for key in partitions:
-            progress[key] = kept.get(key) or ConsumeProgress(*key)
+            progress[key] = kept.get(key) or ConsumeProgress(*key, is_withheld=True)
             if key not in kept:
                 fresh.append(progress[key])
             yield
@@ -382,12 +438,18 @@ class StreamConsumer:
         self._commits.on_assigned()
         return fresh
 
-    def _assigned(self) -> Steps[pb.ConsumeResponse]:
+    def _announce(self) -> Steps[pb.ConsumeResponse]:
+        """Return the Assigned message, after which all partitions are read."""
         message = pb.ConsumeResponse(assigned=pb.Assigned(generation=-1))
         assigned = message.assigned
         if self.membership is not None:
             assigned.member_id, assigned.generation = self.membership.member_id, self.membership.generation
+            is_incremental = self.membership.is_incremental
+            assigned.group_protocol = (
+                pb.GROUP_PROTOCOL_CONSUMER if is_incremental else pb.GROUP_PROTOCOL_CLASSIC
+            )
         for one in self._progress.values():
+            one.is_withheld = False
             assigned.partitions.add(topic=one.topic, partition=one.index, offset=one.position)
             yield
         return message
@@ -431,6 +493,14 @@ class StreamConsumer:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
+
+
+def _revoking(wait_ms: int, revoked: list[ConsumeProgress]) -> Steps[pb.ConsumeResponse]:
+    message = pb.ConsumeResponse(revoking=pb.Revoking(wait_ms=wait_ms))
+    for one in revoked:
+        message.revoking.partitions.add(topic=one.topic, partition=one.index)
+        yield
+    return message
 
 
 def _no_partition(topic: str, index: int) -> ConsumeError:

@@ -132,17 +132,19 @@ class TransactionalCommitter(Committer):
                 raise ConsumeError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message) from None
             if isinstance(failure, PublishError):
                 raise ConsumeError(failure.error, f"topic {command.topic}: {failure}") from None
-            if await self._has_lost_partitions(failure.error):
-                raise ConsumeError(ErrorCode.ILLEGAL_GENERATION, _NOT_OURS) from None
-            raise ConsumeError(failure.error) from None
+            raise await self._explain(failure.error) from None
         await run(self._note_committed(offsets, asked_at))
 
-    async def _has_lost_partitions(self, error: ErrorCode) -> bool:
-        """Whether `error` means lost partitions. FENCED_INSTANCE_ID does if this member rejoined and fenced itself."""
+    async def _explain(self, error: ErrorCode) -> ConsumeError:
+        """Tell a member that has lost its partitions from one that was replaced, which must not open another stream.
+
+        A classic member that has rejoined may have fenced itself. The consumer protocol has one error for both."""
         assert self._membership is not None
-        if error is ErrorCode.FENCED_INSTANCE_ID:
-            return not await self._membership.is_replaced()
-        return error is ErrorCode.ILLEGAL_GENERATION
+        is_incremental = self._membership.is_incremental
+        if error is (ErrorCode.ILLEGAL_GENERATION if is_incremental else ErrorCode.FENCED_INSTANCE_ID):
+            is_replaced = await self._membership.is_replaced()
+            error = ErrorCode.FENCED_INSTANCE_ID if is_replaced else ErrorCode.ILLEGAL_GENERATION
+        return ConsumeError(error, _NOT_OURS if error is ErrorCode.ILLEGAL_GENERATION else None)
 
     def _note_committed(self, offsets: list[tuple[str, int, int]], asked_at: int) -> Steps[None]:
         for topic, index, offset in offsets:

@@ -72,7 +72,7 @@ class Fetcher:
         retry_at_s = 0.0
         for key, one in progress.items():
             yield
-            if one.is_paused:
+            if one.is_paused or one.is_withheld:
                 continue
             if one.position >= 0 and one.retry_at_s <= now_s:
                 partition_image = image.partition(*key)

@@ -1,61 +1,38 @@
-"""Takes part in a consumer group on behalf of a Consume stream: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
-
-To the coordinator and to Kafka clients in the group, this is one more consumer of the classic protocol. It raises
-ConsumeError if the coordinator rejects the member, or does not answer within `COORDINATOR_WAIT_S`.
-Source: KIP-62, KIP-345 and KIP-814 (static members), KIP-394; Kafka's AbstractCoordinator and ConsumerCoordinator.
-"""
+"""Defines what the consumer of a Consume stream needs of a group member, in either group protocol."""
 
 from __future__ import annotations
 
-import asyncio
-import zlib
-from collections.abc import Callable, Iterable, Mapping, Set
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
-from odradek.common.slices import Steps, collect, in_order, run
+from odradek.common.slices import Steps
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.subscription import (
     REQUEST_TIMEOUT_S,
-    RETRY_PAUSE_S,
     ConsumeError,
     Subscription,
     TopicPartition,
-    partition_counts,
-)
-from odradek.node.groups.classic.assignors import ASSIGNORS, sort_key
-from odradek.node.groups.classic.consumer_protocol import (
-    CONSUMER_PROTOCOL_TYPE,
-    MalformedAssignmentError,
-    decode_assignment,
-    encode_assignment,
-    encode_subscription,
-    subscribed_topics_steps,
 )
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.classic_group import (
-    HeartbeatRequest,
-    JoinGroupRequest,
-    JoinGroupResponse,
-    LeaveGroupRequest,
-    SyncGroupRequest,
-)
 from odradek.proto.kafka.schema import Message
 
-SYNC_TIMEOUT_S: Final = 60.0
 COORDINATOR_WAIT_S: Final = 30.0
-PARKED_S: Final = 10.0
-"""A join that took longer has waited for slow members. That time does not count against `COORDINATOR_WAIT_S`."""
+"""How long a member tries to join without an answer. Then the stream ends, and its client tries another node."""
 _INT32_MAX: Final = (1 << 31) - 1
-_REJECTED: Final = (ErrorCode.FENCED_INSTANCE_ID, ErrorCode.GROUP_AUTHORIZATION_FAILED)
-_LOST: Final = frozenset((ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION))
 
 
-class GroupMembership:
-    """One member of a classic consumer group. It wakes its consumer when it must rejoin the group or has failed."""
+class GroupMembership(ABC):
+    """One member of a consumer group. It wakes its consumer when it must rebalance or has failed.
+
+    In a rebalance the consumer finishes with the partitions that `revoke` names, and then takes those of `join`."""
+
+    is_incremental: ClassVar[bool]
+    """Whether the member goes on reading the partitions that it keeps in a rebalance."""
 
     def __init__(
         self,
@@ -69,262 +46,60 @@ class GroupMembership:
         self._controller = controller
         self._context = replace(context, client_id=context.client_id or "odradek-grpc")
         self.liveness = ClientLiveness()
-        """Ends with the stream, so that its delayed JoinGroup cannot take the instance id from the next stream."""
+        """Ends with the stream, so that its delayed join cannot take the instance id from the next stream."""
         self._subscription = subscription
         self._wake = wake
         self.member_id = ""
         self.generation = -1
+        """The generation or member epoch of the last `join`."""
         self.must_rejoin = True
         self.was_lost = False
         """Whether other members may have owned its partitions since the last join. The consumer resets it."""
         self.failure: ConsumeError | None = None
-        self._joined_topics: Set[str] = frozenset()
-        self.counted: dict[str, int] = {}  # partition counts by topic, if this member leads the group
-        self._joined_alone = False
-        self._is_outdated = False  # the assignment was made for other partition counts than `counted`
-        self._heartbeats: asyncio.Task[None] | None = None
-        self._joining: asyncio.Task[tuple[ErrorCode, Any]] | None = None
-        self._held_generation = -1  # the last generation in which this member had partitions
+        self.counted: dict[str, int] = {}
+        """The partition counts of the topics that this member watches."""
 
-    async def _ask(self, request: Message, timeout_s: float = REQUEST_TIMEOUT_S) -> tuple[ErrorCode, Any]:
+    @abstractmethod
+    def revoke(self, partitions: Collection[TopicPartition]) -> Steps[Collection[TopicPartition]]:
+        """Begin a rebalance. Returns those of the consumer's `partitions` that the next `join` gives up."""
+
+    @abstractmethod
+    async def join(self) -> Iterable[TopicPartition]:
+        """Give up the revoked partitions, and return all that this member has then. Raises ConsumeError."""
+
+    @abstractmethod
+    async def is_alone(self) -> bool:
+        """Whether the group has no other member, so that the revoked partitions will come back."""
+
+    @abstractmethod
+    async def is_replaced(self) -> bool:
+        """Whether another member has this one's instance id.
+
+        True if no coordinator answers in time, because a consumer that goes on would fence its successor."""
+
+    @abstractmethod
+    def check_topics(self) -> Steps[None]:
+        """Act if subscribed topics were created, deleted or given more partitions."""
+
+    @abstractmethod
+    async def stop(self) -> None:
+        """Stop the heartbeats. A static member keeps its partitions until its session times out."""
+
+    @abstractmethod
+    async def leave(self, reason: str) -> None:
+        """Leave the group, if the coordinator can be reached."""
+
+    def _rebalance_timeout_ms(self, margin_ms: int) -> int:
+        """Return how long the coordinator is to wait: the client's whole timeout, and a margin for the node's work."""
+        return min(self._subscription.rebalance_timeout_ms + margin_ms, _INT32_MAX)
+
+    async def _ask(
+        self, request: Message, timeout_s: float = REQUEST_TIMEOUT_S, *, is_join: bool = False
+    ) -> tuple[ErrorCode, Any]:
         """Send a request to the coordinator once. Returns the error code, and the response if there is one."""
-        is_join = isinstance(request, JoinGroupRequest)
         context = replace(self._context, liveness=self.liveness) if is_join else self._context
         try:
             response = await self._router.attempt(context, request, after(timeout_s))
         except NoAnswerError:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE, None
         return ErrorCode(response.error_code), response
-
-    # -- joining
-
-    async def join(self) -> Iterable[TopicPartition]:
-        """Take part in a rebalance, to its end. Returns the partitions of this member. Raises ConsumeError."""
-        loop = asyncio.get_running_loop()
-        give_up_s = loop.time() + COORDINATOR_WAIT_S
-        while True:
-            asked_s = loop.time()
-            error, joined = await self._ask_to_join()
-            if error is ErrorCode.NONE or loop.time() - asked_s > PARKED_S:
-                give_up_s = loop.time() + COORDINATOR_WAIT_S
-            if error is ErrorCode.NONE:
-                if 0 <= self._held_generation < joined.generation_id - 1:
-                    self.was_lost = True  # a whole generation has passed without this member
-                self.member_id, self.generation = joined.member_id, joined.generation_id
-                found = await self._sync(joined)
-                if not isinstance(found, ErrorCode):
-                    self._held_generation = self.generation
-                    self.must_rejoin = False
-                    self.stop()  # the answer to a heartbeat in flight is about the previous generation
-                    self._heartbeats = asyncio.create_task(self._send_heartbeats())
-                    await run(self.check_topics())  # the topics may have changed during the rebalance
-                    return found
-                error = found
-            elif error is ErrorCode.MEMBER_ID_REQUIRED:
-                self.member_id = joined.member_id
-                continue
-            if error in _LOST:
-                self._forget()
-            elif not (error.retriable or error is ErrorCode.REBALANCE_IN_PROGRESS):
-                raise ConsumeError(error)
-            elif loop.time() > give_up_s:
-                raise ConsumeError(error, f"group {self._subscription.group_id} has no coordinator")
-            if error is not ErrorCode.REBALANCE_IN_PROGRESS:
-                await asyncio.sleep(RETRY_PAUSE_S)
-
-    async def _ask_to_join(self) -> tuple[ErrorCode, JoinGroupResponse]:
-        """Send a JoinGroup. It goes on if the caller is cancelled, so that a later LeaveGroup can use the member id."""
-        subscription = self._subscription
-        session_ms = subscription.session_timeout_ms
-        self._joined_topics = await run(subscription.matching(self._controller.image))
-        metadata = await run(encode_subscription(self._joined_topics))
-        request = JoinGroupRequest(
-            group_id=subscription.group_id,
-            member_id=self.member_id,
-            group_instance_id=subscription.instance_id,
-            session_timeout_ms=session_ms,
-            # The client gets its whole timeout. The rest is the time to notice the rebalance, and to commit.
-            rebalance_timeout_ms=min(subscription.rebalance_timeout_ms + session_ms, _INT32_MAX),
-            protocol_type=CONSUMER_PROTOCOL_TYPE,
-            protocols=[
-                JoinGroupRequest.JoinGroupRequestProtocol(name=name, metadata=metadata) for name in ASSIGNORS
-            ],
-        )
-        timeout_s = (request.rebalance_timeout_ms + session_ms) / 1000 + PARKED_S
-        self._joining = asyncio.create_task(self._ask(request, timeout_s))
-        answer = await asyncio.shield(self._joining)
-        self._joining = None
-        return answer
-
-    async def _sync(self, joined: JoinGroupResponse) -> Iterable[TopicPartition] | ErrorCode:
-        assignments: dict[str, bytes] = {}
-        self.counted = {}
-        self._joined_alone = len(joined.members) == 1
-        if joined.leader == joined.member_id:
-            assignments = await run(self._assign(joined))
-        request = SyncGroupRequest(
-            group_id=self._subscription.group_id,
-            generation_id=joined.generation_id,
-            member_id=joined.member_id,
-            group_instance_id=self._subscription.instance_id,
-            protocol_type=joined.protocol_type,
-            protocol_name=joined.protocol_name,
-            assignments=[
-                SyncGroupRequest.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)
-                for member_id, assignment in assignments.items()
-            ],
-        )
-        outcome, synced = await self._ask(request, SYNC_TIMEOUT_S)
-        if outcome is not ErrorCode.NONE:
-            return outcome
-        self._is_outdated = joined.skip_assignment and not synced.assignment.endswith(
-            await run(_checksum(self.counted))
-        )
-        try:
-            assignment = await run(decode_assignment(synced.assignment))
-        except MalformedAssignmentError as error:
-            raise ConsumeError(
-                ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
-                f"the leader of group {self._subscription.group_id} sent an invalid assignment: {error}",
-            ) from None
-        return ((topic, partition) for topic, indexes in assignment.items() for partition in indexes)
-
-    def _assign(self, joined: JoinGroupResponse) -> Steps[dict[str, bytes]]:
-        """Compute each member's assignment, as the group leader.
-
-        The leader's own assignment carries a checksum of the topics' partition counts. A static leader that restarts
-        gets only that assignment back, and sees from the checksum whether topics have changed meanwhile.
-        """
-        subscriptions, order, wanted = {}, {}, set[str]()
-        decoded: dict[bytes, Set[str]] = {}  # most members have the same subscription
-        for one in joined.members:
-            if (metadata := bytes(one.metadata)) not in decoded:
-                decoded[metadata] = (yield from subscribed_topics_steps(metadata)) or frozenset()
-                wanted |= decoded[metadata]
-            subscriptions[one.member_id] = decoded[metadata]
-            order[one.member_id] = sort_key(one.member_id, one.group_instance_id)
-            yield
-        self.counted = yield from partition_counts(self._controller.image, wanted)
-        assignments = {}
-        if not joined.skip_assignment:
-            counts = {topic: count for topic, count in self.counted.items() if count}
-            divided = yield from ASSIGNORS[joined.protocol_name or ""](order, subscriptions, counts)
-            for member in subscriptions:
-                checksum = (yield from _checksum(self.counted)) if member == joined.member_id else None
-                assignments[member] = yield from encode_assignment(divided.pop(member), checksum)
-        return assignments
-
-    def _forget(self) -> None:
-        """Reset the member id and generation, because the coordinator no longer knows this member."""
-        self.member_id, self.generation, self.was_lost = "", -1, True
-
-    # -- heartbeats
-
-    async def is_alone(self) -> bool:
-        """Whether the group has no other member, so that a rebalance cannot move a partition away."""
-        return self._joined_alone and await self._heartbeat() is ErrorCode.NONE
-
-    async def is_replaced(self) -> bool:
-        """Whether another member has this one's instance id. Waits for a join that is under way, and for a coordinator.
-
-        True if none answers in time, because a consumer that goes on would fence its successor."""
-        give_up_s = after(COORDINATOR_WAIT_S)
-        while after(0) < give_up_s:
-            if self._joining and (await asyncio.shield(self._joining))[0] is ErrorCode.FENCED_INSTANCE_ID:
-                return True
-            if not self.member_id:
-                return False  # its next JoinGroup takes the instance id in any case
-            if not (answer := await self._heartbeat()).retriable:
-                return answer is ErrorCode.FENCED_INSTANCE_ID
-            await asyncio.sleep(RETRY_PAUSE_S)
-        return True
-
-    def check_topics(self) -> Steps[None]:
-        """Ask for a rebalance if subscribed topics were created, deleted or given more partitions."""
-        if self.must_rejoin or self.generation < 0:
-            return
-        image, counted = self._controller.image, self.counted
-        has_changed = (
-            self._is_outdated
-            or (yield from self._subscription.matching(image)) != self._joined_topics
-            or (yield from partition_counts(image, counted)) != counted
-        )
-        if has_changed and counted is self.counted:  # a join in between ends with its own check
-            self.must_rejoin = True
-            self._wake()
-
-    async def _heartbeat(self) -> ErrorCode:
-        request = HeartbeatRequest(
-            group_id=self._subscription.group_id,
-            generation_id=self.generation,
-            member_id=self.member_id,
-            group_instance_id=self._subscription.instance_id,
-        )
-        error, _ = await self._ask(request)
-        return error
-
-    async def _send_heartbeats(self) -> None:
-        missed = 0
-        while True:
-            await asyncio.sleep(heartbeat_delay_s(self._subscription.session_timeout_ms, missed))
-            answer = await self._heartbeat()
-            missed = missed + 1 if answer.retriable else 0  # no coordinator has counted this heartbeat
-            self._on_heartbeat(answer)
-
-    def _on_heartbeat(self, answer: ErrorCode) -> None:
-        if self.must_rejoin:
-            return
-        if answer is ErrorCode.REBALANCE_IN_PROGRESS:
-            self.must_rejoin, self._joined_alone = True, False
-        elif answer in _LOST:
-            self._forget()
-            self.must_rejoin = True
-        elif answer in _REJECTED:
-            self.failure = ConsumeError(answer)
-        else:
-            return  # no error, or the coordinator is being elected
-        self._wake()
-
-    # -- leaving
-
-    def stop(self) -> None:
-        """Stop the heartbeats. The member stays in the group until its session times out."""
-        if self._heartbeats is not None:
-            self._heartbeats.cancel()
-            self._heartbeats = None  # the task's traceback would keep this member alive
-
-    async def leave(self, reason: str) -> None:
-        """Leave the group, if the coordinator can be reached."""
-        self.stop()
-        instance_id = self._subscription.instance_id
-        joining, self._joining = self._joining, None
-        if joining is not None and joining.done() and not joining.cancelled() and not joining.exception():
-            error, joined = joining.result()
-            if error is ErrorCode.FENCED_INSTANCE_ID:
-                return  # another member has the instance id now
-            if joined is not None:
-                self.member_id = joined.member_id
-        # A new instance that still waits to join is known only by its instance id.
-        is_unnamed = joining is not None and not joining.done() and instance_id is not None
-        if self.member_id or is_unnamed:
-            member = LeaveGroupRequest.MemberIdentity(
-                member_id=self.member_id, group_instance_id=instance_id, reason=reason
-            )
-            await self._ask(LeaveGroupRequest(group_id=self._subscription.group_id, members=[member]))
-            self.member_id = ""
-        if joining is not None:
-            joining.cancel()
-
-
-def _checksum(counted: Mapping[str, int]) -> Steps[bytes]:
-    parts = yield from collect(f"{topic}:{counted[topic]}" for topic in (yield from in_order(counted)))
-    return zlib.crc32(" ".join(parts).encode()).to_bytes(4)
-
-
-def heartbeat_delay_s(session_timeout_ms: int, missed: int) -> float:
-    """Return the time until the next heartbeat: a third of the session timeout, and less after missed ones.
-
-    After a miss the session may be about to expire. Other members would then read the same partitions as this one.
-    """
-    interval_s = session_timeout_ms / 3000
-    return min(interval_s, RETRY_PAUSE_S * 2 ** min(missed - 1, 16)) if missed else interval_s

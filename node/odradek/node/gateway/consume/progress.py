@@ -30,6 +30,8 @@ class ConsumeProgress:
     acknowledged: int = _NOTHING
     committed: int = _NOTHING
     is_paused: bool = False
+    is_withheld: bool = False
+    """Nothing is fetched, because a rebalance takes the partition away or has not announced it yet."""
     retry_at_s: float = 0.0
     """After an error, the leader is not asked before this time."""
     moved_at: int = 0

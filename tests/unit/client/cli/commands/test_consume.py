@@ -42,6 +42,7 @@ def _values(text):
         (["-p", "0", "-n", "2"], [0, 2]),
         (["-p", "0", "-p", "1", "-e"], list(range(10))),
         (["-g", "c-all", "-e"], list(range(10))),
+        (["-g", "c-new", "--group-protocol", "consumer", "-e"], list(range(10))),
         (["-g", "c-late", "-o", "end", "-e"], []),
     ],
 )

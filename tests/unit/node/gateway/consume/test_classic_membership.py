@@ -5,7 +5,7 @@ from asyncio import sleep, wait_for
 import pytest
 from tests.support.in_process.stream_node import on_node, settle
 
-from odradek.node.gateway.consume.membership import heartbeat_delay_s
+from odradek.node.gateway.consume.classic_membership import heartbeat_delay_s
 from odradek.node.gateway.consume.service import RECONNECT_GRACE_S
 from odradek.proto.kafka.errors import ErrorCode
 
