@@ -45,6 +45,7 @@ from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
 from odradek.node.net.listener import NodeConnections
 from odradek.node.net.peer import Peers
+from odradek.node.offsets_view.view import OffsetsView
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
 from odradek.node.quorum.feed import MetadataFeed
@@ -120,7 +121,6 @@ class Node:
         self.producer_id_allocator = ProducerIdAllocator(
             self.router, self.node_id if config.is_broker else -1, self.broker_epoch
         )
-        self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)
         self._markers = MarkerSender(self.router, self.coordinators, self.current)
         self.data_format = DataFormatUpgrade(self.router, lambda: self.image)
         self.authenticator = Authenticator(
@@ -243,6 +243,10 @@ class Node:
         self.lease.on_renewed = self.replicas.acknowledgements.on_lease_renewed
         self.produce = ProduceService(self.replicas, ports.wall_ms, new_timer)
         self.produce_runs = ProduceRuns(self.produce, self.replicas, self.topic_name, self._loop.call_soon)
+        self.offsets_view = OffsetsView(
+            self.coordinators, self.router, lambda: self.image, ports.wall_ms, new_timer
+        )
+        self.internal_topics = InternalTopics(self.coordinators, lambda: self.image, self.offsets_view)
         self.fetch = FetchService(
             self.replication,
             self.topic_name,
@@ -277,6 +281,13 @@ class Node:
             node_id, frame, timeout_ms
         )
 
+    def use_shards(self, count: int) -> None:
+        """Take the cluster's number of coordinator shards, before this node opens or serves any."""
+        if count != self.coordinators.shard_count:
+            self.coordinators.resize(count)
+            if self.remote_quorum is not None:
+                self.remote_quorum.resize(count)
+
     def attach(self) -> None:
         """Give the controller and the coordinators their Raft groups, once these are open."""
         self.controller.attach(self.quorum.metadata)
@@ -287,6 +298,7 @@ class Node:
         """Answer the parked requests, and stop sending requests to other nodes."""
         self.replication.stop()
         self.coordinators.stop()
+        self.offsets_view.stop()
         self._markers.stop()
         if self.lifecycle is not None:
             self.lifecycle.stop()

@@ -47,7 +47,7 @@ DEFAULTS: Final[Mapping[str, str]] = {
     "group.min.session.timeout.ms": "100",
     # A topic in a test may hold records of years ago.
     "log.retention.ms": "-1",
-    "odradek.coordinator.shards": "1",
+    "offsets.topic.num.partitions": "1",
     # Without sessions every Fetch names its topics, so that a fault can be for one topic.
     "max.incremental.fetch.session.cache.slots": "0",
 }
@@ -113,6 +113,7 @@ class Broker:
         ports = self._ports()
         interceptor = _FaultInterceptor(self.faults, lambda topic_id: node.topic_name(topic_id))
         node: Server = Server(self._config(), ports, interceptor)
+        node.internal_topics.hide_until_used()
         try:
             await node.start()
         except ConfigError as error:

@@ -9,7 +9,7 @@ keeps answering its peers.
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from odradek.common.slices import Steps, prioritize, release
@@ -19,7 +19,7 @@ from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.raft import Raft
 from odradek.raft.core.ready import ChunkToSend, Ready
 from odradek.raft.core.status import Status, status_of
-from odradek.raft.core.types import NO_NODE, Role, SnapshotMeta
+from odradek.raft.core.types import NO_NODE, NORMAL, Role, SnapshotMeta
 from odradek.raft.ports import (
     ApplyError,
     MembershipChangeError,
@@ -113,6 +113,24 @@ class RaftGroup:
     @property
     def applied_index(self) -> int:
         return self._applied.index
+
+    @property
+    def snapshot_index(self) -> int:
+        """The last index in the stored snapshot, or 0 if there is none."""
+        return 0 if self.raft.snapshot is None else self.raft.snapshot.index
+
+    def read_snapshot(self, offset: int, length: int) -> bytes | None:
+        """Read from the stored snapshot. Empty if there is none, None if no file can be opened. Raises DiskError."""
+        if (meta := self.raft.snapshot) is None:
+            return b""
+        length = min(length, meta.size - offset)
+        return self._context.snapshots.read(self.group_id, meta.index, meta.term, offset, length)
+
+    def applied_entries(self) -> Iterator[tuple[int, bytes]]:
+        """Return index and data of the proposals that are applied by now, and not in the stored snapshot."""
+        log, first = self.raft.log, self.snapshot_index + 1
+        entries = log.all_entries()[first - 1 - log.base_index : self.applied_index - log.base_index]
+        return ((index, one.data) for index, one in enumerate(entries, first) if one.kind == NORMAL)
 
     def propose(self, data: bytes) -> asyncio.Future[int]:
         """Replicate `data`. The future gives its index once it is committed and applied on this node.

@@ -63,7 +63,10 @@ class BrokerLifecycle:
         metadata_offset: Callable[[], int],
         elapsed_ms: Callable[[], int],
         is_in_image: Callable[[], bool],
+        settle_shards: Callable[[int], int],
     ) -> None:
+        """`settle_shards` gets the cluster's number of coordinator shards, and returns that of this node."""
+        self._settle_shards = settle_shards
         self._config = config
         self._interval_ms = heartbeat_interval_ms(config)
         if self._interval_ms < config.broker_heartbeat_interval_ms:
@@ -109,8 +112,8 @@ class BrokerLifecycle:
             else:
                 error_code = ErrorCode(answer.error_code)
                 if error_code is ErrorCode.NONE:
-                    ours, theirs = self._config.coordinator_shards, answer.coordinator_shards
-                    if theirs not in (0, ours):  # 0: a controller of an earlier release
+                    theirs = answer.coordinator_shards  # 0: a controller of an earlier release
+                    if (ours := self._settle_shards(theirs)) != theirs and theirs:
                         raise RegistrationRefusedError(other_count(ours, theirs))
                     self.broker_epoch = answer.broker_epoch
                     self._registration.previous_broker_epoch = answer.broker_epoch

@@ -72,6 +72,11 @@ _ORDERED: Final = (
 )
 _ROLE_SETTINGS: Final = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
+SHARDS: Final = "odradek.coordinator.shards"
+OFFSETS_PARTITIONS: Final = "offsets.topic.num.partitions"
+SHARDS_DEFAULT: Final = 8
+_SHARDS_MAX: Final = 1024
+
 
 class ConfigSource(IntEnum):
     """The source of a setting's value, with the numbers that DescribeConfigs uses."""
@@ -185,7 +190,8 @@ class NodeConfig:
     initial_broker_registration_timeout_ms = _Setting("initial.broker.registration.timeout.ms", int)
     quorum_fetch_timeout_ms = _Setting("controller.quorum.fetch.timeout.ms", int)
 
-    coordinator_shards = _Setting("odradek.coordinator.shards", int)
+    _shards = _Setting(SHARDS, int)
+    _offsets_partitions = _Setting(OFFSETS_PARTITIONS, int)
     open_files_max = _Setting("odradek.storage.open.files.max", int)
 
     grpc_required = _Setting("odradek.grpc.required", bool)
@@ -307,6 +313,11 @@ class NodeConfig:
         if self.is_standalone and self.client_listeners and not self.is_set("security.inter.broker.protocol"):
             return self.client_listeners[0].name
         return str(self.value("security.inter.broker.protocol"))
+
+    @property
+    def coordinator_shards(self) -> int:
+        """The number of shards that a new cluster gets. `server/shard_choice` knows that of an existing one."""
+        return self._shards if self.is_set(SHARDS) else min(self._offsets_partitions, _SHARDS_MAX)
 
     @property
     def is_broker(self) -> bool:

@@ -72,12 +72,11 @@ class Registration:
 
 @dataclass(frozen=True, slots=True)
 class RegistrationOutcome:
-    """The response to BrokerRegistration. `coordinator_shards` is the cluster's number of shards, 0 if not reported."""
+    """The response to BrokerRegistration."""
 
     error: ErrorCode = ErrorCode.NONE
     broker_epoch: int = -1
     message: str | None = None
-    coordinator_shards: int = 0
 
 
 @dataclass(frozen=True, slots=True)

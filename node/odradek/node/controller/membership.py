@@ -138,9 +138,7 @@ class BrokerMembership:
         if not is_alone and (session is None or session.epoch != broker.epoch):
             self._sessions.open(broker.broker_id, broker.epoch, self._timer.monotonic_ms())
             self._timer.schedule(self._sessions.next_deadline_ms())
-        return RegistrationOutcome(
-            broker_epoch=broker.epoch, coordinator_shards=self.settings.coordinator_shards
-        )
+        return RegistrationOutcome(broker_epoch=broker.epoch)
 
     async def heartbeat(self, heartbeat: BrokerHeartbeat) -> HeartbeatOutcome:
         """Extend a broker's session, and fence, unfence or shut it down as it asks. Raises `ControllerError`."""

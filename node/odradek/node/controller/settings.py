@@ -31,7 +31,6 @@ class ControllerSettings:
     heartbeat_interval_ms: int
     balances_leaders: bool
     balance_interval_ms: int
-    coordinator_shards: int
     imbalance_percentage: int = 0
 
     @classmethod
@@ -42,5 +41,4 @@ class ControllerSettings:
             heartbeat_interval_ms=heartbeat_interval_ms(config),
             balances_leaders=config.auto_leader_rebalance_enable,
             balance_interval_ms=config.leader_imbalance_check_interval_seconds * 1000,
-            coordinator_shards=config.coordinator_shards,
         )

@@ -13,8 +13,8 @@ InitProducerId checks before any is written.
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Final
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from typing import Final, TypeVar
 
 from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.codec import decode, decode_steps, encode_steps
@@ -26,6 +26,7 @@ _STEP_BYTES: Final = 1024
 """Replay yields after so many bytes of small records."""
 _HEADER: Final = struct.Struct(">hhi")
 
+M = TypeVar("M", bound=Message)
 RecordTypes = Mapping[int, type[Message]]
 
 
@@ -68,6 +69,25 @@ def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
         except StopIteration as end:
             entry = end.value
         yield entry[1:]
+
+
+def has_record(data: bytes, numbers: Container[int | None]) -> bool:
+    """Whether a well-formed entry has a record of one of these types. No record is decoded."""
+    position = 1
+    while position < len(data):
+        number, _, size = _HEADER.unpack_from(data, position)
+        if number in numbers:
+            return True
+        position += _HEADER.size + size
+    return False
+
+
+def first_record(data: bytes, cls: type[M], bytes_max: int) -> M | None:
+    """Decode the first record of an entry, if it has the type of `cls` and ends within the first `bytes_max` bytes."""
+    start = 1 + _HEADER.size
+    number, version, size = _HEADER.unpack_from(data, 1) if len(data) >= start else (None, 0, 0)
+    is_wanted = number == cls.INFO.key and start + size <= bytes_max
+    return decode(cls, version, data[start : start + size]) if is_wanted else None
 
 
 def replay_entry(

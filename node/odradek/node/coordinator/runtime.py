@@ -401,6 +401,14 @@ class CoordinatorRuntime:
     def state_machines(self) -> list[Shard]:
         return self._shards
 
+    @property
+    def shard_count(self) -> int:
+        return len(self._shards)
+
+    def resize(self, shards: int) -> None:
+        """Change the number of shards, while none has a log."""
+        self._shards = [Shard(i, self) for i in range(shards)]
+
     def attach(self, index: int, log: RaftGroup) -> None:
         self._shards[index].attach(log)
 

@@ -36,6 +36,12 @@ def note_shard_count(disk: Disk, folder: str, count: int) -> None:
             replace_file(disk, f"{folder}/{FILE_NAME}", str(count).encode("ascii"))
 
 
+def stored_shard_count(disk: Disk, folder: str) -> int:
+    """Return the stored shard count, or 0 if there is none. May raise DiskError."""
+    stored = _read(disk, folder)
+    return int(stored) if stored.isdecimal() else 0
+
+
 def _read(disk: Disk, folder: str) -> str:
     try:
         return disk.read(f"{folder}/{FILE_NAME}").decode("ascii", "replace")

@@ -364,6 +364,10 @@ class FetchOperation(FetchParams):
             self._is_due = True
         return self._is_due or bool(change & (APPENDED | INVALIDATED))
 
+    def on_view_change(self) -> None:
+        self._is_broken = True  # how many bytes the view has gained is unknown, so the request rereads
+        self.wake()
+
     def wake(self) -> None:
         self._has_news = True
         if self._is_open and not self._is_working:
@@ -435,6 +439,8 @@ class FetchOperation(FetchParams):
             begin(fetches.watchers.discard(self), STEPS_AT_ONCE)
         if len(self._asked) > STEPS_AT_ONCE:
             begin(_release(self._asked, self._unchanged), STEPS_AT_ONCE)
+        if self.view_waiters is not None:
+            self.view_waiters.discard(self.on_view_change)
         if self._is_parked:
             fetches.deadlines.discard(self)
             if self.replica_id >= 0:

@@ -18,6 +18,8 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.dataplane.fetch_session import FetchPartition
 from odradek.node.dataplane.internal_topics import InternalTopics
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
+from odradek.node.offsets_view.readers import READ_BYTES_MAX, ViewWaiters
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.replication import Replication
 from odradek.node.security.authorization.access import Refusal
@@ -53,6 +55,12 @@ class FetchParams:
     """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
     disk_waits_left = DISK_WAITS_MAX
     skips_cold = False
+    view_waiters: ViewWaiters | None = None
+    """Where the request waits for `__consumer_offsets` to change, if it reads that."""
+
+    @abstractmethod
+    def on_view_change(self) -> None:
+        """Called when `__consumer_offsets` may have more records."""
 
     @abstractmethod
     def on_read_ready(self) -> None:
@@ -123,9 +131,7 @@ class FetchReader:
         if not isinstance(partition, LocalPartition):
             if not self._internal_topics.has(asked.topic, asked.index, asked.topic_id):
                 return PartitionRead(asked, partition)
-            if asked.fetch_offset:
-                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=0)
-            return PartitionRead(asked, _NONE, 0, 0, 0, 0, is_at_end=True)
+            return self._read_internal(fetch, asked, room, is_first)
         request, log, offset = fetch.request, partition.log, asked.fetch_offset
         is_follower = fetch.replica_id >= 0
         if (
@@ -162,6 +168,33 @@ class FetchReader:
                 asked.log_start_offset,
             )
         return self._records(fetch, asked, partition, room, is_first, max(offset, behind_gap))
+
+    def _read_internal(
+        self, fetch: FetchParams, asked: FetchPartition, room: int, is_first: bool
+    ) -> PartitionRead | None:
+        """Read an internal topic. A read of the view is never `is_at_end`, so that a session repeats it each time."""
+        if asked.topic != CONSUMER_OFFSETS and asked.topic_id != INTERNAL_TOPIC_IDS[CONSUMER_OFFSETS]:
+            if asked.fetch_offset:
+                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=0)
+            return PartitionRead(asked, _NONE, 0, 0, 0, 0, is_at_end=True)
+        view, limit = self._internal_topics.view, min(asked.max_bytes, room, READ_BYTES_MAX)
+        fetch.view_waiters = view.waiters
+        view.waiters.add(fetch.on_view_change)
+        on_ready = (lambda: None) if fetch.skips_cold else fetch.on_read_ready
+        read = view.partition(asked.index).read(asked.fetch_offset, limit, on_ready)
+        if read is None:
+            return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER) if fetch.skips_cold else None
+        error, end, records = read
+        if error:
+            return PartitionRead(asked, error, log_start_offset=0)
+        if len(records) > limit:
+            size = 0
+            for position, header in iter_headers(records):
+                if position + header.size > limit and (position or not is_first or room == NO_RECORDS):
+                    break
+                size += header.size
+            records = records[:size]
+        return PartitionRead(asked, _NONE, end, end, 0, end, records)
 
     def _find(self, fetch: FetchParams, asked: FetchPartition) -> LocalPartition | ErrorCode:
         """Return the local partition, or the error if its role, leader epoch or disk does not allow this read."""

@@ -1,8 +1,8 @@
-"""`__consumer_offsets` and `__transaction_state` as clients see them: listed, empty, and closed to writes.
+"""`__consumer_offsets` and `__transaction_state` as clients see them: always listed, and closed to writes.
 
 Offsets and transactions are stored in Raft groups (coordinator shards), so these topics have no metadata or files. Each
-shard appears as a partition, led by its coordinator. As in Kafka, a list of all topics has them only after their first
-use. A stored topic with one of these names, which an earlier release could create, stays an ordinary topic."""
+shard appears as a partition, led by its coordinator. `offsets_view` has the records of the first, and the second is
+empty. A stored topic with one of these names, which an earlier release could create, stays an ordinary topic."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.image import MetadataImage, PartitionImage, TopicImage
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS, TRANSACTION_STATE
+from odradek.node.offsets_view.view import OffsetsView
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.transactions.shard import TransactionShard
 
@@ -19,13 +20,22 @@ from odradek.node.transactions.shard import TransactionShard
 class InternalTopics:
     """Presents the coordinator shards to clients as the partitions of Kafka's two internal topics."""
 
-    def __init__(self, coordinators: CoordinatorRuntime, image: Callable[[], MetadataImage]) -> None:
+    def __init__(
+        self, coordinators: CoordinatorRuntime, image: Callable[[], MetadataImage], view: OffsetsView
+    ) -> None:
         self._coordinators = coordinators
         self._image = image
-        self._used: set[str] = set()
+        self.view = view
+        self._used = set(INTERNAL_TOPIC_IDS)
+
+    def hide_until_used(self) -> None:
+        """Leave the topics out of lists until a request needs them, as Kafka does. This is for `odradek.testing`, whose
+        users compare lists of topics. In a cluster, the other nodes would not learn of the use."""
+        self._used.clear()
 
     def note_use(self, name: str) -> None:
-        self._used.add(name)
+        if name in INTERNAL_TOPIC_IDS:
+            self._used.add(name)
 
     def listed(self) -> list[str]:
         for shard in self._coordinators.state_machines():
@@ -41,7 +51,7 @@ class InternalTopics:
     def topic(self, name: str | None, topic_id: bytes = b"") -> TopicImage | None:
         for known in self.names():
             if known == name or INTERNAL_TOPIC_IDS[known] == topic_id:
-                # Every node can answer for an empty partition, so none is ever without a leader.
+                # Name this node during an election: it answers with an error that all clients retry, or as a proxy.
                 alive, own = self._image().brokers, self._coordinators.node_id
                 leaders = [
                     one if one is not None and one in alive and not alive[one].fenced else own

@@ -27,7 +27,7 @@ Key = tuple[str, int]
 ENDED_MAX: Final = 10_000
 """For how many producers the shard remembers the last marker. All replicas must use the same value."""
 _STEP_ITEMS: Final = 250
-_NO_TOPIC_ID: Final = b"\xff" * 16
+NO_TOPIC_ID: Final = b"\xff" * 16
 """A topic id that matches no topic. The zero id would match any topic of the same name."""
 
 
@@ -148,7 +148,7 @@ def clearing_record(tombstone: OffsetTombstone) -> Steps[OffsetCommitRecord]:
         partitions = yield from collect(
             record.Partition(partition=one, offset=-1) for one in topic.partitions
         )
-        record.topics.append(record.Topic(topic=topic.topic, topic_id=_NO_TOPIC_ID, partitions=partitions))
+        record.topics.append(record.Topic(topic=topic.topic, topic_id=NO_TOPIC_ID, partitions=partitions))
         yield
     return record
 

@@ -18,7 +18,7 @@ from odradek.common.durations import Durations
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.listeners import format_address
 from odradek.node.coordinator.loading import ShardLoading
-from odradek.node.coordinator.shard_count import check_shard_count, note_shard_count
+from odradek.node.coordinator.shard_count import check_shard_count, note_shard_count, stored_shard_count
 from odradek.node.log_dirs.identity import METADATA_FOLDER
 from odradek.node.ports import NodePorts, OnAsk, RaftTransport
 from odradek.node.quorum import shard_leaders
@@ -248,6 +248,10 @@ class LocalQuorum:
         """Whether the metadata image has caught up with the commit index that was on this node's disk at its start.
         Also True before the Raft groups are open, because only a node without a log stays in that state for long."""
         return self._metadata is None or self._metadata.applied_index >= self._metadata.commit_at_start
+
+    def stored_shard_count(self) -> int:
+        """The number of coordinator shards with which this node has joined its cluster, or 0. Raises DiskError."""
+        return stored_shard_count(self._disk, self._host.path)
 
     def on_joined(self) -> None:
         """Record the number of coordinator shards and load them, now that this node has joined. Raises DiskError."""

@@ -83,6 +83,11 @@ class RemoteQuorum:
         self._answer, self._on_failure = answer, on_failure
         self._poll_all()
 
+    def resize(self, shards: int) -> None:
+        """Follow the leaders of another number of coordinator shards."""
+        self._terms = [self._terms[0]] + [0] * shards
+        self._find_leaders()
+
     def stop(self) -> None:
         for task in self._tasks:
             task.cancel()
@@ -192,6 +197,9 @@ class RemoteQuorum:
         if self._leads.get(node_id) == terms:
             return
         self._leads[node_id] = terms
+        self._find_leaders()
+
+    def _find_leaders(self) -> None:
         leaders: list[int | None] = []
         for group in range(len(self._terms)):
             term, leader = max((led.get(group, -1), one) for one, led in self._leads.items())

@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 from odradek.node.cluster.lifecycle import BrokerLifecycle, RegistrationRefusedError
@@ -32,6 +33,7 @@ from odradek.node.net.listener import SocketListener
 from odradek.node.net.own_host import EVERYWHERE, own_host
 from odradek.node.node import Node
 from odradek.node.requests.router import after
+from odradek.node.server.shard_choice import settle_shards
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
 from odradek.storage.disk.port import Disk, make_directory
 
@@ -118,6 +120,7 @@ async def register_broker(
             applied_index,
             node.elapsed_ms,
             lambda: node.node_id in node.image.brokers,
+            partial(settle_shards, node),
         )
         return node.lifecycle
 

@@ -44,6 +44,7 @@ from odradek.node.server.joining import (
     warn_of_stranded_partitions,
 )
 from odradek.node.server.kafka_listener import kafka_listener
+from odradek.node.server.shard_choice import choose_shards, confirm_shards
 from odradek.storage.disk.port import DiskError, DiskLockedError
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.manager.log_dirs import LogDirs
@@ -134,6 +135,7 @@ class Server:
         self._node.controller.subscribe(self._on_image)
         self._routes = self._node.router.routes()
         self.topic_name = self._node.topic_name
+        self.internal_topics = self._node.internal_topics
         self._interceptor = interceptor
         if interceptor is not None:
             self._routes = {key: interceptor.route(route) for key, route in self._routes.items()}
@@ -188,6 +190,7 @@ class Server:
         else:
             await give_up_broker_role(node)
             node.controller.open()
+        await confirm_shards(node)
         if self._quorum is not None:
             self._quorum.on_joined()
         self._is_joined = True
@@ -245,7 +248,8 @@ class Server:
         node.authenticator.users.has_read_log = self._quorum.has_applied_log
         self._dynamic_quorum = DynamicQuorum(node)
         may_found = await self._dynamic_quorum.find_quorum(identity)
-        self._quorum.open(node.controller.machine, node.coordinators.state_machines(), may_found=may_found)
+        await choose_shards(node)
+        self._quorum.open(node.controller.machine, node.offsets_view.state_machines(), may_found=may_found)
         node.attach()
         self._dynamic_quorum.start()
 

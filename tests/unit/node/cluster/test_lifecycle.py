@@ -61,9 +61,7 @@ def made(controller, settings=None, shortened_topics=()):
         return int(asyncio.get_running_loop().time() * 1000)
 
     lease = Lease(60_000, now, is_alone=False)
-    config = NodeConfig(
-        {"broker.heartbeat.interval.ms": "1", "odradek.coordinator.shards": "8"} | (settings or {})
-    )
+    config = NodeConfig({"broker.heartbeat.interval.ms": "1"} | (settings or {}))
     registration = BrokerRegistrationRequest(
         broker_id=1, cluster_id="c", shortened_topics=list(shortened_topics)
     )
@@ -76,6 +74,7 @@ def made(controller, settings=None, shortened_topics=()):
         lambda: 5,
         now,
         lambda: controller.is_in_image,
+        lambda _: 8,
     ), lease
 
 

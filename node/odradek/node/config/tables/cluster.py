@@ -88,7 +88,7 @@ ROWS = (
         doc="Id of a new cluster; random if not set. A node whose data has another id does not start."),
     Row("odradek.coordinator.shards", "INT", "8", "1..1024", SUPPORTED,
         doc="Number of Raft groups that store groups, offsets and transactions. Cannot change once the cluster"
-        " exists."),
+        " exists. If not set, a node takes the number of its cluster."),
     Row("odradek.grpc.advertised.listener", "STRING", "", "", SUPPORTED,
         doc="Address that the node advertises to gRPC clients, as host:port. If not set, odradek.grpc.listener."),
     Row("odradek.grpc.listener", "STRING", "", "", SUPPORTED,

@@ -127,7 +127,9 @@ ROWS = (
     Row("offsets.retention.minutes", "INT", "10080", ">=1", SUPPORTED,
         doc="Minutes after which the offsets of a group without members are deleted."),
     Row("offsets.topic.compression.codec", "INT", "0", "", NOT_APPLICABLE),
-    Row("offsets.topic.num.partitions", "INT", "50", ">=1", NOT_APPLICABLE),
+    Row("offsets.topic.num.partitions", "INT", "8", ">=1", SUPPORTED,
+        doc="Partitions of __consumer_offsets, and so coordinator shards, of a new cluster, unless"
+        " odradek.coordinator.shards is set. At most 1024 are made."),
     Row("offsets.topic.replication.factor", "SHORT", "3", ">=1", NOT_APPLICABLE),
     Row("offsets.topic.segment.bytes", "INT", "104857600", ">=1", NOT_APPLICABLE),
     Row("producer.id.expiration.check.interval.ms", "INT", "600000", ">=1", NOT_IMPLEMENTED, is_internal=True),

@@ -39,7 +39,7 @@ async def broker_registration(
     return BrokerRegistrationResponse(
         error_code=outcome.error,
         broker_epoch=outcome.broker_epoch,
-        coordinator_shards=outcome.coordinator_shards,
+        coordinator_shards=node.coordinators.shard_count,
     )
 
 

@@ -23,7 +23,7 @@ from odradek.node.config.describe import (
     topic_entries,
 )
 from odradek.node.config.group_configs import CoordinatorSettings
-from odradek.node.config.node_config import ConfigSource, NodeConfig
+from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, ConfigSource, NodeConfig
 from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
 from odradek.node.controller.resource_definitions import client_metrics_definitions
 from odradek.node.metadata.image import Configs, ResourceType
@@ -116,7 +116,7 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
         return _other_broker(node.node_id, name) or [_report(_WHY_NOT_COMPILED, native.WHY_NOT_COMPILED)]
     if kind == ResourceType.BROKER:
         return (
-            (_other_broker(node.node_id, name) or broker_entries(config)) if name else cluster_entries(config)
+            (_other_broker(node.node_id, name) or _broker_entries(node)) if name else cluster_entries(config)
         )
     if kind == ResourceType.BROKER_LOGGER:
         return _other_broker(node.node_id, name) or loggers.entries()
@@ -127,6 +127,15 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
     if kind == ResourceType.GROUP:
         return group_entries(own, CoordinatorSettings(config, node.image.coordinator_settings()))
     return [_client_metrics_entry(one, own) for one in client_metrics_definitions().values()]
+
+
+def _broker_entries(node: Node) -> list[ConfigEntry]:
+    """Describe the node's settings, with the number of shards that is in effect, whatever they say."""
+    shards = str(node.coordinators.shard_count)
+    return [
+        one._replace(value=shards) if one.name in (SHARDS, OFFSETS_PARTITIONS) else one
+        for one in broker_entries(node.node_config)
+    ]
 
 
 def _security_findings(node: Node) -> ConfigEntry:

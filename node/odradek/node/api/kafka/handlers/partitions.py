@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter, defaultdict
+from collections.abc import Awaitable
 from typing import Final
 
 from odradek.common.slices import Steps, collect, release, run
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.context import RequestContext
@@ -29,18 +31,20 @@ _CONSUMER, _DEBUGGER = -1, -2
 _LATEST, _EARLIEST, _MAX_TIMESTAMP, _EARLIEST_LOCAL, _LATEST_TIERED, _PENDING_UPLOAD = range(-1, -7, -1)
 _FIRST_VERSION: Final = {_MAX_TIMESTAMP: 7, _EARLIEST_LOCAL: 8, _LATEST_TIERED: 9, _PENDING_UPLOAD: 11}
 _READ_COMMITTED: Final = 1
+_NEVER_TRUNCATED: Final = 2**63 - 1
 _Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 
 def list_offsets(
     node: Node, context: RequestContext, request: ListOffsetsRequest, version: int
-) -> Steps[ListOffsetsResponse]:
+) -> Steps[ListOffsetsResponse | Awaitable[ListOffsetsResponse]]:
     counts: defaultdict[str, Counter[int]] = defaultdict(Counter)
     for topic in request.topics:
         for at in topic.partitions:
             counts[topic.name][at.partition_index] += 1
             yield
     response = ListOffsetsResponse()
+    in_view: list[tuple[_Listed, int]] = []
     for topic in request.topics:
         response.topics.append(response.ListOffsetsTopicResponse(name=topic.name))
         for at in topic.partitions:
@@ -48,12 +52,32 @@ def list_offsets(
                 listed = _Listed(error_code=ErrorCode.INVALID_REQUEST)
             elif at.timestamp < _PENDING_UPLOAD or version < _FIRST_VERSION.get(at.timestamp, 0):
                 listed = _Listed(error_code=ErrorCode.UNSUPPORTED_VERSION)
+            elif _is_in_view(node, topic.name, at.partition_index) and (
+                at.timestamp >= 0 or at.timestamp in (_LATEST, _MAX_TIMESTAMP)
+            ):
+                in_view.append((listed := _Listed(), at.timestamp))
             else:
                 listed = yield from _list_offset(node, request, topic.name, at)
             listed.partition_index = at.partition_index
             response.topics[-1].partitions.append(listed)
             yield
         yield
+    return _with_view(node, response, in_view) if in_view else response
+
+
+def _is_in_view(node: Node, topic: str, index: int) -> bool:
+    return topic == CONSUMER_OFFSETS and node.internal_topics.has(topic, index)
+
+
+async def _with_view(
+    node: Node, response: ListOffsetsResponse, asked: list[tuple[_Listed, int]]
+) -> ListOffsetsResponse:
+    """Complete the response with the partitions of `__consumer_offsets`, which their coordinators look up."""
+    found = await asyncio.gather(
+        *(node.offsets_view.partition(one.partition_index).look_up(timestamp) for one, timestamp in asked)
+    )
+    for (listed, _), one in zip(asked, found, strict=True):
+        listed.error_code, listed.offset, listed.timestamp = one
     return response
 
 
@@ -66,7 +90,7 @@ def _list_offset(
     if isinstance(partition, ErrorCode):
         if node.internal_topics.has(topic, at.partition_index):
             is_bound = at.timestamp in (_LATEST, _EARLIEST, _EARLIEST_LOCAL)
-            return _Listed(offset=0, leader_epoch=0) if is_bound else _Listed()
+            return _Listed(offset=0) if is_bound else _Listed()
         return _Listed(error_code=partition)
     if partition.log.is_offline:
         return _Listed(error_code=ErrorCode.KAFKA_STORAGE_ERROR)
@@ -129,7 +153,8 @@ def offset_for_leader_epoch(
             yield from node.replicas.prepare(topic.topic, at.partition)
             partition = node.replicas.find(topic.topic, at.partition)
             if node.internal_topics.has(topic.topic, at.partition):
-                result.leader_epoch = result.end_offset = 0
+                result.leader_epoch = 0
+                result.end_offset = _NEVER_TRUNCATED if topic.topic == CONSUMER_OFFSETS else 0
             elif isinstance(partition, ErrorCode):
                 result.error_code = partition
             elif error := partition.replica.check_leader_epoch(at.current_leader_epoch):

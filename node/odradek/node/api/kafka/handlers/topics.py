@@ -96,6 +96,7 @@ async def create_topics(
             for topic in request.topics
         )
     )
+    await slices.run(node.internal_topics.note_use(topic.name) for topic in topics)
     mutations = _MutationQuota(node, context, is_strict=version >= 6)
     if not request.validate_only and (
         left_out := await mutations.charge(

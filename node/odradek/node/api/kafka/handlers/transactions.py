@@ -160,7 +160,7 @@ async def _add(
 
     def refusal(name: str, index: int) -> ErrorCode:
         if name in INTERNAL_TOPIC_IDS:
-            is_shard = name == CONSUMER_OFFSETS and 0 <= index < node.config.coordinator_shards
+            is_shard = name == CONSUMER_OFFSETS and 0 <= index < node.coordinators.shard_count
             return ErrorCode.NONE if may_name_groups and is_shard else ErrorCode.TOPIC_AUTHORIZATION_FAILED
         return ErrorCode.NONE if node.image.partition(name, index) else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 

@@ -422,7 +422,7 @@ async def test_the_first_transaction_of_an_upgraded_cluster_waits_for_all_nodes(
     assert error(await kafka.ask("UPDATE_FEATURES", feature_updates=back)) == "INVALID_UPDATE_VERSION"
 
 
-async def test_internal_topics_are_listed_once_used_and_are_empty_and_closed(kafka):
+async def test_internal_topics_are_listed_once_used_and_are_closed(kafka):
     async def listed():
         return pick((await kafka.ask("METADATA", topics=None)).topics, "name is_internal")
 
@@ -432,11 +432,11 @@ async def test_internal_topics_are_listed_once_used_and_are_empty_and_closed(kaf
     await producer.commit()
     await producer.reach("CompleteCommit")
     assert await listed() == [("__consumer_offsets", True), ("__transaction_state", True), ("t", False)]
+    assert await read_committed(kafka.ask, "__transaction_state") == ([], False)
+    topics = [{"name": "__transaction_state", "partitions": [{"timestamp": -1}]}]
+    (found,) = (await kafka.ask("LIST_OFFSETS", replica_id=-1, topics=topics)).topics[0].partitions
+    assert pick(found, "error_code offset") == (0, 0)
     for name in ("__consumer_offsets", "__transaction_state"):
-        assert await read_committed(kafka.ask, name) == ([], False)
-        topics = [{"name": name, "partitions": [{"timestamp": -1}]}]
-        (found,) = (await kafka.ask("LIST_OFFSETS", replica_id=-1, topics=topics)).topics[0].partitions
-        assert pick(found, "error_code offset") == (0, 0)
         (configs,) = (
             await kafka.ask("DESCRIBE_CONFIGS", resources=[{"resource_type": 2, "resource_name": name}])
         ).results

@@ -1,0 +1,199 @@
+"""`__consumer_offsets` in clusters whose nodes run inside the test: its readers, and its number of partitions."""
+
+import asyncio
+from dataclasses import replace
+from functools import partial
+
+import pytest
+from tests.support.clients.offsets_topic import TOPIC, Monitor, commit
+from tests.support.in_process.handlers import Kafka
+from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.security.kafka_permissions import AUTHORIZER, acl
+from tests.support.waiting import until
+
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.controller.topics import NewTopic
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.ports import system_ports
+from odradek.node.quorum import quorum
+from odradek.node.security.authorization import acls
+from odradek.node.server import shard_choice
+from odradek.node.server.server import Server
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
+
+PARTITIONS = "offsets.topic.num.partitions"
+BOTH = "broker,controller"
+
+
+class Member(Kafka):
+    def __init__(self, server):
+        self.server = server
+
+    @property
+    def node(self):
+        return self.server._node
+
+
+class Cluster:
+    def __init__(self, *roles):
+        self.roles, self.members = dict(enumerate(roles, 1)), {}
+        voters = [number for number, role in self.roles.items() if "controller" in role]
+        self.ports = dict(zip(voters, quiet_ports(len(voters)), strict=True))
+        self.disks = {number: VolatileDisk() for number in self.roles}
+
+    async def __aenter__(self):
+        return self
+
+    async def __aexit__(self, *_):
+        await self.stop(*self.members)
+
+    async def start(self, numbers, settings):
+        await asyncio.gather(*(self._start(number, settings) for number in numbers))
+
+    async def _start(self, number, settings):
+        listeners = {"broker": f"PLAINTEXT://{HOST}:0", "controller": f"C://{HOST}:{self.ports.get(number)}"}
+        own = {
+            "node.id": str(number),
+            "process.roles": self.roles[number],
+            "listeners": ",".join(listeners[role] for role in self.roles[number].split(",")),
+            "controller.quorum.voters": ",".join(f"{one}@{HOST}:{port}" for one, port in self.ports.items()),
+            "controller.listener.names": "C",
+            "log.dirs": ROOT,
+            "controlled.shutdown.enable": "false",
+        }
+        transport = system_ports(asyncio.get_running_loop()).raft_transport
+        ports = replace(memory_ports(self.disks[number]), raft_transport=transport, is_threaded=False)
+        await (server := Server(NodeConfig(own | settings), ports)).start()
+        self.members[number] = Member(server)
+
+    async def stop(self, *numbers):
+        for number in numbers:
+            await self.members.pop(number).server.stop()
+
+    async def decide(self, change):
+        nodes = [one.node for one in self.members.values()]
+        await change(next(one.controller for one in nodes if one.controller.is_active))
+        await asyncio.gather(*(one.current() for one in nodes))
+
+    async def coordinator(self, shard=0):
+        def leaders():
+            members = self.members.items()
+            voters = ((number, one.node.coordinators.state_machines()[shard]) for number, one in members)
+            return [number for number, one in voters if one.is_leading]
+
+        await until(leaders)
+        (leader,) = leaders()
+        await until(
+            lambda: all(one.node.coordinators.leaders()[shard] == leader for one in self.members.values())
+        )
+        return leader
+
+    async def partitions(self, number):
+        """The number of partitions by Metadata, and by DescribeConfigs."""
+        ask = self.members[number].ask
+        (topic,) = (one for one in (await ask("METADATA", topics=None)).topics if one.name == TOPIC)
+        asked = {"resource_type": 4, "resource_name": str(number), "configuration_keys": [PARTITIONS]}
+        (described,) = (await ask("DESCRIBE_CONFIGS", resources=[asked])).results
+        return len(topic.partitions), int(described.configs[0].value)
+
+
+async def with_topic(cluster, settings):
+    await cluster.start(cluster.roles, {PARTITIONS: "1"} | settings)
+    await cluster.decide(lambda controller: controller.create_topics([NewTopic("t", 250, 1)]))
+    return await cluster.coordinator()
+
+
+async def test_a_reader_goes_on_at_the_next_coordinator():
+    async with Cluster(BOTH, BOTH, BOTH) as cluster:
+        first = cluster.members[number := await with_topic(cluster, {})]
+        await commit(first.ask, "g", dict.fromkeys(range(250), 1))
+        (raft,) = first.node.quorum.shards
+        raft.take_snapshot()  # the others have none
+        await until(lambda: raft.snapshot_index)
+        paused, done = Monitor(first.ask), Monitor(first.ask)
+        await paused.fetch(max_bytes=1)
+        await done.read_on()
+        other = cluster.members[number % 3 + 1]
+        assert (await Monitor(other.ask).fetch()).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        await cluster.stop(number)
+        paused.ask = done.ask = cluster.members[await cluster.coordinator()].ask
+        assert (await done.look_up()).offset == done.offset
+        await commit(done.ask, "g", {0: 2})
+        assert await done.read_on() == [(("g", "t", 0), 2)]
+        await paused.read_on()
+        assert [one[::2] for one in paused.records] == [one[::2] for one in done.records]
+
+
+@pytest.mark.parametrize("reader", ["broker", BOTH])
+async def test_a_broker_reads_from_a_controller_for_those_who_may_read_the_topic(reader):
+    async with Cluster("controller", reader) as cluster:
+        if await with_topic(cluster, AUTHORIZER | {"super.users": "User:ANONYMOUS"}) == 2:
+            await cluster.members[2].node.quorum.shards[0].transfer_leadership(1)
+            await until(lambda: cluster.members[2].node.coordinators.leaders() == [1])
+        broker = cluster.members[2]
+        rights = [acl(f"READ TOPIC {TOPIC}", "User:monitor", "*"), acl("READ GROUP g", "User:other", "*")]
+        await cluster.decide(lambda controller: controller.run(lambda image: acls.create(image, rights)))
+        monitor, other = (
+            Monitor(partial(broker.unencoded, context={"principal": f"User:{name}"}))
+            for name in ("monitor", "other")
+        )
+        await commit(broker.ask, "g", dict.fromkeys(range(250), 1))
+        found = await monitor.fetch(max_bytes=1)
+        assert (len(monitor.records), found.high_watermark) == (100, (await monitor.look_up()).offset)
+        assert len(await monitor.read_on()) == 150
+        fetching = asyncio.create_task(monitor.fetch(wait_ms=60_000))
+        await until(lambda: len(cluster.members[1].node.fetch.deadlines))
+        await commit(broker.ask, "g", {0: 2})
+        await asyncio.wait_for(fetching, 10)
+        assert monitor.state["g", "t", 0] == 2
+        assert (await monitor.look_up(0)).offset == monitor.records[0].offset
+        assert (await Monitor(broker.ask, offset=1 << 60).fetch()).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+        by_id = [{"topic_id": INTERNAL_TOPIC_IDS[TOPIC], "partitions": [{"partition_max_bytes": 1}]}]
+        for one, expected in (monitor, ErrorCode.NONE), (other, ErrorCode.TOPIC_AUTHORIZATION_FAILED):
+            (found,) = (await one.ask("FETCH", 18, topics=by_id)).responses[0].partitions
+            assert (found.error_code, bool(found.records)) == (expected, not expected)
+            assert (await one.fetch(wait_ms=0)).error_code == (await one.look_up()).error_code == expected
+
+
+async def test_a_new_cluster_has_the_partitions_of_the_setting_and_keeps_them(caplog):
+    async with Cluster("controller", "broker") as cluster:
+        await cluster.start([1], {PARTITIONS: "5"})
+        await cluster.start([2], {})
+        assert await cluster.partitions(2) == (5, 5)
+        await cluster.decide(lambda controller: controller.create_topics([NewTopic("t", 1, 1)]))
+        await commit(cluster.members[2].ask, "billing", {0: 7})
+        await cluster.stop(2)
+        await cluster.stop(1)
+        await cluster.start([1], {PARTITIONS: "3"})
+        assert await cluster.coordinator(4) == 1
+        assert f"{PARTITIONS}=3 is not in effect: {TOPIC} has 5 partitions" in caplog.text
+        monitor = Monitor(
+            cluster.members[1].ask, partition=109_829_509 % 5
+        )  # "billing".hashCode(), made positive
+        assert await monitor.read_on() == [(("billing", "t", 0), 7)]
+
+
+async def test_a_log_without_a_stored_number_has_eight_partitions(monkeypatch):
+    async with Cluster(BOTH) as cluster:
+        with monkeypatch.context() as patch:
+            patch.setattr(quorum, "note_shard_count", lambda *_: None)
+            await cluster.start([1], {})
+            await cluster.stop(1)
+        await cluster.start([1], {PARTITIONS: "5"})
+        assert await cluster.partitions(1) == (8, 8)
+
+
+async def test_a_voter_with_a_new_disk_takes_the_number_of_its_cluster(monkeypatch):
+    async with Cluster("controller", "controller", "controller") as cluster:
+        await cluster.start([1, 2, 3], {PARTITIONS: "2"})
+        await cluster.stop(3)
+        cluster.disks[3] = VolatileDisk()
+        with monkeypatch.context() as patch:
+            ask, calls = shard_choice._of_other_voters, []
+            unanswered_once = lambda node: ask(node) if calls else calls.append(node) or asyncio.sleep(0, 0)  # noqa: E731
+            patch.setattr(shard_choice, "_of_other_voters", unanswered_once)
+            with pytest.raises(ConfigError, match="over 2 shards"):
+                await cluster.start([3], {PARTITIONS: "1"})
+        await cluster.start([3], {PARTITIONS: "1"})
+        assert cluster.members[3].node.coordinators.shard_count == 2
