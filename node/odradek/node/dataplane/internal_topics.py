@@ -34,8 +34,7 @@ class InternalTopics:
         self._used.clear()
 
     def note_use(self, name: str) -> None:
-        if name in INTERNAL_TOPIC_IDS:
-            self._used.add(name)
+        self._used.add(name)
 
     def listed(self) -> list[str]:
         for shard in self._coordinators.state_machines():

@@ -19,7 +19,7 @@ from odradek.node.groups.records import (
     OffsetTombstone,
     Record,
 )
-from odradek.node.groups.stored import StoredGroups
+from odradek.node.groups.stored import StoredGroup, StoredGroups
 from odradek.node.offsets_view.formats import (
     OFFSET_COMMIT,
     GroupMetadataValue,
@@ -28,8 +28,16 @@ from odradek.node.offsets_view.formats import (
     value_of,
 )
 from odradek.node.offsets_view.log import ViewLog
+from odradek.node.offsets_view.member_groups import OF_MEMBER_GROUPS, add_group, add_group_change
 
-SHOWN: Final = (GroupMetadataRecord, GroupTombstone, OffsetCommitRecord, OffsetTombstone, OffsetMarkerRecord)
+SHOWN: Final = (
+    GroupMetadataRecord,
+    GroupTombstone,
+    OffsetCommitRecord,
+    OffsetTombstone,
+    OffsetMarkerRecord,
+    *OF_MEMBER_GROUPS,
+)
 """The types of the records that can change what the view shows."""
 
 
@@ -38,12 +46,14 @@ def add_state(log: ViewLog, stored: StoredGroups) -> Steps[None]:
         group = stored.groups[group_id]
         if group.metadata is not None:
             yield from _add_classic_group(log, group.metadata)
+        yield from add_group(log, group)
         yield from _add_offsets(log, group_id, group.offsets)
         yield
 
 
 def add_change(log: ViewLog, stored: StoredGroups, record: Record) -> Steps[None]:
     """Add what `record` changes in `stored`, which has not applied it yet."""
+    group = stored.groups.get(getattr(record, "group_id", "")) or StoredGroup()
     match record:
         case OffsetCommitRecord():
             yield from _add_commit(log, record)
@@ -63,12 +73,15 @@ def add_change(log: ViewLog, stored: StoredGroups, record: Record) -> Steps[None
                     yield
                 yield
         case GroupMetadataRecord():
+            yield from add_group(log, group, is_deleted=True)
             yield from _add_classic_group(log, record)
         case GroupTombstone():
-            yield from _add_offsets(
-                log, record.group_id, stored.offsets_of(record.group_id), are_deleted=True
-            )
-            log.add(key_of(GroupMetadataValue.INFO.key, record.group_id), None)
+            yield from _add_offsets(log, record.group_id, group.offsets, are_deleted=True)
+            yield from add_group(log, group, is_deleted=True)
+            if group.epochs is None:
+                log.add(key_of(GroupMetadataValue.INFO.key, record.group_id), None)
+        case _:
+            yield from add_group_change(log, group, record)
 
 
 def _add_commit(log: ViewLog, record: OffsetCommitRecord) -> Steps[None]:

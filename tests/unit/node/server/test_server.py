@@ -20,7 +20,7 @@ from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataRespo
 
 async def topics(broker):
     response = await ask(broker, ApiKey.METADATA, 12, MetadataRequest(topics=None), MetadataResponse)
-    return [topic.name for topic in response.topics]
+    return [topic.name for topic in response.topics if not topic.is_internal]
 
 
 async def until_assigned(broker, is_right):

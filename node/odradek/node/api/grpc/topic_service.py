@@ -242,7 +242,9 @@ def _existing(call: GrpcCall, method: str, name: str) -> TopicImage:
     require(call, method, Operation.DESCRIBE, name)
     topic = call.node.image.topic(name)
     if topic is None:
-        raise refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'", topic=name)
+        is_internal = name in call.node.internal_topics.names()
+        text = f"only Kafka clients can read '{name}'" if is_internal else f"there is no topic '{name}'"
+        raise refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, text, topic=name)
     return topic
 
 

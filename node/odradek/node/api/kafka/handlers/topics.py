@@ -96,7 +96,9 @@ async def create_topics(
             for topic in request.topics
         )
     )
-    await slices.run(node.internal_topics.note_use(topic.name) for topic in topics)
+    for name in node.internal_topics.names():
+        if any(topic.name == name for topic in topics):
+            node.internal_topics.note_use(name)
     mutations = _MutationQuota(node, context, is_strict=version >= 6)
     if not request.validate_only and (
         left_out := await mutations.charge(
