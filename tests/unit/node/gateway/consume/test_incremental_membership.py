@@ -414,8 +414,10 @@ async def test_a_classic_stream_keeps_its_positions_when_epochs_skip(node):
 
 @on_node
 async def test_a_classic_stream_notices_new_partitions_after_the_group_turned_classic_quietly(node):
-    await member(node, instance_id="i")
+    first = await member(node)
     other = await member(node, group_protocol=CLASSIC)
+    await member(node, instance_id="i")
+    await first.ending(None)  # `other` is now the oldest member, and has never led
     await sleep(SETTLED_S)
     successor = await member(node, group_protocol=CLASSIC, instance_id="i")
     await sleep(SETTLED_S)
