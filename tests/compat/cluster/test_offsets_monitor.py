@@ -1,14 +1,19 @@
 """Real clients read `__consumer_offsets` of real nodes."""
 
+import asyncio
 import json
 import struct
 
 import pytest
 from confluent_kafka import TopicPartition
 from tests.support.clients import confluent
-from tests.support.clients.offsets_topic import TOPIC
+from tests.support.clients.offsets_topic import NO_DELAY, TOPIC, Monitor, join
 from tests.support.clients.toolchains import kafka_tool
+from tests.support.in_process.handlers import Kafka
 from tests.support.processes.roles import Isolated
+
+from odradek.proto.kafka.record_batch import build_batch
+from odradek.testing import Broker
 
 
 @pytest.mark.long
@@ -66,3 +71,21 @@ def test_the_formatters_of_kafka_print_it(tmp_path):
         assert [one["offset"] for one in printed("OffsetsMessageFormatter")] == [7]
         groups = printed("GroupMetadataMessageFormatter")
         assert [(one["protocol"], len(one["members"])) for one in groups] == [("range", 1), (None, 0)]
+
+
+@pytest.mark.clients
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize(
+    ("api", "expected"),
+    [("CONSUMER_GROUP_HEARTBEAT", '"subscribedTopicNames":["t"]'), ("STREAMS_GROUP_HEARTBEAT", '"port":7')],
+)
+async def test_kafka_decodes_the_records_of_the_new_protocols(tmp_path, api, expected):
+    """Kafka has no formatter for them."""
+    async with Broker(settings=NO_DELAY, grpc=False) as broker:
+        await join(kafka := Kafka(broker, 0), api)
+        await (monitor := Monitor(kafka.ask)).read_on()
+    (file := tmp_path / f"{0:020}.log").write_bytes(build_batch(monitor.records))
+    dump = ["org.apache.kafka.tools.DumpLogSegments", "--offsets-decoder", "--files", str(file)]
+    text = await asyncio.to_thread(kafka_tool, *dump)
+    assert text.count('payload: {"version":"0","data"') == len(monitor.records), text
+    assert expected in text and '"partitions":[0]' in text, text

@@ -5,6 +5,7 @@ import struct
 from odradek.proto.kafka.record_batch import iter_headers, iter_records
 
 TOPIC = "__consumer_offsets"
+NO_DELAY = {"group.streams.initial.rebalance.delay.ms": 0}
 
 
 def _strings(data, at, count):
@@ -76,3 +77,22 @@ async def commit(ask, group, offsets, topic="t"):
         "OFFSET_COMMIT", 9, group_id=group, topics=[{"name": topic, "partitions": partitions}]
     )
     assert not any(one.error_code for one in response.topics[0].partitions)
+
+
+async def join(kafka, api):
+    """Create the topic "t", and join the group "g" with this heartbeat API. Returns the ids."""
+    await kafka.create("t")
+    member = {"group_id": "g", "member_id": "m"}
+    joining = {"subscribed_topic_names": ["t"], "topic_partitions": []}
+    if api == "STREAMS_GROUP_HEARTBEAT":
+        topology = {"subtopologies": [{"subtopology_id": "0", "source_topics": ["t"]}]}
+        joining = {
+            "topology": topology,
+            "process_id": "p",
+            "user_endpoint": {"host": "h", "port": 7},
+            "active_tasks": [],
+            "standby_tasks": [],
+            "warmup_tasks": [],
+        }
+    assert not (await kafka.ask(api, **member, rebalance_timeout_ms=9000, **joining)).error_code
+    return member

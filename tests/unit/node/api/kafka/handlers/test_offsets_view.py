@@ -5,14 +5,12 @@ import random
 import struct
 
 import pytest
-from tests.support.clients.offsets_topic import TOPIC, Monitor, commit, decoded
+from tests.support.clients.offsets_topic import NO_DELAY, TOPIC, Monitor, commit, decoded, join
 from tests.support.clients.raw_producer import V2, RawProducer
-from tests.support.clients.toolchains import kafka_tool
 from tests.unit.node.api.kafka.handlers.responses import error, pick
 
 from odradek.node.offsets_view import log, replay, shard_view
 from odradek.node.offsets_view.log import SLOT
-from odradek.proto.kafka.record_batch import build_batch
 
 
 @pytest.fixture(autouse=True)
@@ -231,31 +229,13 @@ async def test_the_test_broker_lists_it_once_create_topics_says_that_it_exists(k
     assert pick((await kafka.ask("METADATA", topics=None)).topics, "name") == [TOPIC, "t"]
 
 
-async def with_member(start, api):
-    kafka = await start({"group.streams.initial.rebalance.delay.ms": 0})
-    await kafka.create("t")
-    member = {"group_id": "g", "member_id": "m"}
-    joining = {"subscribed_topic_names": ["t"], "topic_partitions": []}
-    if api == "STREAMS_GROUP_HEARTBEAT":
-        topology = {"subtopologies": [{"subtopology_id": "0", "source_topics": ["t"]}]}
-        joining = {
-            "topology": topology,
-            "process_id": "p",
-            "user_endpoint": {"host": "h", "port": 7},
-            "active_tasks": [],
-            "standby_tasks": [],
-            "warmup_tasks": [],
-        }
-    assert error(await kafka.ask(api, **member, rebalance_timeout_ms=9000, **joining)) == "NONE"
-    return kafka, member
-
-
 @pytest.mark.parametrize(
     ("api", "types"),
     [("CONSUMER_GROUP_HEARTBEAT", [3, 5, 6, 7, 8]), ("STREAMS_GROUP_HEARTBEAT", [17, 19, 20, 21, 22])],
 )
 async def test_members_of_the_new_protocols_come_and_go(start, api, types):
-    kafka, member = await with_member(start, api)
+    kafka = await start(NO_DELAY)
+    member = await join(kafka, api)
     await (monitor := Monitor(kafka.ask)).read_on()
     assert sorted(key[0] for key in monitor.state) == types
     await compact_raft_log(kafka)
@@ -268,20 +248,3 @@ async def test_members_of_the_new_protocols_come_and_go(start, api, types):
     await kafka.ask("DELETE_GROUPS", groups_names=["g"])
     await monitor.read_on()
     assert not monitor.state
-
-
-@pytest.mark.clients
-@pytest.mark.timeout(1200)
-@pytest.mark.parametrize(
-    ("api", "expected"),
-    [("CONSUMER_GROUP_HEARTBEAT", '"subscribedTopicNames":["t"]'), ("STREAMS_GROUP_HEARTBEAT", '"port":7')],
-)
-async def test_kafka_decodes_the_records_of_the_new_protocols(start, tmp_path, api, expected):
-    """Kafka has no formatter for them."""
-    kafka, _ = await with_member(start, api)
-    await (monitor := Monitor(kafka.ask)).read_on()
-    (file := tmp_path / f"{0:020}.log").write_bytes(build_batch(monitor.records))
-    dump = ["org.apache.kafka.tools.DumpLogSegments", "--offsets-decoder", "--files", str(file)]
-    text = await asyncio.to_thread(kafka_tool, *dump)
-    assert text.count('payload: {"version":"0","data"') == len(monitor.records), text
-    assert expected in text and '"partitions":[0]' in text, text
