@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from functools import partial
 from typing import Final
 
-from odradek.common.slices import Steps
+from odradek.common.slices import Steps, finish
 from odradek.node.coordinator.config import GroupSettings
 from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.groups.assignors.range import assign_range
@@ -18,7 +18,7 @@ from odradek.node.groups.consumer.conversion import to_classic_group, to_consume
 from odradek.node.groups.consumer.group import ConsumerGroup, SelectedTopics, TopicSelector, select
 from odradek.node.groups.group import GroupError
 from odradek.node.groups.history import RebalanceCause
-from odradek.node.groups.modern.group import JOINING, MemberAssignment, ModernMember
+from odradek.node.groups.modern.group import JOINING, UNRESOLVED, MemberAssignment, ModernMember
 from odradek.node.groups.modern.protocol import ModernProtocol, changed
 from odradek.node.groups.records import MemberRecord
 from odradek.node.groups.stored import group_record
@@ -71,6 +71,10 @@ class ConsumerProtocol(ModernProtocol[ConsumerGroup]):
         group.update(member, profile)
         if prepared is not None:
             group.take([prepared])
+        if group.topics_of(member).as_of == UNRESOLVED:
+            # A member of a group that was converted just now has inherited fields that `_prepare` did not see.
+            selector = TopicSelector.of(profile)
+            group.take([(selector, finish(select(selector, now.image, self._ports, {})))])
         return before != (profile.topics, group.topics_of(member).digest, group.assignor(offered))
 
     def _metadata_hash(self, group: ConsumerGroup, settings: GroupSettings) -> int:

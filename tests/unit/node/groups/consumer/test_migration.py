@@ -133,3 +133,10 @@ def test_a_group_that_cannot_be_converted_stays_as_it_is(settings, fields, assig
     refused = world.join("new")
     assert refused.error is ErrorCode.GROUP_ID_NOT_FOUND and reason in refused.message
     assert (world.group.TYPE, world.classic_beat(old)) == ("classic", OK)
+
+
+def test_a_static_member_with_only_a_pattern_takes_the_place_of_a_classic_one():
+    world = ModernWorld()
+    world.classic_group(instance_id="i")
+    world.beat("new", 0, (), instance_id="i", pattern="t", rebalance_timeout_ms=REBALANCE_MS)
+    assert world.confirm("new") == [[0, 1, 2, 3]]
