@@ -100,6 +100,7 @@ def to_consumer_group(old: ClassicGroup, now: MachineContext, ports: GroupPorts)
     group, epoch = ConsumerGroup(old.group_id, now.wall_ms), old.generation
     group.epoch = group.assignment_epoch = epoch
     for one in members:
+        _version(one.protocols[0].metadata)  # its assignments will be encoded in this version
         subscription = read_subscription(one.metadata(old.protocol_name) or one.protocols[0].metadata)
         assigned = dict.fromkeys(partitions_of(_assigned(old, one), now, ports), epoch)
         # During a rebalance, a cooperative member goes on reading partitions that are not in its stored assignment.

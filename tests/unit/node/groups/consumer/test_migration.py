@@ -1,7 +1,7 @@
 import pytest
 from tests.support.in_process.modern_world import REBALANCE_MS, ModernWorld, numbers
 
-from odradek.node.groups.commands import LeaveGroup, LeavingMember
+from odradek.node.groups.commands import GroupProtocol, LeaveGroup, LeavingMember
 from odradek.node.groups.shard import GroupShard
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -140,3 +140,12 @@ def test_a_static_member_with_only_a_pattern_takes_the_place_of_a_classic_one():
     world.classic_group(instance_id="i")
     world.beat("new", 0, (), instance_id="i", pattern="t", rebalance_timeout_ms=REBALANCE_MS)
     assert world.confirm("new") == [[0, 1, 2, 3]]
+
+
+def test_a_group_is_not_converted_if_the_first_protocol_of_a_member_is_malformed():
+    world = ModernWorld()
+    old = world.classic_group()
+    protocols = (GroupProtocol("custom", b""), *world.join_command().protocols)
+    world.do(GroupShard.join, world.join_command(protocols=protocols))
+    world.classic_join(old)
+    assert (world.join("new").error, world.group.TYPE) == (ErrorCode.GROUP_ID_NOT_FOUND, "classic")
