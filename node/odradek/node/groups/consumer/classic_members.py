@@ -28,6 +28,7 @@ from odradek.node.groups.commands import (
     Unit,
 )
 from odradek.node.groups.consumer.conversion import (
+    CONVERTED_BYTES_MAX,
     classic_assignment,
     classic_profile,
     partitions_of,
@@ -82,6 +83,9 @@ class ClassicMembers:
         if command.member_id and instance_id is not None:
             group.member(member_id, instance_id)
         member = protocol.joining(group, member_id, instance_id, protocol.settings(group, now))
+        # One entry may hold the member's record twice, and that has the topics twice.
+        if sum(len(name) + len(data) for name, data in command.protocols) > CONVERTED_BYTES_MAX // 2:
+            raise GroupError(ErrorCode.INVALID_REQUEST)
         is_shared = any(
             group.classic_protocols[name] == group.classic_members for name, _ in command.protocols
         )

@@ -26,7 +26,7 @@ from odradek.proto.kafka.messages.consumer_protocol import (
 from odradek.proto.kafka.primitives import DecodeError
 
 _LAST_VERSION: Final = 3
-_BYTES_MAX: Final = 3 << 20
+CONVERTED_BYTES_MAX: Final = 3 << 20
 """The records of a converted group are one entry of the shard's log, and can be twice as large as the subscriptions."""
 _STATELESS_ASSIGNORS: Final = ("range", "roundrobin", "cooperative-sticky")
 """Their members need no user data with an assignment. Some clients add it anyway, as a Consume stream does."""
@@ -93,9 +93,12 @@ def to_consumer_group(old: ClassicGroup, now: MachineContext, ports: GroupPorts)
     if not old.has_subscriptions:
         raise ValueError("the group does not use the consumer embedded protocol")
     members = old.members.values()
-    if sum(len(one.assignment) + sum(len(data) for _, data in one.protocols) for one in members) > _BYTES_MAX:
+    if (
+        sum(len(one.assignment) + sum(len(data) for _, data in one.protocols) for one in members)
+        > CONVERTED_BYTES_MAX
+    ):
         raise ValueError(
-            f"its subscriptions and assignments exceed {_BYTES_MAX >> 20} MiB: stop its members first"
+            f"its subscriptions and assignments exceed {CONVERTED_BYTES_MAX >> 20} MiB: stop its members first"
         )
     group, epoch = ConsumerGroup(old.group_id, now.wall_ms), old.generation
     group.epoch = group.assignment_epoch = epoch

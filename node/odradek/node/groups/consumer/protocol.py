@@ -14,7 +14,7 @@ from odradek.node.groups.assignors.spec import MemberSpec
 from odradek.node.groups.assignors.uniform import assign_uniform
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult, Unit
-from odradek.node.groups.consumer.conversion import to_classic_group, to_consumer_group
+from odradek.node.groups.consumer.conversion import CONVERTED_BYTES_MAX, to_classic_group, to_consumer_group
 from odradek.node.groups.consumer.group import ConsumerGroup, SelectedTopics, TopicSelector, select
 from odradek.node.groups.group import GroupError
 from odradek.node.groups.history import RebalanceCause
@@ -155,7 +155,12 @@ class ConsumerProtocol(ModernProtocol[ConsumerGroup]):
     def may_downgrade(self, group: ConsumerGroup, replaced: int) -> bool:
         """Whether the group can become a classic group once classic members have replaced so many others."""
         is_allowed = self._config.migration_policy in ("downgrade", "bidirectional")
-        return is_allowed and group.classic_members + replaced == group.size <= self._config.max_size
+        sizes = (len(one.metadata) for member in group.members.values() for one in member.profile.protocols)
+        return (
+            is_allowed
+            and group.classic_members + replaced == group.size <= self._config.max_size
+            and sum(sizes) <= CONVERTED_BYTES_MAX
+        )
 
     def downgrade(
         self,

@@ -149,3 +149,15 @@ def test_a_group_is_not_converted_if_the_first_protocol_of_a_member_is_malformed
     world.do(GroupShard.join, world.join_command(protocols=protocols))
     world.classic_join(old)
     assert (world.join("new").error, world.group.TYPE) == (ErrorCode.GROUP_ID_NOT_FOUND, "classic")
+
+
+def test_classic_members_that_are_too_large_for_one_entry_stay_in_a_consumer_group():
+    world = ModernWorld()
+    world.join("new")
+    ((name, metadata),) = world.join_command().protocols
+    errors = [
+        world.classic_join(protocols=(GroupProtocol(name, metadata + bytes(mib << 20)),)).error
+        for mib in (1, 1, 1, 2)
+    ]
+    assert errors == [OK, OK, OK, ErrorCode.INVALID_REQUEST]
+    assert (world.beat("new", -1).error, world.group.TYPE, world.group.size) == (OK, "consumer", 3)
