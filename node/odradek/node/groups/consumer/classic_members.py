@@ -114,6 +114,8 @@ class ClassicMembers:
                 group, to_classic_group(group, group.epoch, now, command), rebalances, now, out
             )
             return
+        if group.classic_members == group.size and group.resolved_index < protocol.topics_index:
+            finish(group.resolve(now.image, self._ports))  # no ConsumerGroupHeartbeat will do it
         selector = TopicSelector.of(profile)
         selection = (
             None

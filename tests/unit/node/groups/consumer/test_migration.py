@@ -3,7 +3,9 @@ from tests.support.in_process.modern_world import REBALANCE_MS, ModernWorld, num
 
 from odradek.node.groups.commands import GroupProtocol, LeaveGroup, LeavingMember
 from odradek.node.groups.shard import GroupShard
+from odradek.proto.kafka.codec import encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.consumer_protocol import ConsumerProtocolSubscription
 
 OK, REJOIN = ErrorCode.NONE, ErrorCode.REBALANCE_IN_PROGRESS
 POLICY = "group.consumer.migration.policy"
@@ -161,3 +163,14 @@ def test_classic_members_that_are_too_large_for_one_entry_stay_in_a_consumer_gro
     ]
     assert errors == [OK, OK, OK, ErrorCode.INVALID_REQUEST]
     assert (world.beat("new", -1).error, world.group.TYPE, world.group.size) == (OK, "consumer", 3)
+
+
+def test_a_join_finds_new_topics_if_only_classic_members_are_left():
+    world, old = mixed({POLICY: "upgrade"})
+    world.beat("new", -1)
+    subscription = b"\0\0" + encode_to_bytes(ConsumerProtocolSubscription(topics=["late"]), 0)
+    protocols = (GroupProtocol("range", subscription),)
+    world.classic_join(old, protocols=protocols)
+    world.create("late", 2)
+    world.classic_join(old, protocols=protocols)
+    assert sorted(world.group.members[old].current.assigned) == [(b"late".ljust(16, b"-"), n) for n in (0, 1)]
