@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
+from zlib import crc32
 
 from odradek.common.slices import Steps
 from odradek.node.groups.commands import OffsetToCommit, Unit
@@ -140,7 +141,12 @@ class ConsumerGroup(ModernGroup):
     @property
     def topics_hash(self) -> int:
         if self._hash is None:
-            self._hash = sum({topics.digest for topics in self.selected.values()}) & HASH_MASK
+            # A digest is weighted by who sees the topics: a permission may move from one member to another.
+            digests = {
+                topics.digest * (2 * crc32(f"{selector.principal}{selector.host}".encode()) + 1)
+                for selector, topics in self.selected.items()
+            }
+            self._hash = sum(digests) & HASH_MASK
         return self._hash
 
     def _note_change(self) -> None:

@@ -57,3 +57,13 @@ def test_a_new_coordinator_keeps_the_offsets_that_a_pattern_may_match():
         deleted = world.ask(GroupShard.delete_offsets, DeleteOffsets("g", (("t", 0),)))
         assert deleted.errors == (ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC,)
         world.beat("a")
+
+
+def test_a_topic_follows_its_permission_from_one_member_to_another():
+    world = ModernWorld()
+    world.hidden = {("User:bob", "t")}
+    for name in ("alice", "bob"):
+        world.join(name, [], pattern="t", principal=f"User:{name}")
+    world.hidden = {("User:alice", "t")}
+    world.create("other", 1)  # as a change of ACLs, it has the patterns matched again
+    assert world.confirm("alice", "bob") == [[], [0, 1, 2, 3]]
