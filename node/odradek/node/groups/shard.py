@@ -74,11 +74,13 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
 
 _EXAMINED_TOPICS_MAX: Final = 100
+_PREFIX_MAX: Final = 8000
+"""So many characters and a UUID fit into the 32,767 bytes that a string has in requests and in `__consumer_offsets`."""
 
 
 def member_ids(random: Random) -> Callable[[str], str]:
     """Return a function that makes member ids as Kafka does: the client id or instance id, then a random UUID."""
-    return lambda prefix: f"{prefix}-{UUID(int=random.getrandbits(128), version=4)}"
+    return lambda prefix: f"{prefix[:_PREFIX_MAX]}-{UUID(int=random.getrandbits(128), version=4)}"
 
 
 class GroupShard(Machine):
