@@ -6,12 +6,16 @@ from re import Pattern
 from typing import Final
 
 _RE2_BYTES_MAX: Final = 8 << 20  # RE2's default
+_UNICODE_CLASSES_MAX: Final = 100
+"""RE2 expands each Unicode class before it checks its memory limit. Thousands of them take seconds."""
 
 
 def compile_pattern(text: str, bytes_max: int = _RE2_BYTES_MAX) -> Pattern[str]:
     """Compile a client's pattern with RE2. Raises ValueError if it is invalid or needs over `bytes_max` of memory."""
     import re2  # here, because few requests have a pattern
 
+    if text.count(r"\p") + text.count(r"\P") > _UNICODE_CLASSES_MAX:
+        raise ValueError(f"it has more than {_UNICODE_CLASSES_MAX} Unicode classes")
     options = re2.Options()
     options.log_errors = False
     options.max_mem = bytes_max
