@@ -179,7 +179,9 @@ class Committer:
             return set()
         async with self._turn:
             offsets = (
-                (one.topic, one.index, one.acknowledged, "") if one.acknowledged > one.committed else None
+                (one.topic, one.index, one.acknowledged, "")
+                if one.acknowledged > one.committed and not one.is_of_deleted_topic(self._controller.image)
+                else None
                 for one in list(self._progress.values())
             )
             return set(await self._send(offsets, tick())) - _FINAL

@@ -429,9 +429,13 @@ class StreamConsumer:
     def _replace(self, partitions: Iterable[TopicPartition], kept: Progress) -> Steps[list[ConsumeProgress]]:
         progress, fresh = {}, []
         for key in partitions:
-            progress[key] = kept.get(key) or ConsumeProgress(*key, is_withheld=True)
-            if key not in kept:
-                fresh.append(progress[key])
+            image, one = self._controller.image, kept.get(key)
+            if one is None or one.is_of_deleted_topic(image):
+                topic = image.topic(key[0])
+                fresh.append(
+                    one := ConsumeProgress(*key, is_withheld=True, topic_id=topic.topic_id if topic else None)
+                )
+            progress[key] = one
             yield
         self._progress.clear()
         self._progress.update(progress)

@@ -7,6 +7,7 @@ from itertools import count
 from typing import Final
 
 from odradek.node.gateway.consume.subscription import UNKNOWN_POSITION, TopicPartition
+from odradek.node.metadata.image import MetadataImage
 
 _NOTHING: Final = -1
 
@@ -36,6 +37,12 @@ class ConsumeProgress:
     """After an error, the leader is not asked before this time."""
     moved_at: int = 0
     """The logical time (`tick`) of the last seek. The result of a commit from before it is ignored."""
+    topic_id: bytes | None = None
+    """None if this node did not know the topic yet."""
+
+    def is_of_deleted_topic(self, image: MetadataImage) -> bool:
+        """Whether these offsets must not be used, because a new topic may have the name by now."""
+        return self.topic_id is not None and self.topic_id not in image.topics_by_id
 
     @property
     def key(self) -> TopicPartition:

@@ -182,6 +182,22 @@ async def test_a_topic_that_is_created_again_is_read_from_its_start(node):
     assert [one.value for one in client.records()] == [b"a", b"b", b"c"]
 
 
+@pytest.mark.parametrize("protocol", [NEW, CLASSIC])
+@on_node
+async def test_an_acknowledgement_is_not_committed_to_a_new_topic_of_the_same_name(node, protocol):
+    await node.write(0, b"a")
+    client = await member(node, group_protocol=protocol, commit_interval_ms=3_600_000)
+    await ask(
+        node, DeleteTopicsRequest(topics=[DeleteTopicsRequest.DeleteTopicState(name="t")], timeout_ms=5_000)
+    )
+    await node.create("t", 2)
+    await node.write(0, b"b", b"c")
+    await sleep(HEARTBEAT_S)
+    await client.send(acknowledge={"records": [place(0, 0)]})
+    await sleep(SETTLED_S)
+    assert [one.value for one in client.records()][-2:] == [b"b", b"c"]
+
+
 # -- faults
 
 
