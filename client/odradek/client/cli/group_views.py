@@ -15,6 +15,7 @@ from odradek.client.cli.times import format_time_ms
 if TYPE_CHECKING:
     from odradek.client.descriptions import Group, GroupMember, GroupOffset, GroupRebalance, GroupTask
 
+_AWAY: Final = -2
 _PARTITION_COLUMNS: Final = (
     *("topic", "partition", "offset", "high_watermark:END", "lag"),
     *("member", "instance", "client", "host", "behind"),
@@ -102,6 +103,8 @@ def group_text(group: Group, data: Mapping[str, Any]) -> str:
         f" coordinator {group.coordinator_id}, assignor {group.assignor or '-'},"
         f" type {group.type}, {_epoch_name(group.type)} {group.generation}"
     )
+    if unknown := sum(row["lag"] is None for row in data["partitions"]):
+        head += f", lag unknown in {counted(unknown, 'partition')}"
     if data["lag_ms"]:
         head += f", {format_duration_ms(data['lag_ms'])} behind"
     rows = [
@@ -143,7 +146,7 @@ def _member_row(member: GroupMember) -> dict[str, Any]:
         "partitions": _listed(member.partitions, "/"),
         "active": _tasks(member.tasks, True),
         "standby": _tasks(member.tasks, False),
-        "target": "reached" if is_settled else target,
+        "target": "away" if member.epoch == _AWAY else "reached" if is_settled else target,
     }
 
 

@@ -47,7 +47,8 @@ def test_a_consumer_group_that_migrates():
         made(GroupOffset, "orders", index, 5, -1, "", 9, one) for index, one in enumerate((4200, 0, None))
     ]
     assert text(group, offsets).splitlines() == [
-        "g: reconciling, 2 members, lag 12, coordinator 1, assignor uniform, type consumer, epoch 4, 4.2 s behind",
+        "g: reconciling, 2 members, lag 12, coordinator 1, assignor uniform, type consumer, epoch 4,"
+        " lag unknown in 1 partition, 4.2 s behind",
         "TOPIC   PARTITION  OFFSET  END  LAG  MEMBER  INSTANCE  CLIENT  HOST  BEHIND",
         "orders          0       5    9    4  m1             -  a       /h    4.2 s",
         "orders          1       5    9    4  m1             -  a       /h    0 ms",
