@@ -59,6 +59,7 @@ def test_advertised_ranges_are_those_of_kafka(node: Server) -> None:
     expected = {int(key): value for key, value in BROKER_API_VERSIONS[4, 3].items()}
     expected[ApiKey.TXN_OFFSET_COMMIT] = (0, 6)  # Kafka 4.4
     expected[ApiKey.API_VERSIONS], expected[ApiKey.DELETE_GROUPS] = (0, 5), (0, 3)
+    expected[ApiKey.STREAMS_GROUP_HEARTBEAT] = expected[ApiKey.STREAMS_GROUP_DESCRIBE] = (0, 1)
     expected[ApiKey.UNREGISTER_CONTROLLER] = (0, 0)
     assert table == {key: value for key, value in expected.items() if key in table}
     assert {int(key) for key in SERVED} <= set(table)

@@ -1,0 +1,33 @@
+import pytest
+
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.definitions import broker_definition
+from odradek.node.config.group_configs import CoordinatorSettings, group_configs
+
+
+def check_offset_reset(text):
+    CoordinatorSettings(NodeConfig(), {}).check_group({"share.auto.offset.reset": text})
+
+
+def test_every_broker_setting_behind_a_group_config_exists():
+    for group in group_configs().values():
+        names = group.default_setting, group.lower_bound_setting, group.upper_bound_setting
+        assert all(broker_definition(name) is not None for name in names if name)
+
+
+def test_a_default_outside_its_bounds_counts_as_the_bound():
+    settings = CoordinatorSettings(NodeConfig({"group.streams.num.standby.replicas": "9"}), {})
+    assert settings.of_group({}, "streams.num.standby.replicas") == 2
+
+
+@pytest.mark.parametrize("text", ["earliest", "latest", "by_duration:PT1H", "by_duration:P1DT0.5S"])
+def test_starts_of_a_share_group(text):
+    check_offset_reset(text)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "none", "by_duration:", "by_duration:P", "by_duration:PT", "by_duration:-PT1H"]
+)
+def test_no_starts_of_a_share_group(text):
+    with pytest.raises(ConfigError):
+        check_offset_reset(text)
