@@ -103,7 +103,10 @@ class ConsumerGroup(ModernGroup):
     def count(self, profile: MemberRecord, change: int) -> None:
         super().count(profile, change)
         selector = TopicSelector.of(profile)
-        self._selectors[selector] += change
+        # Each member has a weight of its own in `topics_hash`, because a permission may move from one to another.
+        self._selectors[selector] += change * (
+            2 * crc32((profile.instance_id or profile.member_id).encode()) + 1
+        )
         self.selected.setdefault(selector, SelectedTopics())
         if not self._selectors[selector]:
             del self._selectors[selector], self.selected[selector]
@@ -141,11 +144,9 @@ class ConsumerGroup(ModernGroup):
     @property
     def topics_hash(self) -> int:
         if self._hash is None:
-            # A digest is weighted by who sees the topics: a permission may move from one member to another.
-            digests = {
-                topics.digest * (2 * crc32(f"{selector.principal}{selector.host}".encode()) + 1)
-                for selector, topics in self.selected.items()
-            }
+            digests = (
+                self.selected[selector].digest * weight for selector, weight in self._selectors.items()
+            )
             self._hash = sum(digests) & HASH_MASK
         return self._hash
 

@@ -22,7 +22,7 @@ from odradek.node.coordinator.result import MachineContext, Result, Token, Token
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.rebalance import Rebalances
 from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult, Unit
-from odradek.node.groups.group import GroupError
+from odradek.node.groups.group import CONSUMER, GroupError
 from odradek.node.groups.history import RebalanceCause, RebalanceHistory, seconds, who
 from odradek.node.groups.jobs import Jobs
 from odradek.node.groups.modern.group import (
@@ -197,6 +197,8 @@ class ModernProtocol(ABC, Generic[G]):
             member = self.joining(group, command.member_id, command.instance_id, settings)
             _check_released(member, command)
         else:
+            if group.TYPE == CONSUMER and command.instance_id not in group.static_members:
+                self.joining(group, command.member_id, None, settings)  # Kafka checks the size first
             member = group.member(command.member_id, command.instance_id)
             _check_epoch(member.current, command)
         self._check(group, command)

@@ -26,6 +26,9 @@ MISSING_SOURCE_TOPICS: Final = 1
 INCORRECTLY_PARTITIONED_TOPICS: Final = 2
 MISSING_INTERNAL_TOPICS: Final = 3
 
+TASKS_MAX: Final = 20_000
+_ID_BYTES_MAX: Final = 100
+"""With these limits, the targets of all members fit into one entry of the shard's log, with two standbys too."""
 _MISSING_NAMED_MAX: Final = 3
 _COUNTS_NAMED_MAX: Final = 50
 _QUOTED_CHARACTERS_MAX: Final = 255
@@ -84,6 +87,8 @@ def configure(topology: _Topology, image: MetadataImage) -> Steps[ConfiguredTopo
         partitions, missing = yield from _internal_topics(parts, counts.decided, image)
     except _MispartitionedError as error:
         return ConfiguredTopology({}, {}, [], (INCORRECTLY_PARTITIONED_TOPICS, str(error)))
+    if (count := sum(tasks.values())) > TASKS_MAX:
+        raise InvalidTopologyError(f"The topology has {count} tasks, and the limit is {TASKS_MAX}.")
     if missing:
         text = f"Internal topics are missing: {_summary([topic.name for topic in missing])}"
         return ConfiguredTopology({}, partitions, missing, (MISSING_INTERNAL_TOPICS, text))
@@ -96,6 +101,8 @@ def _validate(topology: _Topology) -> Steps[None]:
     parts = topology.subtopologies
     yield from _refuse_repeats("Subtopology", (part.subtopology_id for part in parts))
     for part in parts:
+        if len(part.subtopology_id.encode()) > _ID_BYTES_MAX:
+            raise InvalidTopologyError(f"The id of a subtopology has more than {_ID_BYTES_MAX} bytes.")
         for topic in part.state_changelog_topics:
             if topic.partitions:
                 raise InvalidTopologyError(

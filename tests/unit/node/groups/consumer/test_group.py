@@ -67,3 +67,12 @@ def test_a_topic_follows_its_permission_from_one_member_to_another():
     world.hidden = {("User:alice", "t")}
     world.create("other", 1)  # as a change of ACLs, it has the patterns matched again
     assert world.confirm("alice", "bob") == [[], [0, 1, 2, 3]]
+
+
+def test_a_static_member_with_a_pattern_comes_back_from_another_host_without_a_rebalance():
+    world = ModernWorld()
+    world.join("a", [], pattern="t", instance_id="i")
+    world.beat("a", -2, instance_id="i")
+    command = world.command("a2", 0, (), "i", topics=[], pattern="t")
+    moved = command._replace(changes={**command.changes, "client_host": "/other"})
+    assert world.ask(GroupShard.consumer_heartbeat, moved).epoch == 2

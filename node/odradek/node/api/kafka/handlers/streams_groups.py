@@ -52,7 +52,7 @@ def heartbeat(node: Node, context: RequestContext, request: _Request, version: i
 
 
 def _heartbeat(node: Node, context: RequestContext, request: _Request, version: int) -> Steps[Any]:
-    if request.topology or request.client_tags:
+    if request.topology or request.client_tags or request.task_offsets or request.task_end_offsets:
         yield from check_size(request, version)
     if request.topology is not None:
         yield from _check_topology(request.topology)

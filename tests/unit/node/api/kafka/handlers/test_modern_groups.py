@@ -60,7 +60,7 @@ def of_both(api):
         (beat(api, 3), "FENCED_MEMBER_EPOCH"),
         (beat(api, -3), "INVALID_REQUEST"),
         (beat(api, -2), "INVALID_REQUEST"),
-        (beat(api, 2, member_id="who"), "UNKNOWN_MEMBER_ID"),
+        (beat(api, 2, member_id="who"), "GROUP_MAX_SIZE_REACHED" if api == CONSUMER else "UNKNOWN_MEMBER_ID"),
         (beat(api, -1, member_id="who"), "UNKNOWN_MEMBER_ID"),
         (beat(api, 2, instance_id="who"), "UNKNOWN_MEMBER_ID"),
         (beat(api, 2, member_id="who", instance_id="i"), "FENCED_INSTANCE_ID"),
@@ -120,6 +120,8 @@ BAD_INPUT = [
         (join(STREAMS, group_id="none", topology=topology(**fields)), "STREAMS_INVALID_TOPOLOGY")
         for fields in (
             {"source_topics": []},
+            {"subtopology_id": "0" * 101},
+            {"repartition_source_topics": [{"name": "wide", "partitions": 20_001}]},
             {"source_topics": ["no name"]},
             {"source_topics": ["__consumer_offsets"]},
             {"state_changelog_topics": [{"name": "log", "partitions": 1}]},
