@@ -11,6 +11,7 @@ from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import (
     OF_THREE,
     PROPERTIES,
+    QUICK_GROUPS,
     CreateTopic,
     cluster_flavour,
     create_topic,
@@ -37,7 +38,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileSche
 @pytest.fixture(scope="session")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     """One node for all tests that leave it running."""
-    with Server(flavour(), tmp_path_factory.mktemp("node"), PROPERTIES) as server:
+    with Server(flavour(), tmp_path_factory.mktemp("node"), PROPERTIES | QUICK_GROUPS) as server:
         server.start()
         yield server
         assert server.process is not None
@@ -61,7 +62,9 @@ def topic(node: Server) -> CreateTopic:
 @pytest.fixture(scope="module")
 def _shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """For one file: a start takes less CPU time than the heartbeats of three nodes during all other files."""
-    with Cluster(cluster_flavour(), tmp_path_factory.mktemp("cluster"), properties=OF_THREE) as cluster:
+    with Cluster(
+        cluster_flavour(), tmp_path_factory.mktemp("cluster"), properties=OF_THREE | QUICK_GROUPS
+    ) as cluster:
         cluster.start()
         yield cluster
 

@@ -11,14 +11,19 @@ from typing import NamedTuple, Self
 from confluent_kafka import OFFSET_BEGINNING, IsolationLevel, KafkaError, KafkaException, TopicPartition
 from tests.support.clients import confluent
 from tests.support.processes.clusters import Cluster, until
-from tests.support.processes.presets import OF_THREE, cluster_flavour
+from tests.support.processes.presets import OF_THREE, QUICK_GROUPS, cluster_flavour
 
-PROPERTIES = OF_THREE | {
-    "min.insync.replicas": "2",
-    "log.cleaner.backoff.ms": "200",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
-    "transaction.state.log.num.partitions": "4",
-}
+PROPERTIES = (
+    OF_THREE
+    | QUICK_GROUPS
+    | {
+        "min.insync.replicas": "2",
+        "log.cleaner.backoff.ms": "200",
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+        "transaction.state.log.num.partitions": "4",
+        "group.streams.num.standby.replicas": "1",
+    }
+)
 #: Topic settings with which compaction follows a writer by about a second.
 COMPACTED_SOON = {"segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01"}
 

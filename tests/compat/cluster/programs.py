@@ -53,12 +53,15 @@ class Program:
         lines = self._log.read_bytes()[self._log_start :].decode(errors="replace").split("\n")[:-1]
         return [line[2:] for line in lines if line.startswith("> ")]
 
-    def ask(self, line: str) -> str:
-        """For a program that answers each line of its input with one line."""
+    def tell(self, line: str) -> None:
         assert self._process is not None and self._process.stdin is not None
-        before = len(self.said())
         self._process.stdin.write(f"{line}\n".encode())
         self._process.stdin.flush()
+
+    def ask(self, line: str) -> str:
+        """For a program that answers each line of its input with one line."""
+        before = len(self.said())
+        self.tell(line)
         wait_for(lambda: len(self.said()) > before, f"an answer to {line[:80]}", self)
         return self.said()[before]
 

@@ -5,6 +5,7 @@ from tests.compat.cluster.exactly_once import is_settled, own_cluster, read
 from tests.compat.cluster.programs import Program
 from tests.support.clients import confluent, toolchains
 from tests.support.clients.compacted import configure, put
+from tests.support.clients.members import described
 from tests.support.processes.clusters import until
 from tests.support.processes.presets import replicated_topic
 
@@ -54,8 +55,9 @@ def source(cluster):
     return topic
 
 
-@pytest.mark.parametrize("client", ["franz-go", "sarama"])
+@pytest.mark.parametrize("client", ["franz-go", "franz-go-848", "sarama"])
 def test_through_an_abort_a_kill_and_a_zombie(program, cluster, source, tmp_path, client):
+    admin = confluent.admin(cluster)
     target = replicated_topic(cluster, 3)
     command = [str(program), client, cluster.bootstrap, source, target, f"{client}-{source}"]
 
@@ -74,6 +76,8 @@ def test_through_an_abort_a_kill_and_a_zombie(program, cluster, source, tmp_path
         assert "There is a newer producer" in one.ask("commit"), one.log_tail()
         one.kill()
         steps(two, "open", "commit", "open", "commit")
+        kind = described(admin, f"{client}-{source}").type
+        assert kind.name == ("CONSUMER" if client == "franz-go-848" else "CLASSIC")
     until(lambda: is_settled(cluster, target), 30, "no open transaction")
     assert written() == VALUES
     assert written("read_uncommitted") == sorted(VALUES + VALUES[10:40])

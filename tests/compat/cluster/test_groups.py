@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -11,51 +10,12 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from tests.support.clients import confluent, wire
+from tests.support.clients.members import NEW, Member, classic, read_by, send, serve, settle
 from tests.support.processes.clusters import Cluster, until
 from tests.support.processes.presets import on_kafka, replicated_topic
 
 pytestmark = pytest.mark.timeout(180)
 PARTITIONS = 6
-
-
-class Member:
-    """A consumer that counts how often it is given and deprived of partitions, and commits what it reads."""
-
-    def __init__(self, cluster: Cluster, group: str, topic: str) -> None:
-        self.given = 0
-        self.deprived = 0
-        self.read: list[int] = []
-        self.client: Consumer = confluent.consumer(
-            cluster,
-            group,
-            session_timeout_ms=20_000,
-            reconnect_backoff_ms=20,
-            reconnect_backoff_max_ms=100,
-            topic_metadata_refresh_fast_interval_ms=50,
-        )
-        self.client.subscribe(
-            [topic], on_assign=self._on_given, on_revoke=self._on_deprived, on_lost=self._on_deprived
-        )
-
-    def _on_given(self, client: Any, partitions: Sequence[TopicPartition]) -> None:
-        self.given += 1
-
-    def _on_deprived(self, client: Any, partitions: Sequence[TopicPartition]) -> None:
-        self.deprived += 1
-
-    def step(self) -> None:
-        message = self.client.poll(0.02)
-        if message is not None and message.error() is None:
-            self.read.append(int(message.value() or b"-1"))
-
-
-def serve(members: Sequence[Member], until_read: int, timeout_s: float = 40.0) -> None:
-    """Let the members read in turn until together they have read that many records."""
-    deadline = time.monotonic() + timeout_s
-    while (read := sum(len(member.read) for member in members)) < until_read:
-        assert time.monotonic() < deadline, f"{read} of {until_read} records read"
-        for member in members:
-            member.step()
 
 
 def coordinator_of(cluster: Cluster, group: str, besides: int = -1) -> int:
@@ -91,44 +51,39 @@ def committed(client: Consumer, topic: str, partitions: Sequence[int] = range(PA
     return until(ask, 20, "committed offsets")
 
 
-def send(cluster: Cluster, topic: str, numbers: range) -> None:
-    """The numbers, spread over the partitions."""
-    client = confluent.producer(cluster, enable_idempotence=True, reconnect_backoff_max_ms=100)
-    for number in numbers:
-        client.produce(topic, value=str(number).encode(), partition=number % PARTITIONS)
-    assert client.flush(confluent.DEADLINE_S) == 0
+@pytest.mark.parametrize("protocol", [classic(), NEW], ids=["classic", "consumer"])
+def test_a_group_outlives_its_coordinator_without_joining_again(
+    cluster: Cluster, protocol: dict[str, Any]
+) -> None:
+    def write_and_read(numbers: range) -> None:
+        send(cluster, topic, numbers, PARTITIONS)
+        serve(members, lambda: len(read_by(members)) >= numbers.stop)
 
-
-def test_a_group_outlives_its_coordinator_without_joining_again(cluster: Cluster) -> None:
     topic = replicated_topic(cluster, PARTITIONS)
     group = f"group-{topic}"
-    members = [Member(cluster, group, topic) for _ in range(3)]
-    confluent.poll_until(
-        [member.client for member in members],
-        lambda: all(len(member.client.assignment()) == PARTITIONS // 3 for member in members),
-    )
-    send(cluster, topic, range(300))
-    serve(members, 300)
+    members = [Member(cluster, group, topic, protocol | {"enable.auto.commit": False}) for _ in range(3)]
+    settle(members, PARTITIONS)
+    write_and_read(range(300))
     for member in members:
         member.client.commit(asynchronous=False)
-    before = [(member.given, member.deprived) for member in members]
+        member.revoked.clear()
 
     killed = coordinator_of(cluster, group)
     cluster.kill(killed)
-    send(cluster, topic, range(300, 600))
-    serve(members, 600)
+    write_and_read(range(300, 600))
     assert coordinator_of(cluster, group, besides=killed) != killed
     for member in members:
         member.client.commit(asynchronous=False)
     cluster.start([killed])
-    send(cluster, topic, range(600, 900))
-    serve(members, 900)
+    write_and_read(range(600, 900))
 
-    assert [(member.given, member.deprived) for member in members] == before, "members had to join again"
-    assert sorted(number for member in members for number in member.read) == list(range(900))
+    assert not any(member.revoked or member.lost for member in members), "members had to join again"
+    assert read_by(members) == list(range(900))
     assert committed(members[0].client, topic) == [100] * PARTITIONS
+    members.pop().close()
+    settle(members, PARTITIONS)
     for member in members:
-        member.client.close()
+        member.close()
 
 
 def test_committed_offsets_outlive_all_nodes(cluster: Cluster) -> None:

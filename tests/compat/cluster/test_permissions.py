@@ -6,77 +6,10 @@ import json
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, NewTopic
+from confluent_kafka.admin import AclBindingFilter, AdminClient, NewTopic
+from tests.compat.cluster.with_acls import FORMS, Secured, allow, results
 from tests.support.clients import confluent
-from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
-from tests.support.processes.roles import Isolated
-from tests.support.processes.servers import HOST, quiet_ports
-
-from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-
-MODULE = "org.apache.kafka.common.security.plain.PlainLoginModule required"
-USERS = " ".join(f'user_{name}="{name}-secret"' for name in ("admin", "node", "alice"))
-FORMS = {
-    "one node": lambda folder: Cluster(OdradekFromFile(), folder, 1),
-    "three nodes": lambda folder: Cluster(OdradekFromFile(), folder, 3),
-    "separate roles": lambda folder: Isolated(folder, brokers=2, controllers=1),
-}
-
-
-def jaas(user):
-    return f'{MODULE} username="{user}" password="{user}-secret"'
-
-
-class Secured:
-    """The listener PLAINTEXT, whose clients have no permission, tells `Cluster` whether a node serves."""
-
-    def __init__(self, cluster):
-        self.cluster, addresses = cluster, []
-        for server in cluster.nodes.values():
-            given, address = server.properties, f"{HOST}:{quiet_ports(1)[0]}"
-            settings = {
-                "authorizer.class.name": STANDARD_AUTHORIZER,
-                "super.users": "User:admin;User:node",  # until the first ACL exists
-                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
-                "sasl.enabled.mechanisms": "PLAIN",
-                "sasl.mechanism.controller.protocol": "PLAIN",
-                "listener.name.controller.plain.sasl.jaas.config": (
-                    f"{jaas('admin' if 'controller' in given['process.roles'] else 'node')} {USERS};"
-                ),
-                "group.initial.rebalance.delay.ms": "0",
-                "odradek.audit.log": str(cluster.folder / "audit.log"),
-            }
-            if "broker" in given["process.roles"]:
-                addresses.append(address)
-                settings |= {
-                    "listeners": f"{given['listeners']},SASL://{address}",
-                    "advertised.listeners": f"PLAINTEXT://{server.bootstrap},SASL://{address}",
-                    "inter.broker.listener.name": "SASL",
-                    "sasl.mechanism.inter.broker.protocol": "PLAIN",
-                    "listener.name.sasl.plain.sasl.jaas.config": f"{jaas('node')} {USERS};",
-                }
-            server.configure(settings)
-        self.bootstrap, self.brokers = ",".join(addresses), len(addresses)
-        cluster.start()
-        self.admin = AdminClient(self.login("admin"))
-
-    def login(self, user):
-        return {
-            "bootstrap.servers": self.bootstrap,
-            "security.protocol": "SASL_PLAINTEXT",
-            "sasl.mechanism": "PLAIN",
-            "sasl.username": user,
-            "sasl.password": f"{user}-secret",
-        }
-
-
-def results(futures):
-    return [future.result(60) for future in futures.values()]
-
-
-def allow(resource, name, user, operation, kind=AclBinding):
-    return kind(resource, name, "LITERAL", f"User:{user}", "*", operation, "ALLOW")
+from tests.support.processes.clusters import until
 
 
 def error_of(producer, topic):
@@ -156,12 +89,7 @@ def test_acls_outlive_kill_9_and_decide_for_producers_consumers_and_nodes(form, 
 @pytest.mark.parametrize("form", ["one node", "three nodes"])
 def test_kafka_acls(form, tmp_path):
     def tool(user, arguments):
-        config = tmp_path / f"{user}.properties"
-        config.write_text(
-            f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={jaas(user)};\n"
-        )
-        connection = "--bootstrap-server", secured.bootstrap, "--command-config", str(config)
-        return kafka_tool("org.apache.kafka.tools.AclCommand", *connection, *arguments.split(), timeout_s=120)
+        return secured.tool(user, "AclCommand", arguments)
 
     with FORMS[form](tmp_path) as cluster:
         secured = Secured(cluster)

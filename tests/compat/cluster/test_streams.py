@@ -3,6 +3,8 @@
 ODRADEK_STREAMS_SEED chooses other words and other kills.
 """
 
+import asyncio
+import json
 import os
 import random
 import shutil
@@ -20,8 +22,7 @@ from tests.compat.cluster.exactly_once import (
 )
 from tests.compat.cluster.programs import PATIENCE_S, Program, repeating, wait_for
 from tests.support.clients import confluent, toolchains
-
-from odradek.jepsen.db.kafka_jars import KAFKA_VERSION
+from tests.support.clients.raw_producer import over
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
 SEED = int(os.environ.get("ODRADEK_STREAMS_SEED", "1"))
@@ -33,10 +34,12 @@ SETTINGS = {
     "replication.factor": 3,
     # Without a cache, each word of the input gives one record of the output.
     "statestore.cache.max.bytes": 0,
-    "session.timeout.ms": 4000,
-    "heartbeat.interval.ms": 300,
     "transaction.timeout.ms": 6000,
 } | {f"topic.{name}": value for name, value in COMPACTED_SOON.items()}
+PROTOCOLS = {
+    "classic": {"session.timeout.ms": 4000, "heartbeat.interval.ms": 300},
+    "streams": {"group.protocol": "streams"},  # the nodes have the timeouts, and ask for a standby replica
+}
 
 
 class Text:
@@ -88,6 +91,38 @@ def await_progress(output, instances):
     )
 
 
+def listed(cluster):
+    """The type and the state of each group."""
+    groups = {}
+    for server in cluster.nodes.values():
+        with server.connect() as connection:
+            answer = asyncio.run(over(connection)("LIST_GROUPS", 5))
+        groups |= {one.group_id: (one.group_type, one.group_state) for one in answer.groups}
+    return groups
+
+
+def await_endpoints(instances):
+    """Until both instances know the same places of the store: each partition active on one, standby on the other."""
+
+    def seen_by(instance):
+        lines = [line.removeprefix("sees ") for line in instance.said() if line.startswith("sees ")]
+        seen = json.loads(lines[-1]) if lines else None
+        return seen and (sorted(seen[0]), seen[1])
+
+    def is_known():
+        seen, other = map(seen_by, instances)
+        if not seen or seen != other or [port for port, _, _ in seen[0]] != [1, 2]:
+            return False
+        ((_, active, standby), (_, others_active, others_standby)), (partition, *hosts) = seen
+        return (
+            sorted(active + others_active) == list(range(PARTITIONS))
+            and (standby, others_standby) == (others_active, active)
+            and hosts == ([1, [2]] if partition in active else [2, [1]])
+        )
+
+    wait_for(is_known, "the endpoints", *instances)
+
+
 def kill_at_random(cluster, instances, output):
     chance = random.Random(SEED)
     for victims in chance.sample([["instance"], ["node"], ["node"], ["instance", "node"]], 4):
@@ -105,10 +140,12 @@ def kill_at_random(cluster, instances, output):
         await_progress(output, instances)
 
 
-def restore_from_nothing(instances, state):
+def restore_from_nothing(cluster, instances, state):
     for instance in instances:
         instance.kill()
     shutil.rmtree(state)
+    # Beside dead members it would get standby tasks, whose restoration is not reported.
+    wait_for(lambda: listed(cluster).get("wordcount", ("", ""))[1] == "Empty", "an empty group")
     # Alone, because a second instance could take a task over in the middle of its restoration.
     first, second = instances
     first.start()
@@ -117,16 +154,18 @@ def restore_from_nothing(instances, state):
     second.start()
 
 
-def test_words_are_counted_once(tmp_path):
-    streams = toolchains.jars("kafka-streams", KAFKA_VERSION, ["org.apache.kafka:kafka-streams"])
-    java = toolchains.java_with("WordCount.java", tmp_path / "classes", f"{streams}/*")
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_words_are_counted_once(tmp_path, protocol):
+    command = toolchains.word_count(tmp_path / "classes")
 
-    def instance(name):
-        settings = SETTINGS | {"bootstrap.servers": cluster.bootstrap, "state.dir": tmp_path / "state" / name}
+    def instance(name, port):
+        settings = SETTINGS | PROTOCOLS[protocol]
+        settings |= {"bootstrap.servers": cluster.bootstrap, "state.dir": tmp_path / "state" / name}
+        settings["application.server"] = f"127.0.0.1:{port}"  # only a name: nothing connects to it
         arguments = [f"{setting}={value}" for setting, value in settings.items()]
-        return Program([*java, "WordCount", *arguments], tmp_path / f"{name}.log")
+        return Program([*command, *arguments], tmp_path / f"{name}.log")
 
-    with own_cluster(tmp_path) as cluster, instance("one") as one, instance("two") as two:
+    with own_cluster(tmp_path) as cluster, instance("one", 1) as one, instance("two", 2) as two:
         instances = [one, two]
         for topic in ("lines", "counts"):
             cluster.create_topic(topic, PARTITIONS)
@@ -136,9 +175,12 @@ def test_words_are_counted_once(tmp_path):
         with Reader(cluster, "counts") as output:
             with repeating(text.write_line, 0.02):
                 await_progress(output, instances)
+                assert listed(cluster)["wordcount"][0] == protocol
                 kill_at_random(cluster, instances, output)
+                if protocol == "streams":
+                    await_endpoints(instances)
                 await_compaction(cluster, CHANGELOG)
-                restore_from_nothing(instances, tmp_path / "state")
+                restore_from_nothing(cluster, instances, tmp_path / "state")
             text.write_each_word()
             wait_for(lambda: len(output.so_far()) >= text.words.total(), "all counts", *instances)
             wait_for(lambda: is_settled(cluster, "counts"), "no open transaction", *instances)

@@ -14,7 +14,13 @@ import pytest
 from tests.support.places import CACHE
 from tests.support.processes.servers import java
 
-from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath, maven_jars, missing_toolchain
+from odradek.jepsen.db.kafka_jars import (
+    KAFKA_VERSION,
+    JarsMissing,
+    kafka_classpath,
+    maven_jars,
+    missing_toolchain,
+)
 
 _BUILT = CACHE / "compat"
 _SOURCES = Path(__file__).parent
@@ -71,6 +77,12 @@ def java_with(source: str, classes: Path, *class_path: str) -> list[str]:
     ]
     # RocksDB and the codecs unpack their libraries at each start, and a killed JVM leaves them behind.
     return ["java", *flags, f"-Djava.io.tmpdir={classes}", "-cp", path]
+
+
+def word_count(classes: Path) -> list[str]:
+    """The command of the Kafka Streams program, up to its settings."""
+    streams = jars("kafka-streams", KAFKA_VERSION, ["org.apache.kafka:kafka-streams"])
+    return [*java_with("WordCount.java", classes, f"{streams}/*"), "WordCount"]
 
 
 def go_program(name: str, package: str = ".") -> Path:

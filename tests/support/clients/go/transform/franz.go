@@ -13,11 +13,12 @@ var forever = context.Background()
 
 type franzLoop struct {
 	job
+	options []kgo.Opt
 	session *kgo.GroupTransactSession
 }
 
 func (l *franzLoop) init() (err error) {
-	l.session, err = kgo.NewGroupTransactSession(
+	l.session, err = kgo.NewGroupTransactSession(append(l.options,
 		kgo.SeedBrokers(l.brokers...),
 		kgo.TransactionalID(l.name),
 		kgo.ConsumerGroup(l.name),
@@ -27,7 +28,7 @@ func (l *franzLoop) init() (err error) {
 		kgo.HeartbeatInterval(heartbeat),
 		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)),
-	)
+	)...)
 	if err == nil {
 		_, _, err = l.session.Client().ProducerID(forever)
 	}

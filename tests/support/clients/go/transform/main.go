@@ -1,7 +1,7 @@
 // A consume-transform-produce loop that a test drives step by step. It reads partition 0 of INPUT in a group and writes
 // each value in upper case to OUTPUT. NAME is the group and the transactional id.
 //
-//	transform franz-go|sarama BROKERS INPUT OUTPUT NAME
+//	transform franz-go|franz-go-848|sarama BROKERS INPUT OUTPUT NAME
 //
 // Each line of standard input is a step, answered by "> ok" or "> " and the error:
 //
@@ -17,6 +17,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 const batch, sessionTimeout, heartbeat = 10, 3 * time.Second, 200 * time.Millisecond
@@ -35,7 +37,11 @@ type loop interface {
 
 func main() {
 	work := job{strings.Split(os.Args[2], ","), os.Args[3], os.Args[4], os.Args[5]}
-	client := map[string]loop{"franz-go": &franzLoop{job: work}, "sarama": &saramaLoop{job: work}}[os.Args[1]]
+	client := map[string]loop{
+		"franz-go":     &franzLoop{job: work},
+		"franz-go-848": &franzLoop{job: work, options: []kgo.Opt{kgo.ServerSideBalancer()}},
+		"sarama":       &saramaLoop{job: work},
+	}[os.Args[1]]
 	steps := map[string]func() error{
 		"init": client.init, "open": client.open, "commit": client.commit, "abort": client.abort,
 	}
