@@ -82,11 +82,11 @@ def test_a_join_or_a_leave_revokes_only_the_partitions_that_move(group):
 
 def test_range_gives_a_member_the_same_partitions_of_each_topic(group, topic):
     other = topic(PARTITIONS)
-    members = [group.join(NEW | {"group.remote.assignor": "range"}) for _ in range(2)]
+    members = [group.join(NEW | {"group.remote.assignor": "range"}) for _ in range(4)]
     for member in members:
         member.subscribe([group.name, other])
-    settle(members, 2 * PARTITIONS)
-    assert sorted(indexes(member.owned) for member in members) == [[0, 0, 1, 1, 2, 2], [3, 3, 4, 4, 5, 5]]
+    wanted = [[0, 0, 1, 1], [2, 2, 3, 3], [4, 4], [5, 5]]  # uniform would give each member three
+    serve(members, lambda: sorted(indexes(member.owned) for member in members) == wanted, 20)
     assert group.described().partition_assignor == "range"
 
 
