@@ -154,7 +154,13 @@ async def test_without_an_owner_the_error_says_whether_something_may_be_done(ask
 )
 async def test_a_silent_coordinator_is_not_available_to_kafkas_clients_and_timed_out_for_grpc(api):
     names = {"groups": ["g"] if api.key.name == "DESCRIBE_GROUPS" else [{"group_id": "g"}]}
-    names |= {"groups_names": ["g"], "transactional_ids": ["g"], "group_id": "g", "transactional_id": "g"}
+    names |= {
+        "groups_names": ["g"],
+        "group_ids": ["g"],
+        "transactional_ids": ["g"],
+        "group_id": "g",
+        "transactional_id": "g",
+    }
     names |= {"v3_and_below_transactional_id": "g", "topics": [{"name": "t", "partitions": [{}]}]}
     names["v3_and_below_topics"] = [{"name": "t", "partitions": [0]}]
     if api.key.name == "OFFSET_FETCH":

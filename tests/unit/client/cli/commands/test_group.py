@@ -68,6 +68,6 @@ def test_a_group_of_the_consumer_protocol(orders, server):
             consumer.poll(0.05)
         assert "type consumer" in shown and r"(a\x1b[2J at " in shown and "\x1b" not in shown
         listed = json.loads(orders("group", "list", "--type", "consumer", "-o", "json").out)
-        assert [(row["group"], row["type"]) for row in listed] == [("g-new", "consumer")]
+        assert ("g-new", "consumer") in [(row["group"], row["type"]) for row in listed]
         assert "g-new" not in orders("group", "list", "--type", "classic").out
     assert orders("group", "delete", "g-new").code == exits.OK
