@@ -163,7 +163,7 @@ class CoordinatorSettings:
         return assignor_names(group_type, given if isinstance(given, tuple) else ())
 
     def check_group(self, configs: Mapping[str, str]) -> None:
-        """Raises `ConfigError` unless a group may have these configs."""
+        """Validates the configs of a group. Raises `ConfigError`."""
         for name, text in configs.items():
             group = group_configs().get(name)
             if group is None:
@@ -180,7 +180,7 @@ class CoordinatorSettings:
                 raise ConfigError(f"{names[0]}={interval} must be less than {names[1]}={timeout}")
 
     def check_default(self, setting: str, text: str) -> None:
-        """Raises `ConfigError` if a dynamic broker setting is the default of a group config, and out of its bounds."""
+        """Checks the bounds of a dynamic broker setting that is the default of a group config. Raises `ConfigError`."""
         group = group_configs().get(setting.removeprefix("group."))
         if group and group.default_setting == setting and type(value := group.definition.parse(text)) is int:
             self._check_bounds(setting, group, value)

@@ -23,7 +23,7 @@ from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import ACTIVE, RebalanceRecord
 from odradek.node.groups.stored import with_rebalance
 from odradek.node.groups.table import GroupTable
-from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_NAMES
 
 log = logging.getLogger(__name__)
 
@@ -31,7 +31,6 @@ _MOVES_KEPT: Final = 20
 _PARTITIONS_KEPT: Final = 100
 _TEXT_MAX: Final = 300
 _STEP_ITEMS: Final = 100
-_INTERNAL_NAMES: Final = {topic_id: name for name, topic_id in INTERNAL_TOPIC_IDS.items()}
 
 
 class RebalanceCause(StrEnum):
@@ -48,7 +47,7 @@ class RebalanceCause(StrEnum):
 
 def topic_name(topic_id: bytes, now: MachineContext) -> str | None:
     topic = now.image.topics_by_id.get(topic_id)
-    return _INTERNAL_NAMES.get(topic_id) if topic is None else topic.name
+    return INTERNAL_TOPIC_NAMES.get(topic_id) if topic is None else topic.name
 
 
 def seconds(duration_ms: int) -> str:

@@ -21,7 +21,7 @@ class RebalanceTotals:
 
 @dataclass(frozen=True, slots=True)
 class GroupPorts:
-    """The defaults are those of a node without internal topics and ACLs, in a cluster of an earlier data format."""
+    """What the group coordinator asks its node. The defaults mean no internal topics, ACLs or stored history."""
 
     internal_topic: Callable[[str], TopicImage | None] = lambda name: None
     may_describe: Callable[[str, str, str], bool] = lambda principal, host, topic: True

@@ -14,6 +14,7 @@ INTERNAL_TOPIC_IDS: Final = {
     TRANSACTION_STATE: b"odradek.txn.stat",
 }
 """The fixed ids of the internal topics, which are not in the metadata image (`dataplane/internal_topics`)."""
+INTERNAL_TOPIC_NAMES: Final = {topic_id: name for name, topic_id in INTERNAL_TOPIC_IDS.items()}
 
 _LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
 

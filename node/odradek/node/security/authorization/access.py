@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_NAMES
 from odradek.node.requests.api import Api, Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.audit import Audit
@@ -24,7 +24,6 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import ZERO_UUID
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-_INTERNAL_NAMES: Final = {topic_id: name for name, topic_id in INTERNAL_TOPIC_IDS.items()}
 _ERRORS: Final = {
     Resource.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
     Resource.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
@@ -112,7 +111,7 @@ class Access:
         if topic_id == ZERO_UUID:
             return name or ""
         topic = self.image().topics_by_id.get(topic_id)
-        return _INTERNAL_NAMES.get(topic_id) if topic is None else topic.name
+        return INTERNAL_TOPIC_NAMES.get(topic_id) if topic is None else topic.name
 
     # -- decisions, which are counted and audited
 
