@@ -136,7 +136,12 @@ def test_member_that_dies_is_replaced(node: Server, topic: CreateTopic) -> None:
     confluent.poll_until([doomed], lambda: len(partitions(doomed)) == 2)
     heir = confluent.consumer(node, group)
     heir.subscribe([name])
-    confluent.poll_until([heir], lambda: len(partitions(heir)) == 2)  # `doomed` is never polled again
+    confluent.poll_until([heir], lambda: len(partitions(heir)) == 2)  # `doomed` is not polled meanwhile
+    # librdkafka can wait for ever in `close` if that has to serve the callback for the lost partitions.
+    deadline = time.monotonic() + 20
+    while partitions(doomed):
+        assert time.monotonic() < deadline
+        doomed.poll(0.05)
     heir.close()
     doomed.close()
 
