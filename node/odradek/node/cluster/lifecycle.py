@@ -249,7 +249,7 @@ class BrokerLifecycle:
     async def _register_again(self, error_code: ErrorCode) -> int:
         self._serving.clear()
         self._lease.drop()
-        if error_code is ErrorCode.BROKER_ID_NOT_REGISTERED and self._is_in_image():
+        if self._is_in_image():
             # The controllers may have lost their disks. Registering again would hide that from the check in
             # `server/joining` at the next start.
             self._on_silence(_sentence(error_code))

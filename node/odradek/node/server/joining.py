@@ -119,7 +119,7 @@ async def register_broker(
             node.health,
             applied_index,
             node.elapsed_ms,
-            lambda: node.node_id in node.image.brokers,
+            lambda: (own := node.broker(node.node_id)) is not None and own.epoch == node.broker_epoch(),
             partial(settle_shards, node),
         )
         return node.lifecycle

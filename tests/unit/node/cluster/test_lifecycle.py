@@ -183,7 +183,7 @@ async def test_a_forgotten_registration_is_made_again():
 async def test_a_broker_that_the_controller_does_not_know_registers_once_its_metadata_shows_the_removal():
     controller = Controller()
     controller.is_in_image = True
-    controller.heartbeats = [BrokerHeartbeatResponse(error_code=ErrorCode.BROKER_ID_NOT_REGISTERED)]
+    controller.heartbeats = [BrokerHeartbeatResponse(error_code=ErrorCode.STALE_BROKER_EPOCH)]
     lifecycle, _ = made(controller)
     await lifecycle._beat_once()
     assert not controller.shortened
