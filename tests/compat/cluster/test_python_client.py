@@ -123,6 +123,10 @@ async def test_every_node_is_killed_once(doors: Doors) -> None:
     load = Load(bootstrap, "numbers")
     listener = Listener(bootstrap, "numbers")
     pair = [Listener(bootstrap, "numbers", group_id="pair", group_protocol="consumer") for _ in range(2)]
+    # A kill while partitions move would rightly deliver their uncommitted records to both members.
+    async with asyncio.timeout(30):
+        while not all(one.heard for one in pair):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
     for node in NODES:
         await load.reaches(300)
         cluster.kill(node)
