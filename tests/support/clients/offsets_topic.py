@@ -80,8 +80,9 @@ async def commit(ask, group, offsets, topic="t"):
 
 
 async def join(kafka, api):
-    """Create the topic "t", and join the group "g" with this heartbeat API. Returns the ids."""
-    await kafka.create("t")
+    """Create the topic "t" if it is missing, and join the group "g" with this heartbeat API. Returns the ids."""
+    if kafka.node.image.topic("t") is None:
+        await kafka.create("t")
     member = {"group_id": "g", "member_id": "m"}
     joining = {"subscribed_topic_names": ["t"], "topic_partitions": []}
     if api == "STREAMS_GROUP_HEARTBEAT":

@@ -7,6 +7,7 @@ import struct
 import pytest
 from tests.support.clients.offsets_topic import NO_DELAY, TOPIC, Monitor, commit, decoded, join
 from tests.support.clients.raw_producer import V2, RawProducer
+from tests.support.in_process.group_members import join_classic
 from tests.unit.node.api.kafka.handlers.responses import error, pick
 
 from odradek.node.offsets_view import log, replay, shard_view
@@ -248,3 +249,34 @@ async def test_members_of_the_new_protocols_come_and_go(start, api, types):
     await kafka.ask("DELETE_GROUPS", groups_names=["g"])
     await monitor.read_on()
     assert not monitor.state
+
+
+async def test_a_group_that_changes_its_type_leaves_no_record_of_the_former(start):
+    kafka = await start(NO_DELAY | {"group.initial.rebalance.delay.ms": 0})
+    await kafka.create("g")
+    await commit(kafka.ask, "g", {0: 1}, topic="g")
+    monitor = Monitor(kafka.ask)
+
+    async def types():
+        """Those of the group's records, on which a steady reader and a new one agree."""
+        await monitor.read_on()
+        await compact_raft_log(kafka)
+        view_of(kafka).close()
+        await (late := Monitor(kafka.ask)).read_on()
+        assert late.state == monitor.state
+        assert late.state["g", "g", 0] == 1
+        return sorted(key[0] for key in late.state if key[0] != "g")
+
+    classic = await join_classic(kafka.node, "g")
+    assert await types() == [2]
+    member = await join(kafka, "CONSUMER_GROUP_HEARTBEAT")
+    assert await types() == [3, 5, 5, 6, 7, 7, 8, 8]
+    await kafka.ask("CONSUMER_GROUP_HEARTBEAT", **member, member_epoch=-1)
+    assert await types() == [2]
+    await kafka.ask("LEAVE_GROUP", 3, group_id="g", members=[{"member_id": classic}])
+    await join(kafka, "STREAMS_GROUP_HEARTBEAT")
+    assert await types() == [17, 19, 20, 21, 22]
+    await kafka.ask("STREAMS_GROUP_HEARTBEAT", **member, member_epoch=-1)
+    assert await types() == [17, 20]
+    await join_classic(kafka.node, "g")
+    assert await types() == [2]
