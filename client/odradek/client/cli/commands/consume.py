@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from odradek.client.consumer import Consumer
     from odradek.client.records import ConsumerRecord, Position, TopicPartition
 
+_OFFSETS_TOPIC = "__consumer_offsets"
 _POLL_RECORDS = 500
 _POLL_MS = 500
 #: With -e, a group member that still has no partitions after this many empty polls exits.
@@ -139,6 +140,10 @@ async def _consume(options: argparse.Namespace) -> int:
     ends: dict[TopicPartition, int] = {}
     async with open_admin(options) as admin:
         if options.group:
+            if (
+                _OFFSETS_TOPIC in options.topics
+            ):  # the node says what reads it, but a member would wait forever
+                await admin.get_topic(_OFFSETS_TOPIC)
             reads = _membership(options, spec)
             if options.exit:
                 ends = await _ends(admin, options, await _partitions(admin, options))

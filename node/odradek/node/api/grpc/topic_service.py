@@ -12,6 +12,7 @@ from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import NO_LEADER, PartitionImage, ResourceType, TopicImage
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.topics import (
@@ -242,8 +243,12 @@ def _existing(call: GrpcCall, method: str, name: str) -> TopicImage:
     require(call, method, Operation.DESCRIBE, name)
     topic = call.node.image.topic(name)
     if topic is None:
-        is_internal = name in call.node.internal_topics.names()
-        text = f"only Kafka clients can read '{name}'" if is_internal else f"there is no topic '{name}'"
+        text = f"there is no topic '{name}'"
+        if name in call.node.internal_topics.names():
+            text = f"only Kafka clients, such as kafka-console-consumer, can read '{name}'"
+            text += (
+                "; `odradek group describe` shows the offsets of a group" if name == CONSUMER_OFFSETS else ""
+            )
         raise refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, text, topic=name)
     return topic
 

@@ -94,6 +94,13 @@ def test_what_is_not_there(ten):
     assert "no offset 99: c-ten/0 ends at 5, c-ten/1 ends at 5" in beyond.err
 
 
+@pytest.mark.parametrize("arguments", [[], ["-g", "c-monitor"]])
+def test_the_offsets_topic_names_what_reads_it(odradek, arguments):
+    outcome = odradek("consume", "__consumer_offsets", *arguments)
+    assert outcome.code == exits.NOT_FOUND
+    assert "kafka-console-consumer" in outcome.err and "odradek group describe" in outcome.err
+
+
 def test_arguments_of_earlier_releases(ten):
     for arguments, said in ((["-g", ""], "without a group"), (["-o", f"@-{2**40}"], f"{2**40}ms: write")):
         outcome = ten("consume", "c-ten", "-e", *arguments)
