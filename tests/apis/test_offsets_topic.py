@@ -6,14 +6,17 @@ from functools import partial
 
 import pytest
 from tests.support.clients.offsets_topic import TOPIC, Monitor, commit
+from tests.support.clients.raw_producer import V2, RawProducer
 from tests.support.in_process.handlers import Kafka
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.security.kafka_permissions import AUTHORIZER, acl
 from tests.support.waiting import until
 
 from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.node_config import SHARDS
 from odradek.node.controller.topics import NewTopic
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.offsets_view import shard_view
 from odradek.node.ports import system_ports
 from odradek.node.quorum import quorum
 from odradek.node.security.authorization import acls
@@ -125,6 +128,38 @@ async def test_a_reader_goes_on_at_the_next_coordinator():
         assert [one[::2] for one in paused.records] == [one[::2] for one in done.records]
 
 
+async def test_readers_miss_nothing_where_one_coordinator_has_a_snapshot_of_an_earlier_release(monkeypatch):
+    monkeypatch.setattr(shard_view.ShardView, "snapshot", lambda view: view.shard.snapshot())
+    async with Cluster(BOTH, BOTH, BOTH) as cluster:
+
+        async def lead(number):
+            if (leader := await cluster.coordinator()) != number:
+                await cluster.members[leader].node.quorum.shards[0].transfer_leadership(number)
+            assert await cluster.coordinator() == number
+            return cluster.members[number].ask
+
+        await with_topic(cluster, {})
+        await commit(ask := await lead(1), "g", dict.fromkeys(range(250), 1))
+        await RawProducer(ask, V2).init()  # its entry changes no group
+        (raft,) = cluster.members[1].node.quorum.shards
+        raft.take_snapshot()
+        await until(lambda: raft.snapshot_index)
+        await lead(2)
+        await cluster.stop(1)
+        await cluster.start([1], {})
+        paused, done = Monitor(ask := await lead(1)), Monitor(ask)
+        await paused.fetch(max_bytes=1)
+        await done.read_on()
+        paused.ask = done.ask = await lead(2)
+        assert (await done.look_up()).offset < done.offset
+        found = await done.fetch(wait_ms=0)
+        assert (found.error_code, found.high_watermark) == (ErrorCode.NONE, done.offset)
+        await commit(done.ask, "g", {0: 2})
+        assert await done.read_on() == [(("g", "t", 0), 2)]
+        await paused.read_on()
+        assert [one[::2] for one in paused.records] == [one[::2] for one in done.records]
+
+
 @pytest.mark.parametrize("reader", ["broker", BOTH])
 async def test_a_broker_reads_from_a_controller_for_those_who_may_read_the_topic(reader):
     async with Cluster("controller", reader) as cluster:
@@ -184,16 +219,37 @@ async def test_a_log_without_a_stored_number_has_eight_partitions(monkeypatch):
         assert await cluster.partitions(1) == (8, 8)
 
 
+@pytest.mark.parametrize("role", ["controller", BOTH])
+async def test_founders_with_different_numbers_are_refused_before_the_cluster_exists(role):
+    async with Cluster(role, role, role) as cluster:
+        starts = {
+            number: asyncio.create_task(cluster.start([number], {PARTITIONS: str(number)}))
+            for number in (1, 2, 3)
+        }
+        await until(lambda: sum(one.done() for one in starts.values()) >= 2)
+        refused = [number for number, one in starts.items() if one.done()]
+        for number in refused:
+            with pytest.raises(
+                ConfigError, match=f"new cluster .* {number} coordinator shards.* same {PARTITIONS}"
+            ):
+                await starts.pop(number)
+        count = next(iter(starts), 2)  # one that saw no other still waits
+        await asyncio.gather(cluster.start(refused, {PARTITIONS: str(count)}), *starts.values())
+        assert {one.node.coordinators.shard_count for one in cluster.members.values()} == {count}
+
+
 async def test_a_voter_with_a_new_disk_takes_the_number_of_its_cluster(monkeypatch):
     async with Cluster("controller", "controller", "controller") as cluster:
         await cluster.start([1, 2, 3], {PARTITIONS: "2"})
         await cluster.stop(3)
         cluster.disks[3] = VolatileDisk()
         with monkeypatch.context() as patch:
-            ask, calls = shard_choice._of_other_voters, []
-            unanswered_once = lambda node: ask(node) if calls else calls.append(node) or asyncio.sleep(0, 0)  # noqa: E731
-            patch.setattr(shard_choice, "_of_other_voters", unanswered_once)
+            ask, calls = shard_choice._ask_other_voters, []
+            unanswered_once = lambda node: ask(node) if calls else calls.append(node) or asyncio.sleep(0, [])  # noqa: E731
+            patch.setattr(shard_choice, "_ask_other_voters", unanswered_once)
             with pytest.raises(ConfigError, match="over 2 shards"):
                 await cluster.start([3], {PARTITIONS: "1"})
+        with pytest.raises(ConfigError, match="over 2 shards"):
+            await cluster.start([3], {SHARDS: "3"})
         await cluster.start([3], {PARTITIONS: "1"})
         assert cluster.members[3].node.coordinators.shard_count == 2

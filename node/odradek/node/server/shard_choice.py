@@ -16,19 +16,30 @@ from odradek.node.config.node_config import OFFSETS_PARTITIONS, SHARDS, SHARDS_D
 from odradek.node.coordinator.shard_count import other_count
 from odradek.node.node import Node
 from odradek.proto.kafka.codec import DecodeError
+from odradek.proto.kafka.messages.between_nodes import FindQuorumResponse
 from odradek.raft.ports import Address
 
 log = logging.getLogger(__name__)
 
 
 async def choose_shards(node: Node) -> None:
-    """Set the number on a controller, after its Raft log is recovered and before the groups are opened."""
+    """Set the number on a controller, after its Raft log is recovered and before the groups are opened. Raises
+    ConfigError if the founders of a new cluster disagree."""
     if node.config.is_set(SHARDS):
         return
-    count = node.quorum.stored_shard_count() or await _of_other_voters(node)
-    if not count and not node.quorum.history.is_blank():
-        count = SHARDS_DEFAULT  # the log is of a release that did not store the number
-    node.use_shards(count or node.config.coordinator_shards)
+    stored, is_blank = node.quorum.stored_shard_count(), node.quorum.history.is_blank()
+    answers = [] if stored else await _ask_other_voters(node)
+    running = [one.coordinator_shards or SHARDS_DEFAULT for one in answers if one.has_log]
+    own = node.config.coordinator_shards if is_blank else SHARDS_DEFAULT  # earlier releases did not store it
+    node.use_shards(stored or max(running, key=running.count, default=own))
+    # Each founder answers before it asks, so of any two at least one sees the number of the other.
+    for one in answers if is_blank and not running else ():
+        if one.coordinator_shards not in (0, own):
+            raise ConfigError(
+                f"the controllers of this new cluster disagree: this node would give it {own} coordinator shards,"
+                f" and node {one.node_id} would give it {one.coordinator_shards}. Start all with the same"
+                f" {OFFSETS_PARTITIONS}"
+            )
 
 
 def settle_shards(node: Node, of_controller: int) -> int:
@@ -39,12 +50,14 @@ def settle_shards(node: Node, of_controller: int) -> int:
 
 
 async def confirm_shards(node: Node) -> None:
-    """Raise ConfigError if a controller that has just joined has chosen wrongly, because no other voter ran then.
-    A broker is checked when it registers. Warn if Kafka's setting is not in effect."""
+    """Raise ConfigError if a controller that has just joined has a wrong number: by its setting, or because no other
+    voter ran when it chose. A broker is checked when it registers. Warn if Kafka's setting is not in effect."""
     config, ours = node.config, node.coordinators.shard_count
-    is_unchecked = not (config.is_broker or config.is_set(SHARDS) or node.quorum.stored_shard_count())
-    if is_unchecked and (theirs := await _of_other_voters(node)) not in (0, ours):
-        raise ConfigError(other_count(ours, theirs))
+    if not (config.is_broker or node.quorum.stored_shard_count()):
+        untold = ours if config.is_set(SHARDS) else SHARDS_DEFAULT  # by an earlier release
+        for one in await _ask_other_voters(node):
+            if one.has_log and (theirs := one.coordinator_shards or untold) != ours:
+                raise ConfigError(other_count(ours, theirs))
     if config.is_set(OFFSETS_PARTITIONS) and config.value(OFFSETS_PARTITIONS) != ours:
         log.warning(
             "%s=%s is not in effect: __consumer_offsets has %d partitions, one for each coordinator shard. Their"
@@ -55,15 +68,14 @@ async def confirm_shards(node: Node) -> None:
         )
 
 
-async def _of_other_voters(node: Node) -> int:
-    """Ask each other voter once. Returns 0 if none that has a log answers."""
-    config, counts = node.config, []
+async def _ask_other_voters(node: Node) -> list[FindQuorumResponse]:
+    """Ask each other voter once, and return the answers that come."""
+    config, answers = node.config, []
 
     async def ask(address: Address) -> None:
         with suppress(OSError, DecodeError):
-            if (answer := await node.quorum.connections.find_quorum(address)).has_log:
-                counts.append(answer.coordinator_shards or SHARDS_DEFAULT)
+            answers.append(await node.quorum.connections.find_quorum(address))
 
     voters = [(one.host, one.port) for one in config.quorum_voters if one.node_id != config.node_id]
     await asyncio.gather(*map(ask, voters or other_controllers(config)))
-    return max(counts, key=counts.count, default=0)
+    return answers

@@ -133,4 +133,4 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     own_user: bytes = octets("0+", tag=3)
     """A `ScramRecord` of the metadata, for the user with which it logs in. Only on a controller listener."""
     coordinator_shards: int = int32("0+", tag=4)
-    """How many it has. 0 from an earlier release."""
+    """How many it has, or would give a new cluster. 0 from an earlier release."""

@@ -163,7 +163,7 @@ def find_quorum(
         if context.listener in node.config.controller_listener_names
         else b"",
         tells_shards=True,
-        coordinator_shards=len(quorum.shards),
+        coordinator_shards=node.coordinators.shard_count,
         shards=[
             FindQuorumResponse.Shard(
                 number=number,
