@@ -11,6 +11,7 @@ from tests.support.in_process.virtual_loop import VirtualLoop
 
 from odradek.node.api.grpc import record_service
 from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.api.grpc.refusal import RefusalError
 from odradek.node.config import load_config
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
@@ -115,6 +116,7 @@ class Client:
         self.requests, self.responses, self.reading = asyncio.Queue(), [], asyncio.Event()
         self.reading.set()
         self.task = asyncio.create_task(record_service.consume(node.call(), self))
+        self.task.add_done_callback(_expect_refusal)
 
     async def read(self):
         if isinstance(request := await self.requests.get(), Exception):
@@ -157,6 +159,12 @@ class Client:
 
     def offsets(self, partition=0):
         return [one.offset for one in self.records(partition)]
+
+
+def _expect_refusal(task):
+    """Takes the status of a stream, as the gRPC server does: the node's stop refuses all that a test leaves open."""
+    if not task.cancelled() and not isinstance(task.exception(), RefusalError | None):
+        raise task.exception()
 
 
 async def _behind(gate, answer):
