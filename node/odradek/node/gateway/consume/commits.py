@@ -68,10 +68,13 @@ class Committer:
         def own() -> Iterator[_Offset | None]:
             for one in asked.offsets:
                 result = results.add(topic=one.topic, partition=one.partition)
+                progress = self._progress.get((one.topic, one.partition))
+                if progress is not None and progress.is_of_deleted_topic(self._controller.image):
+                    result.reason = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION.name
                 # A member may commit only for its own partitions, or it could rewind another member's offset.
-                if (
+                elif (
                     self._membership is not None
-                    and (one.topic, one.partition) not in self._progress
+                    and progress is None
                     and one.partition < partition_count(self._controller.image, one.topic)
                     and self._subscription.is_visible(one.topic)
                 ):

@@ -83,6 +83,8 @@ class TransactionalCommitter(Committer):
             progress = self._progress.get((one.topic, one.partition))
             if progress is None:
                 raise _refused(one, "belong to a partition that the stream does not have")
+            if progress.is_of_deleted_topic(self._controller.image):
+                raise _refused(one, "belong to a topic that was deleted")
             if one.last_offset >= progress.committed:
                 if one.first_offset < progress.committed:
                     raise _refused(one, f"are acknowledged up to offset {progress.committed - 1}")

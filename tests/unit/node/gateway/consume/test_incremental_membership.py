@@ -54,6 +54,12 @@ async def grow(node, count):
     await ask(node, CreatePartitionsRequest(topics=[topic], timeout_ms=5_000))
 
 
+async def create_again(node):
+    topic = DeleteTopicsRequest.DeleteTopicState(name="t")
+    await ask(node, DeleteTopicsRequest(topics=[topic], timeout_ms=5_000))
+    await node.create("t", 2)
+
+
 def assignments(client):
     return [[one.partition for one in event.partitions] for event in client.events("assigned")]
 
@@ -174,9 +180,7 @@ async def test_a_topic_that_is_created_again_is_read_from_its_start(node):
     client = await member(node)
     await client.commit(1)
     async with node.holding(BEAT):
-        topic = DeleteTopicsRequest.DeleteTopicState(name="t")
-        await ask(node, DeleteTopicsRequest(topics=[topic], timeout_ms=5_000))
-        await node.create("t", 2)
+        await create_again(node)
     await sleep(SETTLED_S)
     await node.write(0, b"b", b"c")
     assert [one.value for one in client.records()] == [b"a", b"b", b"c"]
@@ -187,15 +191,28 @@ async def test_a_topic_that_is_created_again_is_read_from_its_start(node):
 async def test_an_acknowledgement_is_not_committed_to_a_new_topic_of_the_same_name(node, protocol):
     await node.write(0, b"a")
     client = await member(node, group_protocol=protocol, commit_interval_ms=3_600_000)
-    await ask(
-        node, DeleteTopicsRequest(topics=[DeleteTopicsRequest.DeleteTopicState(name="t")], timeout_ms=5_000)
-    )
-    await node.create("t", 2)
+    await create_again(node)
     await node.write(0, b"b", b"c")
     await sleep(HEARTBEAT_S)
     await client.send(acknowledge={"records": [place(0, 0)]})
     await sleep(SETTLED_S)
     assert [one.value for one in client.records()][-2:] == [b"b", b"c"]
+
+
+@pytest.mark.parametrize("exactly_once", [False, True])
+@on_node
+async def test_a_commit_or_transaction_for_a_deleted_topic_is_refused(node, exactly_once):
+    await node.write(0, b"a")
+    client = await member(node, exactly_once=exactly_once)
+    await create_again(node)
+    await sleep(HEARTBEAT_S)
+    await (client.send(transact=transact(0, 0)) if exactly_once else client.commit(1))
+    await sleep(1)
+    assert await committed(node) == {}
+    if exactly_once:
+        assert await client.ending() == "ILLEGAL_GENERATION"
+    else:
+        assert client.events("committed")[0].partitions[0].reason == "UNKNOWN_TOPIC_OR_PARTITION"
 
 
 # -- faults
