@@ -71,14 +71,14 @@ class Node:
         if isinstance(error, Exception):
             raise error
         answer = error_response(request, error) if error else self._here(context, request, version)
-        return _behind(self._gates[name], answer) if name in self._gates else answer
+        return _behind(*self._gates[name], answer) if name in self._gates else answer
 
     @contextlib.asynccontextmanager
-    async def holding(self, name):
-        """Responses of this API arrive when the block ends."""
-        self._gates[name] = asyncio.Event()
+    async def holding(self, name, *, is_eager=False):
+        """Responses of this API arrive when the block ends. With `is_eager`, a handler that waits finishes before."""
+        self._gates[name] = asyncio.Event(), is_eager
         yield
-        self._gates.pop(name).set()
+        self._gates.pop(name)[0].set()
         await settle()
 
     async def create(self, name, partitions, configs=()):
@@ -167,7 +167,9 @@ def _expect_refusal(task):
         raise task.exception()
 
 
-async def _behind(gate, answer):
+async def _behind(gate, is_eager, answer):
+    if is_eager:
+        answer = await settled(answer)
     await gate.wait()
     return await settled(answer)
 

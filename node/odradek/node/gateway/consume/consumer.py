@@ -423,6 +423,9 @@ class StreamConsumer:
         fresh = await run(self._replace(partitions, self._progress if keeps else {}))
         await run(self._check_access())
         self._raise_failure()
+        if self.is_exactly_once and not keeps:
+            # A consumer group accepts a transaction of an earlier generation, which would outdate the offsets.
+            await self._commits.wait_for_sent()
         await self._unless_ending(self._positions.find(fresh), self._wait_in_rebalance)
         await self._write(await run(self._announce()))
 

@@ -435,6 +435,27 @@ async def test_a_classic_stream_that_was_alone_finishes_before_its_partition_mov
 
 
 @on_node
+async def test_a_classic_stream_does_not_repeat_a_transaction_that_outlasts_its_rebalance(node):
+    await node.write(0, b"a")
+    await member(node, ["other"])
+    classic = await member(node, group_protocol=CLASSIC, exactly_once=True, rebalance_timeout_ms=1)
+    await sleep(SETTLED_S)
+    async with (
+        node.holding("OffsetFetch", is_eager=True),
+        node.holding("InitProducerId"),
+        node.holding("JoinGroup"),
+    ):
+        await member(node, ["other"])
+        await sleep(HEARTBEAT_S)
+        await classic.send(transact=transact(0, 0))
+    await classic.send(transact=transact(0, 0))
+    assert ([one.duplicate for one in classic.events("transacted")], classic.offsets()) == (
+        [False, True],
+        [0],
+    )
+
+
+@on_node
 async def test_a_classic_stream_keeps_its_positions_when_epochs_skip(node):
     await node.write(0, b"a")
     classic = await member(node, group_protocol=CLASSIC, rebalance_timeout_ms=1)
