@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from functools import partial
 from typing import Any, TypeVar
 
-from odradek.common.slices import Steps, in_order, run
+from odradek.common.slices import Steps, collect, in_order, run
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.delivery import Delivery
@@ -75,6 +75,8 @@ class StreamConsumer:
         self._progress: Progress = {}
         self._counts: Mapping[str, int] = {}
         """For a stream that is no group member: how many partitions of each topic it reads, or its assignment needs."""
+        self._samples: dict[str, ConsumeProgress] = {}
+        """One partition of each assigned topic, which shows whether that topic still exists."""
         self._is_released = False
         self._outbox: deque[pb.ConsumeResponse] = deque()
         self._seeks: deque[tuple[TopicPartition, SeekPosition, int]] = deque()
@@ -171,6 +173,7 @@ class StreamConsumer:
         counts = self._counts if self.membership is None else self.membership.counted
         if not counts.keys().isdisjoint(changed) or (yield from self.subscription.wants_any(changed)):
             yield from self._check_topics()
+            yield from self._check_deleted()
 
     def on_acls(self) -> Steps[None]:
         """End the stream if it has lost a permission. It might otherwise send no request for a long time."""
@@ -304,6 +307,24 @@ class StreamConsumer:
                 self._is_stale = True
                 self.wake()
 
+    def _check_deleted(self) -> Steps[None]:
+        """Act on a topic that was deleted and created again. Partition counts may not show that."""
+        samples = self._samples
+        for one in list(samples.values()):
+            image = self._controller.image
+            if samples is self._samples and one.is_of_deleted_topic(image) and image.topic(one.topic):
+                self._on_deleted(one)
+            yield
+
+    def _on_deleted(self, one: ConsumeProgress) -> None:
+        if self.subscription.assigned:
+            self.fail(_no_partition(*one.key))
+        elif self.membership is None:
+            self._is_stale = True
+        elif not self.membership.is_incremental:  # else the coordinator revokes the partitions
+            self.membership.must_rejoin = True
+        self.wake()
+
     def _count_assigned(self) -> Steps[None]:
         counts: dict[str, int] = {}
         for topic, index in self.subscription.assigned:
@@ -420,33 +441,43 @@ class StreamConsumer:
     async def _assign(self, partitions: Iterable[TopicPartition], *, keeps: bool) -> None:
         """Take over a new assignment and announce it. With `keeps`, retained partitions keep their positions."""
         self._delivery.drop()
-        fresh = await run(self._replace(partitions, self._progress if keeps else {}))
+        fresh, is_renewed = await run(self._replace(partitions, self._progress if keeps else {}))
         await run(self._check_access())
         self._raise_failure()
+        if (
+            is_renewed
+        ):  # clients know topics only by name, and keep their positions until they lose a partition
+            await self._write(await run(self._announce(without=fresh)))
         if self.is_exactly_once and not keeps:
             # A consumer group accepts a transaction of an earlier generation, which would outdate the offsets.
             await self._commits.wait_for_sent()
         await self._unless_ending(self._positions.find(fresh), self._wait_in_rebalance)
         await self._write(await run(self._announce()))
 
-    def _replace(self, partitions: Iterable[TopicPartition], kept: Progress) -> Steps[list[ConsumeProgress]]:
-        progress, fresh = {}, []
+    def _replace(
+        self, partitions: Iterable[TopicPartition], kept: Progress
+    ) -> Steps[tuple[list[ConsumeProgress], bool]]:
+        """Returns the partitions that need a position, and whether any replaces one of a deleted topic."""
+        progress, fresh, is_renewed = {}, [], False
+        self._samples = {}
         for key in partitions:
             image, one = self._controller.image, kept.get(key)
             if one is None or one.is_of_deleted_topic(image):
+                is_renewed |= one is not None
                 topic = image.topic(key[0])
                 fresh.append(
                     one := ConsumeProgress(*key, is_withheld=True, topic_id=topic.topic_id if topic else None)
                 )
-            progress[key] = one
+            progress[key] = self._samples[key[0]] = one
             yield
         self._progress.clear()
         self._progress.update(progress)
         self._commits.on_assigned()
-        return fresh
+        return fresh, is_renewed
 
-    def _announce(self) -> Steps[pb.ConsumeResponse]:
-        """Return the Assigned message, after which all partitions are read."""
+    def _announce(self, without: Iterable[ConsumeProgress] = ()) -> Steps[pb.ConsumeResponse]:
+        """Return the Assigned message, after which its partitions are read."""
+        left_out = set((yield from collect(one.key for one in without)))
         message = pb.ConsumeResponse(assigned=pb.Assigned(generation=-1))
         assigned = message.assigned
         if self.membership is not None:
@@ -456,8 +487,9 @@ class StreamConsumer:
                 pb.GROUP_PROTOCOL_CONSUMER if is_incremental else pb.GROUP_PROTOCOL_CLASSIC
             )
         for one in self._progress.values():
-            one.is_withheld = False
-            assigned.partitions.add(topic=one.topic, partition=one.index, offset=one.position)
+            if one.key not in left_out:
+                one.is_withheld = False
+                assigned.partitions.add(topic=one.topic, partition=one.index, offset=one.position)
             yield
         return message
 

@@ -1,9 +1,10 @@
 """A Consume stream with the consumer protocol: what moves, what is committed, and how it shares a group."""
 
 from asyncio import sleep
+from unittest.mock import patch
 
 import pytest
-from tests.support.in_process.stream_node import on_node, settle
+from tests.support.in_process.stream_node import Client, on_node, settle
 
 from odradek.node.gateway.consume.service import RECONNECT_GRACE_S
 from odradek.node.requests.router import after
@@ -197,6 +198,35 @@ async def test_an_acknowledgement_is_not_committed_to_a_new_topic_of_the_same_na
     await client.send(acknowledge={"records": [place(0, 0)]})
     await sleep(SETTLED_S)
     assert [one.value for one in client.records()][-2:] == [b"b", b"c"]
+
+
+@pytest.mark.parametrize("group_id", ["g", ""])
+@on_node
+async def test_a_stream_that_misses_a_deletion_gives_up_the_old_topic_and_reads_the_new(node, group_id):
+    await node.write(0, b"a", b"a")
+    client = await node.subscribe(group_id=group_id)
+    await sleep(0.3)
+    await client.acknowledge(1)
+    with patch.object(node.services.consume, "on_image"):  # the node applies both changes at once
+        await create_again(node)
+    node.services.consume.on_image({"t"})
+    await sleep(1)
+    await node.write(0, b"b")
+    await client.acknowledge(0)
+    await sleep(2)
+    # Without the empty assignment, a client would keep its position and drop the first records as duplicates.
+    assert (assignments(client), client.offsets()) == ([[0, 1], [], [0, 1]], [0, 1, 0])
+    assert await committed(node) == ({0: 1} if group_id else {})
+
+
+@on_node
+async def test_a_stream_with_given_partitions_ends_if_their_topic_is_replaced(node):
+    client = Client(node)
+    await client.send(assign={"group_id": "g", "partitions": [{"topic": "t"}]}, credit=1)
+    with patch.object(node.services.consume, "on_image"):
+        await create_again(node)
+    node.services.consume.on_image({"t"})
+    assert await client.ending() == "UNKNOWN_TOPIC_OR_PARTITION"
 
 
 @pytest.mark.parametrize("exactly_once", [False, True])
