@@ -155,11 +155,10 @@ class ConsumerProtocol(ModernProtocol[ConsumerGroup]):
     def may_downgrade(self, group: ConsumerGroup, replaced: int) -> bool:
         """Whether the group can become a classic group once classic members have replaced so many others."""
         is_allowed = self._config.migration_policy in ("downgrade", "bidirectional")
-        sizes = (len(one.metadata) for member in group.members.values() for one in member.profile.protocols)
         return (
             is_allowed
             and group.classic_members + replaced == group.size <= self._config.max_size
-            and sum(sizes) <= CONVERTED_BYTES_MAX
+            and sum(_classic_bytes(one.profile) for one in group.members.values()) <= CONVERTED_BYTES_MAX
         )
 
     def downgrade(
@@ -180,6 +179,13 @@ class ConsumerProtocol(ModernProtocol[ConsumerGroup]):
             self._rebalances.extend_session(group, one, now.monotonic_ms)
         if rebalances:
             self._rebalances.prepare(group, now, out)
+
+
+def _classic_bytes(profile: MemberRecord) -> int:
+    """Return the size of what a member has sent that the record of a classic group stores."""
+    texts = profile.member_id, profile.instance_id or "", profile.client_id
+    protocols = sum(len(one.name.encode()) + len(one.metadata) for one in profile.protocols)
+    return protocols + sum(len(text.encode()) for text in texts)
 
 
 def _racks(image: MetadataImage, partition: Unit) -> list[str]:

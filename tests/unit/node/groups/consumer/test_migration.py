@@ -174,3 +174,14 @@ def test_a_join_finds_new_topics_if_only_classic_members_are_left():
     world.create("late", 2)
     world.classic_join(old, protocols=protocols)
     assert sorted(world.group.members[old].current.assigned) == [(b"late".ljust(16, b"-"), n) for n in (0, 1)]
+
+
+@pytest.mark.parametrize("is_name", [True, False])
+def test_names_and_ids_count_towards_the_size_of_a_classic_group(is_name):
+    world = ModernWorld()
+    world.join("new")
+    (first,) = world.join_command().protocols
+    long = "x" * (1 << 20)  # stands for many of the longest strings
+    fields = {"protocols": (first, GroupProtocol(long, b""))} if is_name else {"client_id": long}
+    assert [world.classic_join(**fields).error for _ in range(3)] == [OK] * 3
+    assert (world.beat("new", -1).error, world.group.TYPE) == (OK, "consumer")
