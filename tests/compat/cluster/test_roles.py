@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 from tests.compat.cluster.exactly_once import read
 from tests.support.clients import confluent, wire
 from tests.support.clients.audit import assert_exactly_once_in_order
@@ -200,7 +201,8 @@ def test_a_node_with_both_roles_takes_in_a_broker_while_it_runs(tmp_path):
         assert_exactly_once_in_order(cluster, "t", load)
 
 
-def test_a_broker_keeps_its_records_when_the_controller_has_lost_its_disk(tmp_path):
+@pytest.mark.parametrize("is_overtaken", [False, True])
+def test_a_broker_keeps_its_records_when_the_controller_has_lost_its_disk(tmp_path, is_overtaken):
     same_id = {"odradek.cluster.id": "4L6g3nShT-eMCtK--X86sw"}
     with Isolated(tmp_path, brokers=1, controllers=1, properties=same_id, by_bootstrap=True) as cluster:
         cluster.start()
@@ -208,9 +210,17 @@ def test_a_broker_keeps_its_records_when_the_controller_has_lost_its_disk(tmp_pa
         writer = confluent.producer(cluster)
         writer.produce("t", b"kept")
         assert writer.flush(60) == 0
+        cluster.pause(1)
         cluster.kill(101)
         shutil.rmtree(tmp_path / "node101" / "data")
         cluster.nodes[101].spawn()
+        if is_overtaken:  # the new cluster gets a longer log, and a topic of the same name
+            cluster.add_broker(2)
+            cluster.nodes[2].spawn()
+            admin = AdminClient({"bootstrap.servers": cluster.bootstrap_of([2]), "log_level": 0})
+            for name in "abcdefghijklmnot":
+                admin.create_topics([NewTopic(name, 1, 1)])[name].result(60)
+        cluster.resume(1)
         assert "the controllers have lost metadata" in cluster.await_end(1)
         cluster.nodes[1].spawn()
         assert "know neither this broker nor any of its topics" in cluster.await_end(1)

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import Any, Final, cast
 
 from odradek.common.rate_limited_log import RateLimitedLog
@@ -34,6 +35,7 @@ _WAIT_MS: Final = 1_000
 _TIMEOUT_MS: Final = 4_000
 _SNAPSHOT_TIMEOUT_MS: Final = 120_000
 _PAUSE_S_MIN, _PAUSE_S_MAX = 0.05, 0.5
+_SAMPLED_TOPICS: Final = 8
 _SILENT_FAILURES: Final = 8
 """Polls may fail this often in a row without a warning, because a controller may still be starting."""
 _FAILURES: Final = (ConnectionError, TimeoutError)
@@ -150,14 +152,17 @@ class RemoteQuorum:
 
     async def _poll(self, node_id: int, working_on: set[int], wants_snapshot: bool) -> PollControllerResponse:
         """Poll one controller once. Raises ConnectionError, TimeoutError, and ConfigError if this node cannot go on."""
+        image = self._controller.image
         request = PollControllerRequest(
             broker_id=self._node_id if node_id >= 0 else -1,
-            applied_index=self._controller.image.applied_index,
+            applied_index=image.applied_index,
             wants_snapshot=wants_snapshot,
             max_wait_ms=_WAIT_MS if node_id in self._leads else 0,
             groups=sorted(self._leads.get(node_id, ())),
             working_on=sorted(working_on),
         )
+        if node_id >= 0 and self._node_id in image.brokers:
+            request.topic_ids = list(islice(image.topics_by_id, _SAMPLED_TOPICS))
         timeout_ms = _SNAPSHOT_TIMEOUT_MS if wants_snapshot else _TIMEOUT_MS
         response = cast(PollControllerResponse, await self._peers.request(node_id, request, 0, timeout_ms))
         error = ErrorCode(response.error_code)

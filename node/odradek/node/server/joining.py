@@ -240,7 +240,11 @@ def _refuse_new_controllers(node: Node) -> None:
     then delete all its partitions as those of deleted topics.
     """
     names = sorted({topic for topic, _ in node.log_dirs.on_disk()})
-    if names and node.node_id not in node.image.brokers and not any(map(node.image.topic, names)):
+    known = (
+        (topic := node.image.topic(name)) is not None and node.log_dirs.may_be_of(name, index, topic.topic_id)
+        for name, index in node.log_dirs.on_disk()
+    )
+    if names and node.node_id not in node.image.brokers and not any(known):
         raise ConfigError(
             f"{', '.join(node.config.log_dirs)} has partitions, such as those of {names[0]}, but the controllers know"
             " neither this broker nor any of its topics: restore the data of the controllers, or give this broker"

@@ -167,6 +167,11 @@ class LogDirs:
         """Topic and partition of every log that has a directory, opened or not."""
         return (_key(name) for log_dir in self.dirs if log_dir.error is None for name in list(log_dir.names))
 
+    def may_be_of(self, topic: str, partition: int, topic_id: bytes) -> bool:
+        """Whether a folder of this log has this topic id, or none."""
+        name = f"{topic}-{partition}"
+        return any(name in one.names and not _is_of_other_topic(one, name, topic_id) for one in self.dirs)
+
     def where(
         self, topic: str, partition: int, topic_id: bytes | None = None, may_be_unmounted: bool = False
     ) -> tuple[str, bool] | None:

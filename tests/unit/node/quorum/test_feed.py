@@ -150,6 +150,22 @@ async def test_a_broker_stops_when_the_controllers_have_less_than_it_has_applied
     assert isinstance(world.failures[0], ConfigError) and "lost metadata" in str(world.failures[0])
 
 
+@pytest.mark.parametrize(
+    ("applied_index", "brokers", "topics", "is_refused"),
+    [(5, (), (), True), (5, (7,), (), False), (5, (), (b"b",), False), (4, (), (), False)],
+)
+async def test_a_controller_that_is_not_behind_must_know_the_broker_or_a_topic(
+    applied_index, brokers, topics, is_refused
+):
+    node = controller(1)
+    node.machine.image = SimpleNamespace(
+        applied_index=applied_index, brokers=brokers, topics_by_id=topics, controllers={}
+    )
+    request = PollControllerRequest(broker_id=7, applied_index=5, topic_ids=[b"a", b"b"])
+    response = await handlers.poll_controller(node, SimpleNamespace(listener="CONTROLLER"), request, 0)
+    assert response.error_code == (ErrorCode.OFFSET_OUT_OF_RANGE if is_refused else ErrorCode.NONE)
+
+
 async def test_a_relayed_request_is_answered_or_reported_as_lost(world):
     feed = world.nodes[2].feed
     await world.until(lambda: feed.is_observed_by(7))

@@ -33,7 +33,8 @@ class PollControllerRequest(Message, key=10001, versions="0", flexible="0+"):
     """Waits until the controller has news for a broker.
 
     `groups`: the Raft groups that this controller led in its last response. `working_on`: the ids of its relayed
-    requests that the broker has taken and not answered yet.
+    requests that the broker has taken and not answered yet. `topic_ids`: a few topics of the broker's metadata, if
+    that has its registration.
     """
 
     broker_id: int = int32("0+")
@@ -42,6 +43,7 @@ class PollControllerRequest(Message, key=10001, versions="0", flexible="0+"):
     max_wait_ms: int = int32("0+")
     groups: list[int] = array(int32, "0+")
     working_on: list[int] = array(int64, "0+")
+    topic_ids: list[bytes] = array(uuid, "0+", tag=0)
 
 
 class PollControllerResponse(Message, key=10001, versions="0", flexible="0+"):

@@ -37,6 +37,8 @@ async def poll_controller(
         index = await _read_index(node)
         if index is not None and request.applied_index > index:
             return PollControllerResponse(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
+    if _is_of_other_cluster(node, request):
+        return PollControllerResponse(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
     response = PollControllerResponse(node_id=node.node_id)
     if request.broker_id >= 0:
         response = await node.feed.poll(request, node.quorum.groups)
@@ -63,6 +65,18 @@ async def read_index(
         ReadIndexResponse(error_code=ErrorCode.NOT_CONTROLLER)
         if index is None
         else ReadIndexResponse(index=index)
+    )
+
+
+def _is_of_other_cluster(node: Node, request: PollControllerRequest) -> bool:
+    """Whether this node knows neither the broker nor its topics, although it is not behind. Controllers that have lost
+    their disks start a new log, which may grow longer than the old one while a broker is cut off."""
+    image = node.image
+    return (
+        bool(request.topic_ids)
+        and request.applied_index <= image.applied_index
+        and request.broker_id not in image.brokers
+        and not any(one in image.topics_by_id for one in request.topic_ids)
     )
 
 
