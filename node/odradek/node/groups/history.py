@@ -17,7 +17,7 @@ from odradek.common.slices import Steps
 from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.groups.classic.consumer_protocol import MalformedAssignmentError, decode_assignment
 from odradek.node.groups.commands import Unit
-from odradek.node.groups.group import STREAMS, AnyGroup, Holdings, MemberIdentity, Rebalance
+from odradek.node.groups.group import CLASSIC, STREAMS, AnyGroup, Holdings, MemberIdentity, Rebalance
 from odradek.node.groups.jobs import Jobs
 from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import ACTIVE, RebalanceRecord
@@ -131,7 +131,8 @@ def _note_wait(record: RebalanceRecord, member: MemberIdentity, waited_ms: int) 
 
 
 def _summary(record: RebalanceRecord) -> str:
-    text = f"epoch {record.epoch} after {seconds(record.duration_ms)}, because {record.reason}"
+    name = "generation" if record.group_type == CLASSIC else "epoch"
+    text = f"{name} {record.epoch} after {seconds(record.duration_ms)}, because {record.reason}"
     if record.further_causes:
         text += f" (and {record.further_causes} more)"
     if record.waited_for:
