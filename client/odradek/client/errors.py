@@ -283,6 +283,8 @@ def from_rpc(failed: AioRpcError) -> OdradekError:
 
         address, cause = unquote(unreached[1]), unreached[2].rpartition(": ")[2]
         message = f"no gRPC connection to {address} ({cause}). {_HOW_TO_CONNECT}"
+    elif not reason and status == "UNIMPLEMENTED":
+        message = f"the node does not know this call, so it is older than this client: upgrade it ({message})"
     cls = _BY_REASON.get(reason) or _BY_STATUS.get(status, OdradekError)
     known = ErrorCode.__members__.get(reason)
     is_retriable = status == "UNAVAILABLE" or retry_after_ms is not None

@@ -151,3 +151,8 @@ def test_a_commit_names_what_failed():
     assert error.is_retriable
     assert "t-1" in str(error)
     assert not CommitFailedError({TopicPartition("t", 1): "OFFSET_METADATA_TOO_LARGE"}).is_retriable
+
+
+def test_a_call_that_the_node_lacks_says_to_upgrade_it():
+    failed = grpc.aio.AioRpcError(grpc.StatusCode.UNIMPLEMENTED, None, (), "Method not found!")
+    assert "older than this client" in errors.from_rpc(failed).message
