@@ -93,10 +93,9 @@ def to_consumer_group(old: ClassicGroup, now: MachineContext, ports: GroupPorts)
     if not old.has_subscriptions:
         raise ValueError("the group does not use the consumer embedded protocol")
     members = old.members.values()
-    if (
-        sum(len(one.assignment) + sum(len(data) for _, data in one.protocols) for one in members)
-        > CONVERTED_BYTES_MAX
-    ):
+    size = sum(len(one.assignment) + sum(len(data) for _, data in one.protocols) for one in members)
+    names = (old.group_id + one.member_id for one in members)  # in each of a member's three records
+    if size + sum(2 * len(name.encode()) for name in names) > CONVERTED_BYTES_MAX:
         raise ValueError(
             f"its subscriptions and assignments exceed {CONVERTED_BYTES_MAX >> 20} MiB: stop its members first"
         )

@@ -165,6 +165,13 @@ def test_classic_members_that_are_too_large_for_one_entry_stay_in_a_consumer_gro
     assert (world.beat("new", -1).error, world.group.TYPE, world.group.size) == (OK, "consumer", 3)
 
 
+def test_a_classic_group_whose_names_are_too_large_for_one_entry_is_not_converted():
+    world = ModernWorld()
+    world.shard._protocol._new_member_id = lambda _: "m" * (2 << 20)
+    world.classic_group()
+    assert "exceed 3 MiB" in world.join("new").message and world.group.TYPE == "classic"
+
+
 def test_a_join_finds_new_topics_if_only_classic_members_are_left():
     world, old = mixed({POLICY: "upgrade"})
     world.beat("new", -1)
