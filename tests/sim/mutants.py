@@ -12,6 +12,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor, as_completed
+from itertools import count, islice
 from typing import NamedTuple
 
 from tests.sim import planted_consensus as consensus
@@ -29,6 +30,7 @@ Plant = Callable[[Patches], None]
 class Mutant(NamedTuple):
     """`seeds`: it must be found by one of so many. `nodes`: the size of the cluster, None for what the seed draws.
     `conditions`: those of all its seeds. With a `scenario`, that test has to find it, and no simulation runs.
+    `last_digit`: only seeds that end in it are run and counted. It selects the work of the operator (`operating`).
     `incident`: a published failure of another system that has the same cause (reliability reference, 5.3)."""
 
     plant: Plant
@@ -37,6 +39,7 @@ class Mutant(NamedTuple):
     conditions: tuple[str, ...] = ()
     scenario: str = ""
     incident: str = ""
+    last_digit: int | None = None
 
     @property
     def name(self) -> str:
@@ -60,7 +63,7 @@ MUTANTS = [
     Mutant(consensus.snapshot_without_the_tail_behind_it, 80, incident="etcd 13766"),
     Mutant(consensus.stale_leader_acknowledges_proposals, 40, incident="Redpanda 3003"),
     Mutant(consensus.metadata_taken_from_where_the_settings_put_it, 10),
-    Mutant(consensus.vote_of_an_emptied_log_counts_as_any_other, 40, incident="NATS 7556"),
+    Mutant(consensus.vote_of_an_emptied_log_counts_as_any_other, 60, incident="NATS 7556", last_digit=9),
     Mutant(consensus.requests_to_the_controller_go_to_its_listener_for_brokers, 10),
     Mutant(service.acknowledged_before_fsync, 10),
     Mutant(service.follower_fetches_on_before_fsync, 10),
@@ -211,10 +214,10 @@ MUTANTS = [
 
 
 class Found(NamedTuple):
-    """`seeds_run`: how many it took. `failure` None: nothing noticed."""
+    """`seed`: the one that found it. `failure` None: nothing noticed."""
 
     mutant: Mutant
-    seeds_run: int
+    seed: int
     failure: str | None
 
 
@@ -232,7 +235,8 @@ def hunt(index: int) -> Found:
                 == pytest.ExitCode.TESTS_FAILED
             )
             return Found(mutant, 0, mutant.scenario.partition("::")[2] if has_failed else None)
-        for seed in range(1, mutant.seeds + 1):
+        seeds = count(1) if mutant.last_digit is None else count(mutant.last_digit, 10)
+        for seed in islice(seeds, mutant.seeds):
             failure = play(seed, size=mutant.nodes, conditions=mutant.conditions).failure
             if failure is not None:
                 if "TypeError" in failure or "AttributeError" in failure:
@@ -260,7 +264,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             found = done.result()
             survivors += found.failure is None
             mutant = found.mutant
-            by = "-" if found.failure is None else "test" if mutant.scenario else f"seed {found.seeds_run}"
+            by = "-" if found.failure is None else "test" if mutant.scenario else f"seed {found.seed}"
             incident = f"[{mutant.incident}] " if mutant.incident else ""
             say(f"{mutant.name:<60}{mutant.seeds:>6}{by:>10}  {incident}{(found.failure or 'SURVIVED')[:90]}")
     say(f"{len(chosen)} planted faults, {survivors} survived")
