@@ -238,6 +238,20 @@ async def test_founders_with_different_numbers_are_refused_before_the_cluster_ex
         assert {one.node.coordinators.shard_count for one in cluster.members.values()} == {count}
 
 
+async def test_a_founder_whose_peers_never_stored_the_number_does_not_run_beside_them(monkeypatch):
+    async with Cluster("controller", "controller", "controller") as cluster:
+        with monkeypatch.context() as patch:
+            note = quorum.note_shard_count
+            patch.setattr(
+                quorum, "note_shard_count", lambda disk, *it: disk is cluster.disks[1] and note(disk, *it)
+            )
+            await cluster.start([1, 2, 3], {PARTITIONS: "2"})
+        await cluster.stop(1, 2, 3)
+        await cluster.start([2, 3], {PARTITIONS: "2"})
+        with pytest.raises(ConfigError, match="stored 2 coordinator shards, but the others run with 8"):
+            await cluster.start([1], {PARTITIONS: "2"})
+
+
 async def test_a_voter_with_a_new_disk_takes_the_number_of_its_cluster(monkeypatch):
     async with Cluster("controller", "controller", "controller") as cluster:
         await cluster.start([1, 2, 3], {PARTITIONS: "2"})

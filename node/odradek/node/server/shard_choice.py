@@ -53,11 +53,18 @@ async def confirm_shards(node: Node) -> None:
     """Raise ConfigError if a controller that has just joined has a wrong number: by its setting, or because no other
     voter ran when it chose. A broker is checked when it registers. Warn if Kafka's setting is not in effect."""
     config, ours = node.config, node.coordinators.shard_count
-    if not (config.is_broker or node.quorum.stored_shard_count()):
-        untold = ours if config.is_set(SHARDS) else SHARDS_DEFAULT  # by an earlier release
-        for one in await _ask_other_voters(node):
-            if one.has_log and (theirs := one.coordinator_shards or untold) != ours:
-                raise ConfigError(other_count(ours, theirs))
+    stored = 0 if config.is_broker else node.quorum.stored_shard_count()
+    # Founders that were killed before they stored their number take the default. So any other is checked every time.
+    if not config.is_broker and stored != SHARDS_DEFAULT:
+        untold = ours if stored or config.is_set(SHARDS) else SHARDS_DEFAULT  # by an earlier release
+        theirs = [one.coordinator_shards or untold for one in await _ask_other_voters(node) if one.has_log]
+        if theirs and ours not in theirs and stored:
+            raise ConfigError(
+                f"this controller has stored {ours} coordinator shards, but the others run with {theirs[0]}:"
+                " start it with an empty metadata folder, as after the loss of its disk"
+            )
+        if not stored and (wrong := set(theirs) - {ours}):
+            raise ConfigError(other_count(ours, min(wrong)))
     if config.is_set(OFFSETS_PARTITIONS) and config.value(OFFSETS_PARTITIONS) != ours:
         log.warning(
             "%s=%s is not in effect: __consumer_offsets has %d partitions, one for each coordinator shard. Their"
