@@ -101,6 +101,7 @@ class ModernGroup(AnyGroup):
         self.metadata_hash = 0  # of the topics for which `epoch` was raised
         self.is_ready = True  # False while a streams group lacks its topics
         self.changed_ms = now_wall_ms
+        self.is_in_burst = False  # whether the last change closely followed the one before
         self.members: dict[str, ModernMember] = {}
         self.static_members: dict[str, ModernMember] = {}
         self.holders: dict[Unit, tuple[ModernMember, ...]] = {}  # who has it or is revoking it

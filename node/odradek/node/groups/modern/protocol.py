@@ -11,6 +11,7 @@ Source: KIP-848, KIP-1071, KIP-1263 (assignment interval); behaviour compared wi
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from copy import copy
 from functools import partial
@@ -47,10 +48,14 @@ _MISSED: Final = {REVOKE: "give up its partitions", JOIN: "join again", SYNC: "s
 """The timers of a member that end after its rebalance timeout, with what it has to do until then."""
 _HURRIED_MS: Final = 200
 _HURRIED_MS_EACH: Final = 2
-"""Members that wait for partitions or targets get a short heartbeat interval: together at most 500 a second."""
+"""Members that wait for partitions or targets get a short heartbeat interval: together about 500 a second."""
+_BURST_MS: Final = 50
+"""While changes are closer together than this, an assignment would be outdated at once. It waits one more interval."""
 _STEP_MEMBERS: Final = 25
+_TARGETS_BYTES: Final = 1 << 20
+"""Roughly how much one entry of the log gets of an assignment. An entry has at most 8 MiB."""
 
-_NewTargets = list[tuple[ModernMember, dict[Unit, None], MemberTargetRecord]]
+_NewTargets = deque[tuple[ModernMember, dict[Unit, None], MemberTargetRecord]]
 
 
 class GroupStored(NamedTuple):
@@ -271,7 +276,11 @@ class ModernProtocol(ABC, Generic[G]):
             group.hurried.discard(member)
             return settings.heartbeat_interval_ms
         group.hurried.add(member)
-        return min(settings.heartbeat_interval_ms, max(_HURRIED_MS, _HURRIED_MS_EACH * len(group.hurried)))
+        # A member with a large share will have to give partitions up, and the others will wait for that.
+        rivals = len(group.hurried)
+        if owned := len(member.current.assigned):
+            rivals = min(rivals, len(group.holders) // owned)
+        return min(settings.heartbeat_interval_ms, max(_HURRIED_MS, _HURRIED_MS_EACH * rivals))
 
     def _is_hurried(self, group: G, member: ModernMember) -> bool:
         return member.current.is_waiting
@@ -355,7 +364,7 @@ class ModernProtocol(ABC, Generic[G]):
 
     def _raise_epoch(self, group: G, now: MachineContext, out: Result[object]) -> None:
         group.epoch += 1
-        group.changed_ms = now.wall_ms
+        group.is_in_burst, group.changed_ms = now.wall_ms - group.changed_ms < _BURST_MS, now.wall_ms
         if group.resolved_index != UNRESOLVED:
             group.metadata_hash = self._metadata_hash(group, self.settings(group, now))
         if not group.members:
@@ -388,6 +397,8 @@ class ModernProtocol(ABC, Generic[G]):
 
     def _is_delayed(self, group: G, now: MachineContext) -> bool:
         interval_ms = self.settings(group, now).assignment_interval_ms
+        if group.is_in_burst and now.wall_ms - group.changed_ms < _BURST_MS:
+            interval_ms *= 2
         return group.assigned_ms is not None and now.monotonic_ms < group.assigned_ms + interval_ms
 
     def _on_assigned(
@@ -400,17 +411,26 @@ class ModernProtocol(ABC, Generic[G]):
         now: MachineContext,
         out: Result[object],
     ) -> None:
-        group.is_assigning = False
-        if epoch > group.assignment_epoch and not group.is_dead:
-            for member, target, record in targets:
-                record.member_id = member.profile.member_id  # a static member may have a new one
-                if group.members.get(record.member_id) is member:
-                    member.target, member.asked_ms = target, member.asked_ms or now.wall_ms
-                    out.records.append(record)
-            group.assignment_epoch, group.assigned_ms = epoch, now.monotonic_ms
-            group.unsettled = dict.fromkeys(group.members.values())
-            out.records.append(group.epoch_record())
-        then(now, out)
+        """Store as many targets as fit an entry of the log. The assignment epoch follows with the last of them."""
+        is_wanted, room = epoch > group.assignment_epoch and not group.is_dead, _TARGETS_BYTES
+        while is_wanted and targets and room > 0:
+            member, target, record = targets.popleft()
+            record.member_id = member.profile.member_id  # a static member may have a new one
+            if group.members.get(record.member_id) is member:
+                member.target, member.asked_ms = target, member.asked_ms or now.wall_ms
+                out.records.append(record)
+                room -= len(record.group_id) + len(record.member_id)
+                room -= sum(len(one.scope) + 4 * len(one.numbers) for one in record.target)
+        if is_wanted and targets:
+            go_on = partial(self._on_assigned, group, epoch, then, started_in)
+            self._jobs.append((_returning(targets), go_on))
+        else:
+            group.is_assigning = False
+            if is_wanted:
+                group.assignment_epoch, group.assigned_ms = epoch, now.monotonic_ms
+                group.unsettled = dict.fromkeys(group.members.values())
+                out.records.append(group.epoch_record())
+            then(now, out)
         if out is not started_in:
             self.conclude(group, now, out)
 
@@ -551,11 +571,16 @@ def _check_epoch(current: MemberAssignment, command: GroupHeartbeat) -> None:
         raise GroupError(ErrorCode.FENCED_MEMBER_EPOCH, message)
 
 
+def _returning(targets: _NewTargets) -> Steps[_NewTargets]:
+    yield
+    return targets
+
+
 def _new_targets(
     members: list[ModernMember], assigning: Steps[Sequence[Collection[Unit]]]
 ) -> Steps[_NewTargets]:
     """Run an assignor, and return the members whose targets change, with the new targets and their records."""
-    found: _NewTargets = []
+    found: _NewTargets = deque()
     for count, (member, units) in enumerate(zip(members, (yield from assigning), strict=True), 1):
         target = dict.fromkeys(units)
         if target != member.target:

@@ -74,6 +74,43 @@ def test_targets_are_computed_at_most_once_per_interval():
     assert world.beat("b").epoch == 3
 
 
+@pytest.mark.parametrize(("joins", "assigned_at_ms"), [(30, 1240), (60, 2000)])
+def test_an_assignment_waits_for_the_end_of_a_burst_but_at_most_one_more_interval(joins, assigned_at_ms):
+    world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"})
+    for at_ms in range(0, 3000, 40):
+        world.join(f"m{at_ms}") if at_ms < 40 * joins else world.beat("m0")
+        if world.group.assignment_epoch > 2:
+            break
+        world.advance(40)
+    assert at_ms == assigned_at_ms
+
+
+def test_in_a_crowd_the_member_that_has_most_comes_back_first():
+    world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"})
+    world.check = lambda: None  # it takes a time that grows with the group
+    world.join("a")
+    assert [world.join(f"m{number}").interval_ms for number in range(150)][-1] == 300
+    assert world.beat("a").interval_ms == 200
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_large_targets_take_several_entries_and_a_new_leader_completes_them(restarts):
+    world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"}, partitions=40)
+    members = [f"{number:0>100000}" for number in range(40)]
+    for member in members:
+        world.join(member)
+    world.advance(1000)
+    entries = len(world.log)
+    if restarts:
+        world.do(GroupShard.consumer_heartbeat, world.command(members[0]))
+        while len(world.log) == entries:
+            world.carry_out(world.shard.on_deadline(world.now()))
+        assert world.group.state_name == "Assigning"
+        world.restart()
+    assert sorted(world.confirm(*members)) == [[number] for number in range(40)]
+    assert world.group.state_name == "Stable" and max(map(len, world.log[entries:])) < 2 << 20
+
+
 def test_a_silent_member_is_removed_after_its_session(world):
     world.advance(SESSION_MS - 1)
     assert world.shard.keep_consumer_alive(world.command("a"), world.now()) == 5000
