@@ -89,14 +89,15 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
 
 
 def _plain_command(node: Node, route: SessionRoute, body: bytes) -> GroupHeartbeat | None:
-    """Decode a valid heartbeat that names no topics and no partitions. None for any other."""
+    """Decode a valid heartbeat that names no topics and needs no assignment. None for any other."""
     request = decode(ConsumerGroupHeartbeatRequest, route.version, body)
-    if request.topic_partitions is not None or request.subscribed_topic_names is not None:
+    if request.subscribed_topic_names is not None:
         return None
     try:
-        return finish(_command(node, route.context, request, route.version))._replace(admit=None)
+        command = finish(_command(node, route.context, request, route.version))
     except GroupError:
         return None
+    return None if command.is_full else command._replace(admit=None, owned=None)
 
 
 def _command(

@@ -300,8 +300,11 @@ async def test_the_fast_path_answers_as_the_handler_and_leaves_all_news_to_it(st
 
     with closing(writer):
         await ask(join(CONSUMER, member_id="m"))
-        is_fast, plain = await ask(beat(CONSUMER, 2, topic_partitions=[]))
+        is_fast, plain = await ask(beat(CONSUMER, 2, subscribed_topic_names=["t"]))
         assert not is_fast and await ask(beat(CONSUMER, 2)) == (True, plain)
+        assert await ask(beat(CONSUMER, 2, topic_partitions=[])) == (True, plain)
+        full = {"topic_partitions": [], "subscribed_topic_regex": "", "rebalance_timeout_ms": 10_000}
+        assert (await ask(beat(CONSUMER, 2, **full)))[1].assignment is not None
         assert error_of((await ask(beat(CONSUMER, 1)))[1]) == "FENCED_MEMBER_EPOCH"
         assert error_of((await ask(beat(CONSUMER, 2, instance_id="i")))[1]) == "UNKNOWN_MEMBER_ID"
         await kafka.create("t")
