@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from enum import Enum, IntEnum
 from typing import Any, Final, NamedTuple
@@ -102,6 +103,8 @@ class Api(NamedTuple):
     request, and on the broker that the request is addressed to (`RequestContext.received_by`)."""
     is_local: Callable[[Any], bool] | None = None
     """Tells the requests of a controller's API that concern only the node that gets them, and need no controller."""
+    in_crowds: bool = False
+    """Whether thousands of clients send it at once, as in a rebalance. A busy node then serves a few in each turn."""
 
     def needs_controller(self, request: Message) -> bool:
         return self.owner is Owner.CONTROLLER and not (self.is_local and self.is_local(request))
@@ -125,6 +128,8 @@ class Route(NamedTuple):
     durations: Durations
     fast_path: Callable[[Any], Any] | None = None
     """Serves common requests without `call`. `odradek.testing` removes it, because it would bypass injected faults."""
+    turnstile: asyncio.Semaphore | None = None
+    """Lets the requests of an API that comes `in_crowds` pass a few at a time. All connections share it."""
 
 
 class CloseConnection(Exception):

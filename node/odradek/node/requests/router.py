@@ -77,6 +77,8 @@ _WITHOUT_CONTROLLER: Final = {
     ErrorCode.NOT_CONTROLLER: "no active controller was found in time: a majority of the voters must be running",
     ErrorCode.REQUEST_TIMED_OUT: "the active controller did not answer in time: check whether the change was made",
 }
+_OF_A_CROWD: Final = 16
+"""How many requests pass a turnstile together: about 5 ms of work."""
 
 log = logging.getLogger(__name__)
 
@@ -150,6 +152,7 @@ class Router:
                 self._forward if _is_forwarded(api) else self.handle_locally,
                 self.durations[api.key],
                 api.fast_path and partial(api.fast_path, self._node),
+                asyncio.Semaphore(_OF_A_CROWD) if api.in_crowds else None,
             )
             for api in self.apis.values()
         }
@@ -201,10 +204,11 @@ class Router:
         return self.order.admit(context, subjects_of(self.apis[request.INFO.key], context, request, version))
 
     def _needs_proxy(self, api: Api, request: Message) -> bool:
-        if not (api.owner is Owner.COORDINATOR or api.key in LISTINGS) or not self._proxy.is_needed:
+        if not (api.owner is Owner.COORDINATOR or api.key in LISTINGS):
             return False
         is_of_many_shards = api.key in LISTINGS or api.key in BATCHES
-        return is_of_many_shards or self.owner(request) not in self._controller.image.brokers
+        is_of_broker = not is_of_many_shards and self.owner(request) in self._controller.image.brokers
+        return not is_of_broker and self._proxy.is_needed
 
     # -- on the node that the client is connected to
 

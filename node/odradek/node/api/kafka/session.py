@@ -20,7 +20,7 @@ from time import perf_counter_ns
 from typing import Any
 
 from odradek.common.durations import SUM
-from odradek.common.slices import Steps
+from odradek.common.slices import Steps, is_busy
 from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.api.kafka.throttle import Throttle
@@ -193,7 +193,7 @@ class KafkaSession:
         key, version, correlation_id = _PREFIX.unpack_from(frame)
         if key not in self._served:
             raise PeerError(_not_served(key))
-        api, _, durations, new_fast_path = self._served[key]
+        api, _, durations, new_fast_path, _ = self._served[key]
         lowest, highest = api.min_version, api.max_version
         if not lowest <= version <= highest:
             if key != ApiKey.API_VERSIONS:
@@ -236,8 +236,10 @@ class KafkaSession:
     def _call_handler(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
         if route.api.key == _PRODUCE:
             frame = keep(frame)  # the handler may append its records in a later turn
-        request = _decode_short(route, frame)
-        if request is None:
+        turnstile = self._served[route.api.key].turnstile
+        if turnstile is not None and (turnstile.locked() or is_busy(asyncio.get_running_loop())):
+            answer = self._call_in_turn(turnstile, route, keep(frame))
+        elif (request := _decode_short(route, frame)) is None:
             answer = answer_of(self._decode_and_call(route, keep(frame)))
         elif _asks_for_everything(route.api.key, request):
             answer = self._call_with_room(route, request)
@@ -264,6 +266,20 @@ class KafkaSession:
     def _decode_and_call(self, route: SessionRoute, frame: memoryview) -> Steps[Any]:
         request = yield from decode_steps(request_class(route.api.key), route.version, frame, route.body_at)
         return self._served[route.api.key].call(route.context, request, route.version)
+
+    async def _call_in_turn(
+        self, turnstile: asyncio.Semaphore, route: SessionRoute, frame: memoryview
+    ) -> Any:
+        async with turnstile:
+            await asyncio.sleep(
+                0
+            )  # the event loop serves other connections between two turns of the turnstile
+            request = _decode_short(route, frame)
+            if request is None:
+                answer = answer_of(self._decode_and_call(route, frame))
+            else:
+                answer = self._served[route.api.key].call(route.context, request, route.version)
+        return await settled(answer)
 
     async def _call_with_room(self, route: SessionRoute, request: Message) -> Any:
         claim = self._listing = MemoryClaim(route.connection.memory)

@@ -17,6 +17,7 @@ from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
+from odradek.proto.kafka.messages.fetch import FetchResponse
 from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.proto.kafka.messages.produce import ProduceResponse
 
@@ -93,6 +94,22 @@ async def test_produces_overlap_and_a_half_closed_peer_gets_their_answers_in_ord
         peer.waiting[place].resolve(outcome)
     assert await peer.answered() == [0, 1, 2]
     assert sum(peer.routes[PRODUCE].durations[:SUM]) == 4
+
+
+async def test_a_request_of_a_crowd_waits_at_the_turnstile_and_keeps_its_place(peer):
+    turnstile = asyncio.Semaphore(0)
+    peer.routes[FETCH] = peer.routes[FETCH]._replace(turnstile=turnstile)
+    peer.send(FETCH, METADATA)
+    peer.writer.write_eof()
+    await until(lambda: turnstile._waiters)
+    await peer.started(0)
+    turnstile.release()
+    await peer.started(1)
+    assert not turnstile.locked(), "a request that waits for its response must let the next one pass"
+    peer.waiting[0].resolve(FetchResponse())
+    await peer.started(2)
+    peer.waiting[1].resolve(MetadataResponse())
+    assert await peer.answered() == [0, 1]
 
 
 async def test_any_other_request_runs_alone(peer):
