@@ -459,11 +459,12 @@ class StreamConsumer:
     ) -> Steps[tuple[list[ConsumeProgress], bool]]:
         """Returns the partitions that need a position, and whether any replaces one of a deleted topic."""
         progress, fresh, is_renewed = {}, [], False
-        self._samples = {}
+        before, self._samples = self._samples, {}
         for key in partitions:
             image, one = self._controller.image, kept.get(key)
             if one is None or one.is_of_deleted_topic(image):
-                is_renewed |= one is not None
+                old = one or before.get(key[0])  # a member that was fenced keeps nothing, but its client does
+                is_renewed |= old is not None and old.is_of_deleted_topic(image)
                 topic = image.topic(key[0])
                 fresh.append(
                     one := ConsumeProgress(*key, is_withheld=True, topic_id=topic.topic_id if topic else None)

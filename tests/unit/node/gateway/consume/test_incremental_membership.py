@@ -219,6 +219,20 @@ async def test_a_stream_that_misses_a_deletion_gives_up_the_old_topic_and_reads_
     assert await committed(node) == ({0: 1} if group_id else {})
 
 
+@pytest.mark.parametrize("protocol", [NEW, CLASSIC])
+@on_node
+async def test_a_member_that_was_removed_while_its_topic_was_replaced_gives_the_old_topic_up(node, protocol):
+    await node.write(0, b"a", b"a")
+    client = await member(node, group_protocol=protocol)
+    await remove(node, client)
+    with patch.object(node.services.consume, "on_image"):
+        await create_again(node)
+    await sleep(SETTLED_S)
+    await node.write(0, b"b")
+    await sleep(1)
+    assert (assignments(client), client.offsets()) == ([[0, 1], [], [0, 1]], [0, 1, 0])
+
+
 @on_node
 async def test_a_stream_with_given_partitions_ends_if_their_topic_is_replaced(node):
     client = Client(node)
