@@ -34,6 +34,7 @@ class TopicPartitionState:
         "high_watermark",
         "is_paused",
         "position",
+        "reached",
         "seek",
         "tp",
     )
@@ -43,6 +44,8 @@ class TopicPartitionState:
         self.position = position
         self.fetched = position
         self.acknowledged: int | None = None
+        self.reached = UNKNOWN
+        """The furthest offset that the program had read or committed before any of its seeks."""
         self.gap = _NO_GAP
         """The latest range of offsets that the position skipped: transaction markers, aborted or compacted records."""
         self.high_watermark = -1

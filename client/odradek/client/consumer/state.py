@@ -5,7 +5,8 @@ Outputs are requests (`take_requests`), rebalance events (`take_events`), and th
 
 Positions survive a reconnect. A member that is still in the same generation continues after the last record that it
 handed out to the program. After a rebalance it continues there or at the group's committed offset, whichever is later.
-If the new stream would begin elsewhere, the consumer sends a seek, so no record is skipped.
+In the consumer protocol, a seek back holds unless the group has committed more than this member had read. If the new
+stream would begin elsewhere, the consumer sends a seek, so no record is skipped.
 
 Flow control: the node may send only as many records and bytes as the consumer has granted (its credit). The consumer
 grants more whenever half of that limit has been handed out or dropped.
@@ -187,6 +188,7 @@ class ConsumerState:
     def seek(self, tp: TopicPartition, position: Position, promise: Future[Any]) -> None:
         """Queue a seek, whose future gets the resulting offset. Raises InvalidRequestError if `tp` is not assigned."""
         progress = self.progress(tp)
+        progress.reached = max(progress.reached, progress.position, progress.acknowledged or UNKNOWN)
         progress.acknowledged, progress.gap = None, range(0)
         self._unsent.pop(progress, None)
         self._handed.pop(progress, None)
@@ -299,6 +301,7 @@ class ConsumerState:
         starts = {TopicPartition(one.topic, one.partition): one.offset for one in assigned.partitions}
         is_first = not self._is_assigned
         is_same_generation = assigned.generation == self._generation
+        is_incremental = assigned.group_protocol == pb.GROUP_PROTOCOL_CONSUMER
         self._generation = assigned.generation
         self._is_assigned = True
         self._is_revoking = self.owes_release = False
@@ -317,7 +320,9 @@ class ConsumerState:
                 if offset != UNKNOWN:
                     fresh[tp] = offset
             elif is_first:
-                self._resume_reading(progress, offset, is_same_generation)
+                # A member epoch also rises while the member keeps its partitions, so it shows no other reader.
+                is_own_commit = is_incremental and offset <= progress.reached
+                self._resume_reading(progress, offset, is_same_generation or is_own_commit)
         paused = [one for one in self._partitions.values() if one.is_paused]
         if paused:
             self._outbox.append(_pause_request(paused))
@@ -338,7 +343,7 @@ class ConsumerState:
             if promise is not None and not promise.done():
                 promise.set_exception(_not_assigned(progress.tp))
 
-    def _resume_reading(self, progress: TopicPartitionState, offset: int, is_same_generation: bool) -> None:
+    def _resume_reading(self, progress: TopicPartitionState, offset: int, is_kept: bool) -> None:
         """Continue a partition that an earlier stream read. `offset` is where the new stream would begin."""
         if self._config.can_commit and progress.acknowledged is not None and progress.acknowledged > offset:
             self._unsent[progress] = None
@@ -347,8 +352,7 @@ class ConsumerState:
             self._unsent.pop(progress, None)
         if progress.seek is not None:
             return
-        is_kept = is_same_generation or not self._config.is_member
-        is_behind = progress.position < offset and not is_kept
+        is_behind = progress.position < offset and self._config.is_member and not is_kept
         # With manual assignment the Assign request carried the position, so the node's offset is the right one.
         if progress.position in (offset, UNKNOWN) or is_behind or self._config.partitions is not None:
             progress.move_to(offset)

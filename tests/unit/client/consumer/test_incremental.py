@@ -13,7 +13,7 @@ from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.exactly_once import ExactlyOnceState
 from odradek.client.consumer.state import ConsumerState
-from odradek.client.records import TopicPartition
+from odradek.client.records import Position, TopicPartition
 from odradek.v1 import record_service_pb2 as pb
 
 T0, T1 = TopicPartition("t", 0), TopicPartition("t", 1)
@@ -45,6 +45,20 @@ def test_the_kept_partition_is_handed_out_and_the_release_does_not_wait_for_it()
     state.release()
     state.on_response(assigned((0, 2)))
     assert state.take_events() == [("revoked", (T1,)), ("assigned", (T0,))]
+
+
+@pytest.mark.parametrize(("committed", "position"), [(5, 1), (7, 1), (8, 8)])
+def test_a_seek_back_survives_a_reconnect_unless_another_member_has_read_further(committed, position):
+    state = ConsumerState(ConsumerConfig(**MEMBER))
+    for response in assigned((0, 5)), records(0, [5, 6]):
+        state.on_response(response)
+    state.take(2)
+    state.seek(T0, Position.at(1), Told())
+    state.on_response(responses.seeked(1, 0, 1))
+    state.on_disconnected()
+    state.on_response(assigned((0, committed), generation=2))  # any change of the group raises the epoch
+    asked = [one.seek.position.offset for one in state.take_requests(0) if one.HasField("seek")]
+    assert (state.progress(T0).position, asked) == (position, [1] if position == 1 else [])
 
 
 def test_a_commit_has_the_revoked_partition_only_until_the_release():
