@@ -252,6 +252,19 @@ async def test_a_founder_whose_peers_never_stored_the_number_does_not_run_beside
             await cluster.start([1], {PARTITIONS: "2"})
 
 
+async def test_two_emptied_voters_that_have_guessed_the_number_do_not_stop_the_third():
+    async with Cluster("controller", "controller", "controller") as cluster:
+        await cluster.start([1, 2, 3], {PARTITIONS: "2"})
+        await cluster.stop(1, 2, 3)
+        cluster.disks[2], cluster.disks[3] = VolatileDisk(), VolatileDisk()
+        emptied = [asyncio.create_task(cluster.start([number], {})) for number in (2, 3)]
+        await asyncio.sleep(1)
+        await cluster.start([1], {})
+        for one in emptied:
+            with pytest.raises(ConfigError, match="over 2 shards"):
+                await one
+
+
 async def test_a_voter_with_a_new_disk_takes_the_number_of_its_cluster(monkeypatch):
     async with Cluster("controller", "controller", "controller") as cluster:
         await cluster.start([1, 2, 3], {PARTITIONS: "2"})

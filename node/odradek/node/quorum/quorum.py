@@ -94,6 +94,7 @@ class LocalQuorum:
         """The voters to use until the Raft log has a configuration. Empty while they are unknown."""
         self.directory_id = b""
         """The id of the metadata directory, once it is known."""
+        self.has_stored_shards = False
         self._registered: frozenset[int] = frozenset()
         """The controllers that are registered in the metadata. Each is a member of the groups."""
         self._host = RaftHost(
@@ -201,6 +202,7 @@ class LocalQuorum:
         release or has another number of coordinator shards.
         """
         check_shard_count(self._disk, self._host.path, len(shards))
+        self.has_stored_shards = bool(self.stored_shard_count())
         machines = [metadata, *shards]
         try:
             groups = [
@@ -256,6 +258,7 @@ class LocalQuorum:
     def on_joined(self) -> None:
         """Record the number of coordinator shards and load them, now that this node has joined. Raises DiskError."""
         note_shard_count(self._disk, self._host.path, len(self._shards))
+        self.has_stored_shards = True
         if self._loading is not None:
             self._loading.load()
 

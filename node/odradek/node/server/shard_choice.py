@@ -57,7 +57,9 @@ async def confirm_shards(node: Node) -> None:
     # Founders that were killed before they stored their number take the default. So any other is checked every time.
     if not config.is_broker and stored != SHARDS_DEFAULT:
         untold = ours if stored or config.is_set(SHARDS) else SHARDS_DEFAULT  # by an earlier release
-        theirs = [one.coordinator_shards or untold for one in await _ask_other_voters(node) if one.has_log]
+        # A stored number does not yield to that of an emptied voter, which may have just got its log from this node.
+        answers = [one for one in await _ask_other_voters(node) if not (stored and one.guesses_shards)]
+        theirs = [one.coordinator_shards or untold for one in answers if one.has_log]
         if theirs and ours not in theirs and stored:
             raise ConfigError(
                 f"this controller has stored {ours} coordinator shards, but the others run with {theirs[0]}:"

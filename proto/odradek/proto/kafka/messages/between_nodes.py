@@ -136,3 +136,5 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     """A `ScramRecord` of the metadata, for the user with which it logs in. Only on a controller listener."""
     coordinator_shards: int = int32("0+", tag=4)
     """How many it has, or would give a new cluster. 0 from an earlier release."""
+    guesses_shards: bool = boolean("0+", tag=5)
+    """Whether it has yet to check and store that number."""

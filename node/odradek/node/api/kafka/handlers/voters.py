@@ -164,6 +164,7 @@ def find_quorum(
         else b"",
         tells_shards=True,
         coordinator_shards=node.coordinators.shard_count,
+        guesses_shards=not quorum.has_stored_shards,
         shards=[
             FindQuorumResponse.Shard(
                 number=number,
