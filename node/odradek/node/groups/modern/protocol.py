@@ -411,7 +411,11 @@ class ModernProtocol(ABC, Generic[G]):
         now: MachineContext,
         out: Result[object],
     ) -> None:
-        """Store as many targets as fit an entry of the log. The assignment epoch follows with the last of them."""
+        """Store as many targets as fit an entry of the log.
+
+        Each entry has an assignment epoch of its own, because members act on it at once: one that gives a partition up
+        must get a new epoch, or it could still commit for it. The group epoch stays ahead until the last entry, so
+        that a new leader completes the assignment."""
         is_wanted, room = epoch > group.assignment_epoch and not group.is_dead, _TARGETS_BYTES
         while is_wanted and targets and room > 0:
             member, target, record = targets.popleft()
@@ -421,15 +425,16 @@ class ModernProtocol(ABC, Generic[G]):
                 out.records.append(record)
                 room -= len(record.group_id) + len(record.member_id)
                 room -= sum(len(one.scope) + 4 * len(one.numbers) for one in record.target)
+        if is_wanted:
+            group.epoch += bool(targets)
+            group.assignment_epoch, group.assigned_ms = epoch, now.monotonic_ms
+            group.unsettled = dict.fromkeys(group.members.values())
+            out.records.append(group.epoch_record())
         if is_wanted and targets:
-            go_on = partial(self._on_assigned, group, epoch, then, started_in)
+            go_on = partial(self._on_assigned, group, epoch + 1, then, started_in)
             self._jobs.append((_returning(targets), go_on))
         else:
             group.is_assigning = False
-            if is_wanted:
-                group.assignment_epoch, group.assigned_ms = epoch, now.monotonic_ms
-                group.unsettled = dict.fromkeys(group.members.values())
-                out.records.append(group.epoch_record())
             then(now, out)
         if out is not started_in:
             self.conclude(group, now, out)

@@ -3,6 +3,7 @@ from tests.support.in_process.modern_world import REBALANCE_MS, SESSION_MS, Mode
 
 from odradek.node.groups import jobs
 from odradek.node.groups.commands import DeleteGroup, DeleteOffsets
+from odradek.node.groups.modern import protocol
 from odradek.node.groups.shard import GroupShard
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -109,6 +110,24 @@ def test_large_targets_take_several_entries_and_a_new_leader_completes_them(rest
         world.restart()
     assert sorted(world.confirm(*members)) == [[number] for number in range(40)]
     assert world.group.state_name == "Stable" and max(map(len, world.log[entries:])) < 2 << 20
+
+
+def test_a_partition_that_is_given_up_between_two_entries_of_targets_cannot_be_committed(monkeypatch):
+    world = ModernWorld(partitions=6)
+    world.join("a")
+    world.join("b")
+    world.confirm("a", "b")
+    had, epoch = numbers(world.assigned["a"]), world.epochs["a"]
+    monkeypatch.setattr(protocol, "_TARGETS_BYTES", 1)
+    monkeypatch.setattr(world, "settle", lambda: None)  # only the first entry is stored
+    world.do(GroupShard.consumer_heartbeat, world.command("c", 0, (), topics=["t"], rebalance_timeout_ms=1))
+    while len(world.group.members["a"].target) == 3:
+        world.carry_out(world.shard.on_deadline(world.now()))
+    kept = numbers(world.beat("a", rack_id="r").assigned)
+    (moved,) = set(had) - set(kept)
+    world.beat("a", owned=kept)
+    assert world.group.state_name == "Assigning" and (T, moved) not in world.group.holders
+    assert world.commit("a", epoch, moved) is STALE
 
 
 def test_a_silent_member_is_removed_after_its_session(world):
