@@ -262,6 +262,7 @@ class ModernProtocol(ABC, Generic[G]):
             or self._is_assignment_due(group, now)
         ):
             return None
+        member.heartbeats += 1  # an earlier one that waits for the assignor may say that it owns less
         self._extend_session(group, member, settings, now)
         return self._interval_ms(group, member, settings)
 

@@ -130,6 +130,19 @@ def test_a_partition_that_is_given_up_between_two_entries_of_targets_cannot_be_c
     assert world.commit("a", epoch, moved) is STALE
 
 
+def test_a_heartbeat_that_waits_for_the_assignor_yields_to_a_later_acknowledgement(world, monkeypatch):
+    world.group.assigned_ms = 1  # b's join starts no assignment
+    world.join("b")
+    world.advance(1)
+    monkeypatch.setattr(jobs, "STEPS_AT_ONCE", 0)
+    late = world.do(GroupShard.consumer_heartbeat, world.command("a", owned=()))
+    assert world.shard.keep_consumer_alive(world.command("a", owned=range(4)), world.now())
+    monkeypatch.undo()
+    world.settle()
+    assert numbers(world.beat("b").assigned or ()) == []
+    assert world.answer(late).error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+
+
 def test_a_silent_member_is_removed_after_its_session(world):
     world.advance(SESSION_MS - 1)
     assert world.shard.keep_consumer_alive(world.command("a"), world.now()) == 5000

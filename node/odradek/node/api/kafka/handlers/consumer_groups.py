@@ -71,6 +71,8 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
             return None
         if access.is_enabled and not access.fast_path_allows(route.api, context, command.group_id):
             return None
+        if command.admit is not None and not command.admit():
+            return None
         shard = node.coordinators.read(GroupShard, command.group_id)
         if isinstance(shard, ErrorCode) or not (
             interval_ms := shard.keep_consumer_alive(command, node.coordinators.now())
@@ -97,7 +99,9 @@ def _plain_command(node: Node, route: SessionRoute, body: bytes) -> GroupHeartbe
         command = finish(_command(node, route.context, request, route.version))
     except GroupError:
         return None
-    return None if command.is_full else command._replace(admit=None, owned=None)
+    # An acknowledgement is admitted as in the handler, so that a delayed heartbeat cannot undo it.
+    admit = None if command.owned is None else command.admit
+    return None if command.is_full else command._replace(admit=admit, owned=None)
 
 
 def _command(

@@ -1,5 +1,6 @@
 import asyncio
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 from tests.support.clients.kafka_messages import build
@@ -7,6 +8,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
+from odradek.node.requests.context import Stamp
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
@@ -302,7 +304,13 @@ async def test_the_fast_path_answers_as_the_handler_and_leaves_all_news_to_it(st
         await ask(join(CONSUMER, member_id="m"))
         is_fast, plain = await ask(beat(CONSUMER, 2, subscribed_topic_names=["t"]))
         assert not is_fast and await ask(beat(CONSUMER, 2)) == (True, plain)
+        before_us = kafka.node.router.order.now_us()
         assert await ask(beat(CONSUMER, 2, topic_partitions=[])) == (True, plain)
+        # What the member sent on a connection that it has closed since must not undo that acknowledgement.
+        late = replace(kafka.node.router.own, stamp=Stamp(-5, 0, before_us))
+        assert not kafka.node.router.admit(
+            late, build(ConsumerGroupHeartbeatRequest, beat(CONSUMER, 2)[1]), 1
+        )
         full = {"topic_partitions": [], "subscribed_topic_regex": "", "rebalance_timeout_ms": 10_000}
         assert (await ask(beat(CONSUMER, 2, **full)))[1].assignment is not None
         assert error_of((await ask(beat(CONSUMER, 1)))[1]) == "FENCED_MEMBER_EPOCH"
