@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import argparse
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
 from odradek.client.cli.main import CommandParser, Verbs, argument, completes, open_admin, say, show_rows
 
 if TYPE_CHECKING:
+    from odradek.client.admin import Admin
     from odradek.client.descriptions import Config, ConfigResource
 
 _EXAMPLES = """\
@@ -135,6 +137,20 @@ async def _delete(options: argparse.Namespace) -> int:
     changes = [ConfigChange(name, operation="delete") for name in options.names]
     async with open_admin(options) as admin:
         await admin.update_configs(_of(options), changes, validate_only=options.dry_run)
+        unknown = await _unknown(admin, options)
     for name in options.names:
-        say(f"{name}: {'could be reset' if options.dry_run else 'reset'} to its default")
+        if name in unknown:
+            say(f"{name}: there is no such setting (`odradek config list` shows all)")
+        else:
+            say(f"{name}: {'could be reset' if options.dry_run else 'reset'} to its default")
     return exits.OK
+
+
+async def _unknown(admin: Admin, options: argparse.Namespace) -> set[str]:
+    """Return the names that are no settings of a topic or group. A node deletes them without an error."""
+    from odradek.client.errors import OdradekError
+
+    if options.resource[0] in ("topic", "group"):
+        with suppress(OdradekError):  # the change itself has succeeded
+            return set(options.names) - {config.name async for config in admin.list_configs(_of(options))}
+    return set()

@@ -43,7 +43,9 @@ def test_settings_of_a_group_that_does_not_exist_yet(odradek):
     assert [(row["name"], row["value"], row["source"]) for row in rows] == [(session, "50000", "group")]
     wrong = odradek("config", "set", "group:later", f"{session}=5")
     assert wrong.code == exits.FAILED and "below group.consumer.min.session.timeout.ms" in wrong.err
-    assert odradek("config", "delete", "group:later", session).code == exits.OK
+    deleted = odradek("config", "delete", "group:later", session, "session.timeout.ms")
+    assert deleted.code == exits.OK and f"{session}: reset" in deleted.out
+    assert "\nsession.timeout.ms: there is no such setting" in deleted.out
     assert odradek("config", "get", "group:later", session).out == "45000\n"
 
 
