@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
@@ -41,15 +42,17 @@ STATES = (
 TYPES = ("classic", "consumer", "streams")
 
 
+def _snake_case(name: str) -> str:
+    """Accept a state or type as Kafka's tools print it, such as `NotReady`."""
+    return re.sub("(?<=[a-z])(?=[A-Z])", "_", name).lower()
+
+
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
     listing = verbs.add("list", _list, "list groups", output=True)
-    listing.add_argument(
-        "--state", choices=STATES, action="append", default=[], help="only groups in this state; repeatable"
-    )
-    listing.add_argument(
-        "--type", choices=TYPES, action="append", default=[], help="only groups of this type; repeatable"
-    )
+    for flag, names, which in ("--state", STATES, "in this state"), ("--type", TYPES, "of this type"):
+        text = f"only groups {which}; repeatable"
+        listing.add_argument(flag, type=_snake_case, choices=names, action="append", default=[], help=text)
     describe = verbs.add(
         "describe",
         _describe,

@@ -70,4 +70,15 @@ def test_a_group_of_the_consumer_protocol(orders, server):
         listed = json.loads(orders("group", "list", "--type", "consumer", "-o", "json").out)
         assert ("g-new", "consumer") in [(row["group"], row["type"]) for row in listed]
         assert "g-new" not in orders("group", "list", "--type", "classic").out
+        as_in_kafka = (
+            "--type",
+            "Consumer",
+            "--state",
+            "Stable",
+            "--state",
+            "Reconciling",
+            "--state",
+            "NotReady",
+        )
+        assert "g-new" in orders("group", "list", *as_in_kafka).out
     assert orders("group", "delete", "g-new").code == exits.OK
