@@ -202,13 +202,19 @@ class IncrementalMembership(GroupMembership):
 
     async def _stay(self, asked_s: float, response: ConsumerGroupHeartbeatResponse) -> None:
         """Send heartbeats until the member has lost its partitions. Raises ConsumeError."""
+        joined_s = asked_s
         with suppress(TimeoutError):
             while True:
                 # The coordinator counts the session from the arrival of the request, which is later.
                 async with asyncio.timeout_at(asked_s + self._settings.session_timeout_ms / 1000):
                     await self._on_response(response)
+                    interval_s = response.heartbeat_interval_ms / 1000
+                    # A new member asks more often until the others have had their turn to give partitions up.
+                    is_new = asked_s < joined_s + 1.5 * interval_s
+                    if self._assigned or not (is_new and (self.counted or self._lacks_topics)):
+                        self._is_ready.set()
                     with suppress(TimeoutError):
-                        async with asyncio.timeout(response.heartbeat_interval_ms / 1000):
+                        async with asyncio.timeout(interval_s / 10 if is_new else interval_s):
                             await self._has_news.wait()
                     pause_s = RETRY_PAUSE_S
                     while True:
@@ -269,9 +275,6 @@ class IncrementalMembership(GroupMembership):
         self._assigned, self._epoch = assigned, response.member_epoch
         if before - assigned - self._held:  # the consumer never took them
             self._has_news.set()
-        # The coordinator shortens the interval for a member whose partitions are still to come.
-        if assigned or response.heartbeat_interval_ms >= self._settings.heartbeat_interval_ms:
-            self._is_ready.set()
         if assigned != self._held:
             self.must_rejoin = True
             self._wake()

@@ -100,8 +100,12 @@ class ConsumerProtocol(ModernProtocol[ConsumerGroup]):
 
         return assign()
 
-    def _is_hurried(self, group: ConsumerGroup, member: ModernMember) -> bool:
-        return member.current.is_waiting or group.epoch > group.assignment_epoch
+    def _interval_ms(self, group: ConsumerGroup, member: ModernMember, settings: GroupSettings) -> int:
+        # The next assignment will take much from a member with twice the average, and the others will wait for it.
+        # Only these few, and only to half: librdkafka uses the interval as the timeout of its next heartbeat.
+        has_much = len(member.current.assigned) * group.size >= 2 * len(group.holders) > 0
+        is_hurried = has_much and group.epoch > group.assignment_epoch
+        return (settings.heartbeat_interval_ms + 1) // 2 if is_hurried else settings.heartbeat_interval_ms
 
     def _response(
         self,

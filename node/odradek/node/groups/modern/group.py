@@ -106,7 +106,6 @@ class ModernGroup(AnyGroup):
         self.static_members: dict[str, ModernMember] = {}
         self.holders: dict[Unit, tuple[ModernMember, ...]] = {}  # who has it or is revoking it
         self.unsettled: dict[ModernMember, None] = {}  # members that have not reached their targets
-        self.hurried: set[ModernMember] = set()  # members that were given a short heartbeat interval
         self.resolved_index = UNRESOLVED  # the metadata in which the group's topics were last looked up
         self.next_resolve_ms = 0
         self.is_resolving = self.is_assigning = False
@@ -227,7 +226,6 @@ class ModernGroup(AnyGroup):
         self._index(member, -1)
         self._hold(member, member.current, MemberAssignment())
         self.unsettled.pop(member, None)
-        self.hurried.discard(member)
 
     def update(self, member: ModernMember, profile: MemberRecord) -> None:
         """Give a member a new profile. That of a static member may have another member id."""

@@ -46,9 +46,6 @@ G = TypeVar("G", bound=ModernGroup)
 REVOKE: Final = "revoke"
 _MISSED: Final = {REVOKE: "give up its partitions", JOIN: "join again", SYNC: "send SyncGroup"}
 """The timers of a member that end after its rebalance timeout, with what it has to do until then."""
-_HURRIED_MS: Final = 200
-_HURRIED_MS_EACH: Final = 2
-"""Members that wait for partitions or targets get a short heartbeat interval: together about 500 a second."""
 _BURST_MS: Final = 50
 """While changes are closer together than this, an assignment would be outdated at once. It waits one more interval."""
 _STEP_MEMBERS: Final = 25
@@ -238,10 +235,12 @@ class ModernProtocol(ABC, Generic[G]):
             self.reconcile(group, member, command.owned, now, out)
         settings = self.settings(group, now)
         self._extend_session(group, member, settings, now)  # again, as it may have waited for the assignor
-        result = self._response(group, member, before, command, now)._replace(
-            member_id=command.member_id,
-            epoch=member.current.epoch,
-            interval_ms=self._interval_ms(group, member, settings),
+        result = self._response(group, member, before, command, now)
+        interval_ms = settings.heartbeat_interval_ms
+        if result.assigned is None:
+            interval_ms = self._interval_ms(group, member, settings)
+        result = result._replace(
+            member_id=command.member_id, epoch=member.current.epoch, interval_ms=interval_ms
         )
         if result.assigned is None and result.epoch == command.epoch:
             out.reply(token, result)
@@ -273,18 +272,8 @@ class ModernProtocol(ABC, Generic[G]):
         self._timers.set(key, now.monotonic_ms + settings.session_timeout_ms)
 
     def _interval_ms(self, group: G, member: ModernMember, settings: GroupSettings) -> int:
-        if not self._is_hurried(group, member):
-            group.hurried.discard(member)
-            return settings.heartbeat_interval_ms
-        group.hurried.add(member)
-        # A member with a large share will have to give partitions up, and the others will wait for that.
-        rivals = len(group.hurried)
-        if owned := len(member.current.assigned):
-            rivals = min(rivals, len(group.holders) // owned)
-        return min(settings.heartbeat_interval_ms, max(_HURRIED_MS, _HURRIED_MS_EACH * rivals))
-
-    def _is_hurried(self, group: G, member: ModernMember) -> bool:
-        return member.current.is_waiting
+        """Return the heartbeat interval for a member whose assignment has not changed."""
+        return settings.heartbeat_interval_ms
 
     def _leave(
         self, group: G, command: GroupHeartbeat, token: Token, now: MachineContext, out: Result[object]
@@ -297,7 +286,6 @@ class ModernProtocol(ABC, Generic[G]):
             current = member.current
             assigned = dict.fromkeys(current.assigned, JOINING)
             group.assign(member, current._replace(epoch=AWAY, assigned=assigned, revoking={}))
-            group.hurried.discard(member)
             member.heartbeats += 1
             self._timers.cancel((REVOKE, group.group_id, command.member_id))
             out.records.append(member.assignment_record())

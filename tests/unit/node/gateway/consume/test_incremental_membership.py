@@ -88,11 +88,27 @@ async def revoking(node, **settings):
 
 
 @on_node
+async def test_a_new_member_gets_its_partition_soon_after_the_release_and_then_slows_down(node):
+    first = await member(node)
+    await sleep(2 * HEARTBEAT_S)
+    second = await member(node)
+    while len(assignments(first)) < 2:
+        assert not second.responses
+        await sleep(0.1)
+    await sleep(0.6)
+    assert [len(one) for one in assignments(second)] == [1]
+    await sleep(2 * HEARTBEAT_S)
+    before = len(node.sent[BEAT])
+    await sleep(2 * HEARTBEAT_S)
+    assert len(node.sent[BEAT]) - before in (4, 5, 6)
+
+
+@on_node
 async def test_only_the_partition_that_moves_waits_and_is_committed_before_it_moves(node):
     first, second, kept, moving = await revoking(node, commit_interval_ms=3_600_000)
     await node.write(kept, b"b")
     await node.write(moving, b"b")
-    assert (first.offsets(kept), first.offsets(moving), second.responses) == ([0, 1], [0], [])
+    assert (first.offsets(kept), first.offsets(moving), assignments(second)) == ([0, 1], [0], [[]])
     await first.send(acknowledge={"records": [place(moving, 0)]})
     assert assignments(first) == [[0, 1], [kept]]
     assert [one.partitions for one in node.sent[BEAT][-1].topic_partitions] == [[kept]]
@@ -108,7 +124,7 @@ async def test_kept_partitions_are_read_while_the_last_commit_waits(node):
         await first.send(acknowledge={"records": [place(moving, 0)]})
         await sleep(HEARTBEAT_S)
         await node.write(kept, b"b")
-        assert (first.offsets(kept), second.responses) == ([0, 1], [])
+        assert (first.offsets(kept), assignments(second)) == ([0, 1], [[]])
     assert assignments(first)[-1] == [kept]
 
 
@@ -421,7 +437,7 @@ async def test_transactions_of_a_kept_partition_go_on_through_a_rebalance(node):
     await first.send(transact=transact(kept, 1))
     await sleep(1)
     assert (len(first.events("transacted")), assignments(first)) == (3, [[0, 1], [kept]])
-    assert (first.offsets(kept), assignments(second), second.offsets(moving)) == ([0, 1], [[moving]], [])
+    assert (first.offsets(kept), assignments(second), second.offsets(moving)) == ([0, 1], [[], [moving]], [])
     assert await committed(node) == {kept: 2, moving: 1}
 
 
@@ -472,7 +488,7 @@ async def test_a_classic_stream_that_was_alone_finishes_before_its_partition_mov
     await node.write(1, b"a")
     classic, new = await member(node, group_protocol=CLASSIC), await member(node)
     await sleep(SETTLED_S)
-    assert [list(one.partitions) for one in classic.events("revoking")] == [[]] and not new.responses
+    assert [list(one.partitions) for one in classic.events("revoking")] == [[]] and assignments(new) == [[]]
     await classic.send(acknowledge={"records": [place(0, 0), place(1, 0)]})
     await sleep(SETTLED_S)
     assert len(assignments(new)[-1]) == 1 and not new.events("records")

@@ -40,7 +40,7 @@ def test_a_partition_moves_only_after_its_owner_has_given_it_up(world):
     assert (len(kept), world.epochs, world.group.state_name) == (2, {"a": 2, "b": 3}, "Reconciling")
     world.beat("a", owned=range(4))
     waiting = world.beat("b")
-    assert (waiting.assigned, waiting.interval_ms, world.epochs["a"]) == (None, 200, 2)
+    assert (waiting.assigned, waiting.interval_ms, world.epochs["a"]) == (None, 5000, 2)
     assert world.beat("a", owned=kept).epoch == 3
     given = world.beat("b")
     assert (numbers(given.assigned), given.interval_ms, world.group.state_name) == (moved, 5000, "Stable")
@@ -65,11 +65,11 @@ def test_targets_are_computed_at_most_once_per_interval():
     world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"})
     world.join("a")
     early = world.join("b")
-    assert (early.epoch, early.interval_ms, world.group.state_name) == (2, 200, "Assigning")
+    assert (early.epoch, early.interval_ms, world.group.state_name) == (2, 5000, "Assigning")
     world.advance(999)
     assert (world.beat("b").epoch, world.shard.keep_consumer_alive(world.command("a"), world.now())) == (
         2,
-        200,
+        2500,
     )
     world.advance(1)
     assert world.beat("b").epoch == 3
@@ -86,12 +86,13 @@ def test_an_assignment_waits_for_the_end_of_a_burst_but_at_most_one_more_interva
     assert at_ms == assigned_at_ms
 
 
-def test_in_a_crowd_the_member_that_has_most_comes_back_first():
+def test_only_a_member_that_will_lose_much_and_has_no_news_gets_half_the_interval():
     world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"})
-    world.check = lambda: None  # it takes a time that grows with the group
-    world.join("a")
-    assert [world.join(f"m{number}").interval_ms for number in range(150)][-1] == 300
-    assert world.beat("a").interval_ms == 200
+    world.join("a"), world.join("b")
+    assert [world.beat(member).interval_ms for member in "ab"] == [2500, 5000]
+    assert world.join("a").interval_ms == 5000
+    world.advance(1000)
+    assert [world.beat(member).interval_ms for member in "aab"] == [5000] * 3
 
 
 @pytest.mark.parametrize("restarts", [False, True])
