@@ -45,9 +45,8 @@ targets above. Both brokers have a heartbeat interval of {heartbeat_s} s in plac
 and a session timeout of {session_s} s in place of 45 s. The time after a kill includes that timeout.
 Figures are medians of {rounds} alternating rounds.
 
-A group is settled when every member has its new epoch. After a single change, both brokers therefore wait for one
-round of heartbeats, unless the members had a shorter interval. Odradek also syncs each new epoch to disk before it
-answers.
+A group is settled when every member has its new epoch. After a single change, both brokers therefore wait for the
+assignment and then for one round of heartbeats. Odradek's assignor is slower, and it syncs each new epoch to disk.
 
 {facts}
 {tables}
