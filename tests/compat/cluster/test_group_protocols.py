@@ -161,7 +161,7 @@ def test_a_member_needs_the_permission_for_its_group(secured, join):
 
 @pytest.mark.long
 @pytest.mark.parametrize("client", ["librdkafka", *OTHER_CLIENTS])
-def test_a_member_sends_heartbeats_more_often_only_while_it_waits(secured, join, client):
+def test_a_member_keeps_the_groups_heartbeat_interval_also_while_it_waits(secured, join, client):
     def heartbeats():
         count = 0
         for node in secured.cluster.running:
@@ -196,7 +196,7 @@ def test_a_member_sends_heartbeats_more_often_only_while_it_waits(secured, join,
     waiter = join(client, name, f"^{name}")
     # The holder is not served, so it gives nothing up. Its heartbeats are counted too.
     serve([waiter], lambda: len(described(secured.admin, name).members) == 2)
-    assert 1.6 < per_second() < 8 and not waiter.owned
+    assert 0.6 < per_second() < 1.6 and not waiter.owned
     settle([holder, waiter], PARTITIONS)
     serve_for([holder, waiter], 1)
     assert 0 < per_second() < 1.6
