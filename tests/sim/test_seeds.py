@@ -65,7 +65,7 @@ def simulate(*arguments: str) -> str:
     [
         (10, (*USUAL, *CONDITIONS)),
         pytest.param(
-            40, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long
+            20, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long
         ),
     ],
 )

@@ -99,7 +99,7 @@ class World:
         self.ledger = ledger.Ledger(self.verdict)
         self.group_loads: list[GroupLoad] = []
         self.unread_partitions: list[TopicPartition] = []
-        """Those that the members of `group_loads` share out. They stay empty, and have one replica."""
+        """Those that the members of `group_loads` share out. They stay empty, and mostly have one replica."""
 
     def new_random(self, concern: str) -> Random:
         return Random(f"{self.seed}/{concern}")
@@ -117,9 +117,11 @@ class World:
             "topics are created", partial(create_topics, partitions, configs=self.topic_configs), BOOT_S
         )
         if self.unread_partitions:
+            # The operator replaces no disk that has the only replica of a partition.
+            replicas = min(3, len(self.cluster.brokers)) if self.operator.may_take_nodes_away else 1
             self.finish(
                 "topics of groups are created",
-                partial(create_topics, self.unread_partitions, replicas=1),
+                partial(create_topics, self.unread_partitions, replicas=replicas),
                 BOOT_S,
             )
         self._start_clients()
