@@ -103,7 +103,7 @@ class Api(NamedTuple):
     request, and on the broker that the request is addressed to (`RequestContext.received_by`)."""
     is_local: Callable[[Any], bool] | None = None
     """Tells the requests of a controller's API that concern only the node that gets them, and need no controller."""
-    in_crowds: bool = False
+    comes_in_bursts: bool = False
     """Whether thousands of clients send it at once, as in a rebalance. A busy node then serves a few in each turn."""
 
     def needs_controller(self, request: Message) -> bool:
@@ -128,8 +128,8 @@ class Route(NamedTuple):
     durations: Durations
     fast_path: Callable[[Any], Any] | None = None
     """Serves common requests without `call`. `odradek.testing` removes it, because it would bypass injected faults."""
-    turnstile: asyncio.Semaphore | None = None
-    """Lets the requests of an API that comes `in_crowds` pass a few at a time. All connections share it."""
+    semaphore: asyncio.Semaphore | None = None
+    """Limits how many requests of an API that `comes_in_bursts` begin in one turn. All connections share it."""
 
 
 class CloseConnection(Exception):

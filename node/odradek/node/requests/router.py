@@ -77,8 +77,8 @@ _WITHOUT_CONTROLLER: Final = {
     ErrorCode.NOT_CONTROLLER: "no active controller was found in time: a majority of the voters must be running",
     ErrorCode.REQUEST_TIMED_OUT: "the active controller did not answer in time: check whether the change was made",
 }
-_OF_A_CROWD: Final = 16
-"""How many requests pass a turnstile together: about 5 ms of work."""
+_BURST_REQUESTS_PER_TURN: Final = 16
+"""How many requests of a burst begin in one turn of the event loop: about 5 ms of work."""
 
 log = logging.getLogger(__name__)
 
@@ -152,7 +152,7 @@ class Router:
                 self._forward if _is_forwarded(api) else self.handle_locally,
                 self.durations[api.key],
                 api.fast_path and partial(api.fast_path, self._node),
-                asyncio.Semaphore(_OF_A_CROWD) if api.in_crowds else None,
+                asyncio.Semaphore(_BURST_REQUESTS_PER_TURN) if api.comes_in_bursts else None,
             )
             for api in self.apis.values()
         }

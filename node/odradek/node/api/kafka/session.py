@@ -236,9 +236,9 @@ class KafkaSession:
     def _call_handler(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
         if route.api.key == _PRODUCE:
             frame = keep(frame)  # the handler may append its records in a later turn
-        turnstile = self._served[route.api.key].turnstile
-        if turnstile is not None and (turnstile.locked() or is_busy(asyncio.get_running_loop())):
-            answer = self._call_in_turn(turnstile, route, keep(frame))
+        semaphore = self._served[route.api.key].semaphore
+        if semaphore is not None and (semaphore.locked() or is_busy(asyncio.get_running_loop())):
+            answer = self._call_in_turn(semaphore, route, keep(frame))
         elif (request := _decode_short(route, frame)) is None:
             answer = answer_of(self._decode_and_call(route, keep(frame)))
         elif _asks_for_everything(route.api.key, request):
@@ -268,12 +268,10 @@ class KafkaSession:
         return self._served[route.api.key].call(route.context, request, route.version)
 
     async def _call_in_turn(
-        self, turnstile: asyncio.Semaphore, route: SessionRoute, frame: memoryview
+        self, semaphore: asyncio.Semaphore, route: SessionRoute, frame: memoryview
     ) -> Any:
-        async with turnstile:
-            await asyncio.sleep(
-                0
-            )  # the event loop serves other connections between two turns of the turnstile
+        async with semaphore:
+            await asyncio.sleep(0)  # the event loop serves other connections meanwhile
             request = _decode_short(route, frame)
             if request is None:
                 answer = answer_of(self._decode_and_call(route, frame))

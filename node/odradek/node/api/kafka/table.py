@@ -82,11 +82,11 @@ TABLE: Final = (
         own_version=2),
     # After a lost response, a member must send all its fields to get its assignment again. So a proxy never retries.
     Api(Key.CONSUMER_GROUP_HEARTBEAT, 0, 1, consumer_groups.heartbeat, COORDINATOR, GROUP, Op.READ, by.group_id,
-        once=True, fast_path=consumer_groups.fast_path, in_crowds=True),
+        once=True, fast_path=consumer_groups.fast_path, comes_in_bursts=True),
     Api(Key.CONSUMER_GROUP_DESCRIBE, 0, 1, consumer_groups.describe, COORDINATOR, GROUP, Op.DESCRIBE,
         by.first_group_id),
     Api(Key.STREAMS_GROUP_HEARTBEAT, 0, 1, streams_groups.heartbeat, COORDINATOR, GROUP, Op.READ, by.group_id,
-        once=True, in_crowds=True),
+        once=True, comes_in_bursts=True),
     Api(Key.STREAMS_GROUP_DESCRIBE, 0, 1, streams_groups.describe, COORDINATOR, GROUP, Op.DESCRIBE, by.first_group_id),
     Api(Key.SHARE_GROUP_HEARTBEAT, 1, 1, groups.unsupported, COORDINATOR, GROUP, Op.READ, by.group_id),
     Api(Key.OFFSET_COMMIT, 2, 10, offsets.offset_commit, COORDINATOR, GROUP, Op.READ, by.group_id, own_version=9),

@@ -96,16 +96,16 @@ async def test_produces_overlap_and_a_half_closed_peer_gets_their_answers_in_ord
     assert sum(peer.routes[PRODUCE].durations[:SUM]) == 4
 
 
-async def test_a_request_of_a_crowd_waits_at_the_turnstile_and_keeps_its_place(peer):
-    turnstile = asyncio.Semaphore(0)
-    peer.routes[FETCH] = peer.routes[FETCH]._replace(turnstile=turnstile)
+async def test_a_request_of_a_burst_waits_for_its_turn_and_keeps_its_place(peer):
+    semaphore = asyncio.Semaphore(0)
+    peer.routes[FETCH] = peer.routes[FETCH]._replace(semaphore=semaphore)
     peer.send(FETCH, METADATA)
     peer.writer.write_eof()
-    await until(lambda: turnstile._waiters)
+    await until(lambda: semaphore._waiters)
     await peer.started(0)
-    turnstile.release()
+    semaphore.release()
     await peer.started(1)
-    assert not turnstile.locked(), "a request that waits for its response must let the next one pass"
+    assert not semaphore.locked(), "a request that waits for its response must let the next one pass"
     peer.waiting[0].resolve(FetchResponse())
     await peer.started(2)
     peer.waiting[1].resolve(MetadataResponse())
