@@ -15,6 +15,7 @@ from tests.support.waiting import until
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.node_config import SHARDS
 from odradek.node.controller.topics import NewTopic
+from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.offsets_view import shard_view
 from odradek.node.ports import system_ports
@@ -263,6 +264,27 @@ async def test_two_emptied_voters_that_have_guessed_the_number_do_not_stop_the_t
         for one in emptied:
             with pytest.raises(ConfigError, match="over 2 shards"):
                 await one
+
+
+async def test_the_third_voter_keeps_the_offsets_if_two_emptied_ones_could_not_ask_it(monkeypatch):
+    async with Cluster("controller", "controller", "controller", "broker") as cluster:
+        await with_topic(cluster, {PARTITIONS: "2"})
+        await commit(cluster.members[4].ask, "g", {0: 7})
+        shard = cluster.members[1].node.coordinators.shard("g").machine(GroupShard)
+        await until(lambda: shard.committed_offsets("g"))
+        await cluster.stop(4, 2, 3, 1)
+        cluster.disks[2], cluster.disks[3] = VolatileDisk(), VolatileDisk()
+        with monkeypatch.context() as patch:
+            patch.setattr(shard_choice, "_ask_other_voters", lambda _: asyncio.sleep(0, []))
+            await cluster.start([1, 2, 3], {})
+        await cluster.stop(1)
+        with pytest.raises(ConfigError, match=f"keep this one, .* {SHARDS}=2"):
+            await cluster.start([1], {})
+        await cluster.stop(2, 3)
+        cluster.disks[2], cluster.disks[3] = VolatileDisk(), VolatileDisk()
+        await cluster.start([1, 2, 3], {SHARDS: "2"})
+        shards = [one.node.coordinators.shard("g") for one in cluster.members.values()]
+        await until(lambda: all(one.machine(GroupShard).committed_offsets("g") for one in shards))
 
 
 async def test_a_voter_with_a_new_disk_takes_the_number_of_its_cluster(monkeypatch):

@@ -62,8 +62,9 @@ async def confirm_shards(node: Node) -> None:
         theirs = [one.coordinator_shards or untold for one in answers if one.has_log]
         if theirs and ours not in theirs and stored:
             raise ConfigError(
-                f"this controller has stored {ours} coordinator shards, but the others run with {theirs[0]}:"
-                " start it with an empty metadata folder, as after the loss of its disk"
+                f"this controller has stored {ours} coordinator shards, but the others run with {theirs[0]}."
+                " If the others have lost their disks, keep this one, and start them again with empty disks and"
+                f" {SHARDS}={ours}. Otherwise start this one with an empty metadata folder"
             )
         if not stored and (wrong := set(theirs) - {ours}):
             raise ConfigError(other_count(ours, min(wrong)))
