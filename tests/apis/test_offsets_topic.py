@@ -24,6 +24,7 @@ from odradek.node.security.authorization import acls
 from odradek.node.server import shard_choice
 from odradek.node.server.server import Server
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import FindQuorumResponse
 from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
 
 PARTITIONS = "offsets.topic.num.partitions"
@@ -264,6 +265,19 @@ async def test_two_emptied_voters_that_have_guessed_the_number_do_not_stop_the_t
         for one in emptied:
             with pytest.raises(ConfigError, match="over 2 shards"):
                 await one
+
+
+@pytest.mark.parametrize(("guesses", "chosen"), [([True, False, True], 2), ([True, True, True], 8)])
+async def test_guessed_numbers_count_only_if_no_voter_has_stored_one(monkeypatch, guesses, chosen):
+    async with Cluster("controller") as cluster:
+        answers = [
+            FindQuorumResponse(has_log=True, coordinator_shards=count, guesses_shards=is_guess)
+            for count, is_guess in zip([8, 2, 8], guesses, strict=True)
+        ]
+        calls = iter([answers])
+        monkeypatch.setattr(shard_choice, "_ask_other_voters", lambda _: asyncio.sleep(0, next(calls, [])))
+        await cluster.start([1], {})
+        assert cluster.members[1].node.coordinators.shard_count == chosen
 
 
 async def test_the_third_voter_keeps_the_offsets_if_two_emptied_ones_could_not_ask_it(monkeypatch):

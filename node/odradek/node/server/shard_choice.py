@@ -29,7 +29,10 @@ async def choose_shards(node: Node) -> None:
         return
     stored, is_blank = node.quorum.stored_shard_count(), node.quorum.history.is_blank()
     answers = [] if stored else await _ask_other_voters(node)
-    running = [one.coordinator_shards or SHARDS_DEFAULT for one in answers if one.has_log]
+    with_log = [one for one in answers if one.has_log]
+    # An emptied voter that guessed may have a log by now, from the voter that knows the number.
+    told = [one for one in with_log if not one.guesses_shards] or with_log
+    running = [one.coordinator_shards or SHARDS_DEFAULT for one in told]
     own = node.config.coordinator_shards if is_blank else SHARDS_DEFAULT  # earlier releases did not store it
     node.use_shards(stored or max(running, key=running.count, default=own))
     # Each founder answers before it asks, so of any two at least one sees the number of the other.
