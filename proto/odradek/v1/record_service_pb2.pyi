@@ -161,14 +161,16 @@ class Assign(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[AssignedStart, _Mapping]]] = ..., group_id: _Optional[str] = ..., offset_reset: _Optional[_Union[OffsetReset, str]] = ..., commit_interval_ms: _Optional[int] = ..., isolation_level: _Optional[_Union[_record_pb2.IsolationLevel, str]] = ...) -> None: ...
 
 class AssignedStart(_message.Message):
-    __slots__ = ("topic", "partition", "position")
+    __slots__ = ("topic", "partition", "position", "topic_id")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     position: _record_pb2.Position
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., position: _Optional[_Union[_record_pb2.Position, _Mapping]] = ...) -> None: ...
+    topic_id: bytes
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., position: _Optional[_Union[_record_pb2.Position, _Mapping]] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
 
 class Acknowledge(_message.Message):
     __slots__ = ("records",)
@@ -309,16 +311,25 @@ class PartitionRecords(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., high_watermark: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class Assigned(_message.Message):
-    __slots__ = ("partitions", "member_id", "generation", "group_protocol")
+    __slots__ = ("partitions", "member_id", "generation", "group_protocol", "topic_ids")
+    class TopicIdsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     GROUP_PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_IDS_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartitionOffset]
     member_id: str
     generation: int
     group_protocol: GroupProtocol
-    def __init__(self, partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartitionOffset, _Mapping]]] = ..., member_id: _Optional[str] = ..., generation: _Optional[int] = ..., group_protocol: _Optional[_Union[GroupProtocol, str]] = ...) -> None: ...
+    topic_ids: _containers.ScalarMap[str, bytes]
+    def __init__(self, partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartitionOffset, _Mapping]]] = ..., member_id: _Optional[str] = ..., generation: _Optional[int] = ..., group_protocol: _Optional[_Union[GroupProtocol, str]] = ..., topic_ids: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
 
 class Revoking(_message.Message):
     __slots__ = ("wait_ms", "partitions")

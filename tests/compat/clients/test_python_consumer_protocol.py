@@ -216,3 +216,27 @@ async def test_the_synchronous_consumer_commits_in_its_callback(broker):
             goal = len(written)
             await until(lambda: set(written[:goal]) <= set(values))
     assert set(Counter(values).values()) == {1}
+
+
+@pytest.mark.parametrize("settings", [MEMBER, CLASSIC, {"topics": ["t"]}, {"partitions": {("t", 0): 1}}])
+@pytest.mark.parametrize("is_same_topic", [False, True])
+async def test_a_topic_that_is_created_again_during_a_reconnect_is_read_from_its_start(
+    broker, settings, is_same_topic
+):
+    async def write(*values):
+        async with broker.producer(linger_ms=0) as producer:
+            for value in values:
+                await producer.publish("t", value, partition=0)
+
+    await write(b"a", b"b")
+    async with Consumer(broker.grpc_servers, auto_commit=False, **settings) as consumer, asyncio.timeout(30):
+        while (await anext(consumer)).value != b"b":
+            pass
+        with broker.faults.drop_connection("RecordService/Consume", when="before"):
+            await broker.restart()
+            if not is_same_topic:
+                async with broker.admin() as admin:
+                    await admin.delete_topic("t")
+                await broker.create_topic("t")
+            await write(b"c", b"d", b"e")
+        assert (await anext(consumer)).value == b"c"

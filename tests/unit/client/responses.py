@@ -3,10 +3,12 @@
 from odradek.v1 import record_service_pb2 as pb
 
 
-def assigned(*places, generation=1, topic="t", is_incremental=False):
+def assigned(*places, generation=1, topic="t", is_incremental=False, topic_id=None):
     """Partitions of a topic with the offset that is read next."""
     response = pb.ConsumeResponse()
     response.assigned.generation = generation
+    if topic_id:
+        response.assigned.topic_ids[topic] = topic_id
     if is_incremental:
         response.assigned.group_protocol = pb.GROUP_PROTOCOL_CONSUMER
     for partition, offset in places:

@@ -89,7 +89,9 @@ class ConsumerConfig:
     def can_commit(self) -> bool:
         return bool(self.group_id)
 
-    def first_request(self, positions: Mapping[TopicPartition, Position]) -> pb.ConsumeRequest:
+    def first_request(
+        self, positions: Mapping[TopicPartition, Position | None], topic_ids: Mapping[str, bytes]
+    ) -> pb.ConsumeRequest:
         """Build the Subscribe or Assign request that opens a stream. On a reconnect, Assign resumes at `positions`."""
         reset, isolation = OFFSET_RESETS[self.offset_reset], isolation_of(self.isolation_level)
         if self.partitions is None:
@@ -117,5 +119,6 @@ class ConsumerConfig:
                 topic=tp.topic,
                 partition=tp.partition,
                 position=None if position is None else position.to_proto(),
+                topic_id=topic_ids.get(tp.topic, b""),
             )
         return pb.ConsumeRequest(assign=assign, credit=self.credit, credit_bytes=self.max_buffered_bytes)

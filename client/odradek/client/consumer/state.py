@@ -6,7 +6,8 @@ Outputs are requests (`take_requests`), rebalance events (`take_events`), and th
 Positions survive a reconnect. A member that is still in the same generation continues after the last record that it
 handed out to the program. After a rebalance it continues there or at the group's committed offset, whichever is later.
 In the consumer protocol, a seek back holds unless the group has committed more than this member had read. If the new
-stream would begin elsewhere, the consumer sends a seek, so no record is skipped.
+stream would begin elsewhere, the consumer sends a seek, so no record is skipped. Nothing survives of a topic that was
+deleted and created again meanwhile, which its id shows.
 
 Flow control: the node may send only as many records and bytes as the consumer has granted (its credit). The consumer
 grants more whenever half of that limit has been handed out or dropped.
@@ -48,6 +49,9 @@ class ConsumerState:
     def __init__(self, config: ConsumerConfig) -> None:
         self._config = config
         self._partitions: dict[TopicPartition, TopicPartitionState] = {}
+        self._topic_ids: dict[str, bytes] = {}
+        self._recreated: set[str] = set()
+        """Topics whose id has changed. The program may still hold records of their predecessors."""
         self._buffer = FetchBuffer()
         self._generation = _NO_GENERATION
         self._is_assigned = False
@@ -139,7 +143,10 @@ class ConsumerState:
         progress = self._partitions.get(TopicPartition(record.topic, record.partition))
         if progress is not None and self._config.can_commit:
             self._has_acknowledged = True
-            self._acknowledge(progress, record.offset + 1, now_ms)
+            if record.topic not in self._recreated or record.offset < max(
+                progress.position, progress.reached
+            ):
+                self._acknowledge(progress, record.offset + 1, now_ms)
 
     def _acknowledge(self, progress: TopicPartitionState, offset: int, now_ms: int) -> None:
         offset = progress.past_gap(offset)
@@ -235,7 +242,8 @@ class ConsumerState:
     def first_request(self) -> pb.ConsumeRequest:
         """Build the request that opens a stream and grants a whole window of credit."""
         positions = {tp: one.resume_position for tp, one in self._partitions.items()}
-        return self._config.first_request({tp: at for tp, at in positions.items() if at is not None})
+        known = {tp: at for tp, at in positions.items() if at is not None or tp.topic in self._recreated}
+        return self._config.first_request(known, self._topic_ids)
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
         """Drop the buffer and unsent requests of an ended stream. Returns whether only a transaction failed."""
@@ -305,7 +313,12 @@ class ConsumerState:
         self._generation = assigned.generation
         self._is_assigned = True
         self._is_revoking = self.owes_release = False
-        lost = [tp for tp, one in self._partitions.items() if tp not in starts or one in self._leaving]
+        recreated = self._find_recreated(assigned.topic_ids)
+        lost = [
+            tp
+            for tp, one in self._partitions.items()
+            if tp not in starts or one in self._leaving or tp.topic in recreated
+        ]
         told, self._told_revoked, self._leaving = self._told_revoked, None, set()
         if unannounced := tuple(tp for tp in lost if tp not in (told or ())):
             self._events.append(RebalanceEvent("revoked", unannounced))
@@ -327,12 +340,19 @@ class ConsumerState:
         if paused:
             self._outbox.append(_pause_request(paused))
         if is_first:
-            self._repeat_requests()
+            self._repeat_requests(recreated)
         if fresh and self._config.is_member and self._config.offset_reset == "latest":
             # Commit the start offsets now, or a reconnect would reset to "latest" again and skip records.
             self._outbox.append(_commit_request(self._next_id(), fresh))
         if is_news or not self._partitions:
             self._events.append(RebalanceEvent("assigned", tuple(starts)))
+
+    def _find_recreated(self, topic_ids: Mapping[str, bytes]) -> set[str]:
+        """Remember the ids, and return the topics that had another one."""
+        recreated = {name for name, one in topic_ids.items() if self._topic_ids.get(name, one) != one}
+        self._topic_ids.update(topic_ids)
+        self._recreated |= recreated
+        return recreated
 
     def _lose(self, progress: TopicPartitionState) -> None:
         self._credit_due += self._buffer.drop(progress)
@@ -359,7 +379,7 @@ class ConsumerState:
         else:
             self._seek(progress, Position.at(progress.position))
 
-    def _repeat_requests(self) -> None:
+    def _repeat_requests(self, recreated: Set[str]) -> None:
         """After a reconnect, resend the seeks and commits that the previous stream did not confirm."""
         asked = {request.seek.request_id for request in self._outbox if request.HasField("seek")}
         for progress in self._partitions.values():
@@ -367,13 +387,17 @@ class ConsumerState:
                 request_id, position = progress.seek
                 self._outbox.append(_seek_request(request_id, progress.tp, position))
         for request_id, (wanted, promise) in list(self._commits.items()):
-            if self._config.is_member and any(tp not in self._partitions for tp in wanted):
+            if any(tp.topic in recreated for tp in wanted):
+                reason = "UNKNOWN_TOPIC_OR_PARTITION"
+            elif self._config.is_member and any(tp not in self._partitions for tp in wanted):
                 # Another member owns a partition now, and this commit would move its offset back.
-                del self._commits[request_id]
-                if not promise.done():
-                    promise.set_exception(CommitFailedError(dict.fromkeys(wanted, "ILLEGAL_GENERATION")))
+                reason = "ILLEGAL_GENERATION"
             else:
                 self._outbox.append(_commit_request(request_id, wanted))
+                continue
+            del self._commits[request_id]
+            if not promise.done():
+                promise.set_exception(CommitFailedError(dict.fromkeys(wanted, reason)))
 
     def _on_committed(self, committed: pb.Committed) -> None:
         found = self._commits.pop(committed.request_id, None)

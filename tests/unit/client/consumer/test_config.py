@@ -35,7 +35,7 @@ def test_topics_in_a_group():
         session_timeout_ms=7,
         credit=9,
     )
-    request = plan.first_request({})
+    request = plan.first_request({}, {})
     assert request.credit == 9
     assert request.subscribe == pb.Subscribe(
         topics=["a", "b"],
@@ -52,7 +52,7 @@ def test_topics_in_a_group():
 
 def test_a_pattern_alone():
     plan = ConsumerConfig(topic_pattern="t.*", instance_id="i")
-    assert plan.first_request({}).subscribe == pb.Subscribe(
+    assert plan.first_request({}, {}).subscribe == pb.Subscribe(
         topic_pattern="t.*", offset_reset=pb.OFFSET_RESET_EARLIEST
     )
     assert not plan.is_member
@@ -64,7 +64,7 @@ def test_partitions_and_where_they_begin():
         partitions={TP: 5, TopicPartition("t", 1): Position.latest(), TopicPartition("t", 2): None},
         group_id="g",
     )
-    assign = plan.first_request({}).assign
+    assign = plan.first_request({}, {}).assign
     assert [one.HasField("position") for one in assign.partitions] == [True, True, False]
     assert assign.partitions[0].position.offset == 5
     assert assign.group_id == "g"

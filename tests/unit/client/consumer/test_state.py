@@ -419,3 +419,27 @@ def test_nobody_waits_after_the_end():
     state.fail(ClosedError("closed"))
     assert commit.error is not None
     assert seek.error is not None
+
+
+def test_nothing_of_a_deleted_topic_is_applied_to_its_successor():
+    state = member(assigned((0, 7), topic_id=b"old"), records(0, [7, 8]), auto_commit=False)
+    first, second = state.take(2)
+    state.acknowledge(first, 0)
+    state.on_disconnected()
+    state.commit(None, promise := Told())
+    state.take_events()
+    state.on_response(assigned((0, 0), topic_id=b"new"))
+    state.on_response(records(0, [0, 1]))
+    state.acknowledge(second, 0)
+    assert (told(state, 1000), state.take_events()) == ([], [("revoked", (T0,)), ("assigned", (T0,))])
+    assert promise.error.failed == {T0: "UNKNOWN_TOPIC_OR_PARTITION"}
+    state.acknowledge(state.take()[0], 0)
+    assert told(state, 1000) == ["acknowledge 0:0"]
+
+
+def test_the_given_start_of_a_deleted_topic_is_not_used_for_its_successor():
+    state = ConsumerState(ConsumerConfig(partitions={T0: 7}))
+    for topic_id, offset in ((b"old", 7), (b"new", -1)):
+        state.on_response(assigned((0, offset), topic_id=topic_id))
+        state.on_disconnected()
+    assert not state.first_request().assign.partitions[0].HasField("position")

@@ -266,7 +266,10 @@ def _assignment(asked: pb.Assign) -> Steps[Subscription]:
         raise invalid("assign: partitions is empty")
     assigned = {}
     for one in asked.partitions:
-        assigned[one.topic, one.partition] = position_of(one.position) if one.HasField("position") else None
+        start = (
+            position_of(one.position)._replace(topic_id=one.topic_id) if one.HasField("position") else None
+        )
+        assigned[one.topic, one.partition] = start
         yield
     if len(assigned) < len(asked.partitions):
         raise invalid("assign: a partition is listed twice")

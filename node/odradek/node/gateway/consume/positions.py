@@ -57,9 +57,10 @@ class PositionFinder:
         self._is_any_missing = True  # a retained partition may lack a position too
 
     async def _find_few(self, fresh: Sequence[ConsumeProgress]) -> None:
-        given = self._subscription.assigned
-        committed = await self._committed([one for one in fresh if given.get(one.key) is None])
-        offsets = await self.look_up({one.key: at for one in fresh if (at := given.get(one.key)) is not None})
+        starts = ((one, self._subscription.assigned.get(one.key)) for one in fresh)
+        given = {one.key: at for one, at in starts if at is not None and at.topic_id in (b"", one.topic_id)}
+        committed = await self._committed([one for one in fresh if one.key not in given])
+        offsets = await self.look_up(given)
 
         def apply() -> Steps[None]:
             for one in fresh:

@@ -24,6 +24,8 @@ class SeekPosition(NamedTuple):
 
     offset: int = UNKNOWN_POSITION
     timestamp: int = EARLIEST
+    topic_id: bytes = b""
+    """If given, the position holds only in the topic with this id."""
 
 
 class Subscription(NamedTuple):
