@@ -218,7 +218,9 @@ async def test_the_synchronous_consumer_commits_in_its_callback(broker):
     assert set(Counter(values).values()) == {1}
 
 
-@pytest.mark.parametrize("settings", [MEMBER, CLASSIC, {"topics": ["t"]}, {"partitions": {("t", 0): 1}}])
+@pytest.mark.parametrize(
+    "settings", [MEMBER, CLASSIC, {"topics": ["t"]}, {"partitions": {("t", 0): 1}, "group_id": "g"}]
+)
 @pytest.mark.parametrize("is_same_topic", [False, True])
 async def test_a_topic_that_is_created_again_during_a_reconnect_is_read_from_its_start(
     broker, settings, is_same_topic

@@ -6,8 +6,8 @@ Outputs are requests (`take_requests`), rebalance events (`take_events`), and th
 Positions survive a reconnect. A member that is still in the same generation continues after the last record that it
 handed out to the program. After a rebalance it continues there or at the group's committed offset, whichever is later.
 In the consumer protocol, a seek back holds unless the group has committed more than this member had read. If the new
-stream would begin elsewhere, the consumer sends a seek, so no record is skipped. Nothing survives of a topic that was
-deleted and created again meanwhile, which its id shows.
+stream would begin elsewhere, the consumer sends a seek, so no record is skipped. A topic that was deleted and created
+again meanwhile has another id, and its partitions start anew.
 
 Flow control: the node may send only as many records and bytes as the consumer has granted (its credit). The consumer
 grants more whenever half of that limit has been handed out or dropped.
@@ -32,6 +32,7 @@ from odradek.v1 import record_service_pb2 as pb
 ACKNOWLEDGE_DELAY_MS: Final = 100
 """How long acknowledgements are collected before they are sent in one request."""
 _NO_GENERATION: Final = -1
+_DELETED: Final = "UNKNOWN_TOPIC_OR_PARTITION"
 
 EventKind: TypeAlias = Literal["assigned", "revoked"]
 
@@ -143,10 +144,15 @@ class ConsumerState:
         progress = self._partitions.get(TopicPartition(record.topic, record.partition))
         if progress is not None and self._config.can_commit:
             self._has_acknowledged = True
-            if record.topic not in self._recreated or record.offset < max(
-                progress.position, progress.reached
-            ):
+            if not self._is_of_deleted_topic(progress.tp, record.offset + 1):
                 self._acknowledge(progress, record.offset + 1, now_ms)
+
+    def _is_of_deleted_topic(self, tp: TopicPartition, offset: int) -> bool:
+        """Whether the topic was created again, and the program has not read the new one as far as `offset`."""
+        if tp.topic not in self._recreated:
+            return False
+        progress = self._partitions.get(tp)
+        return progress is None or offset > max(progress.position, progress.reached)
 
     def _acknowledge(self, progress: TopicPartitionState, offset: int, now_ms: int) -> None:
         offset = progress.past_gap(offset)
@@ -172,6 +178,9 @@ class ConsumerState:
             }
         if not wanted:
             promise.set_result(None)
+            return
+        if offsets and any(self._is_of_deleted_topic(*one) for one in wanted.items()):
+            promise.set_exception(CommitFailedError(dict.fromkeys(wanted, _DELETED)))
             return
         for tp, offset in wanted.items():
             progress = self._partitions.get(tp)
@@ -313,7 +322,7 @@ class ConsumerState:
         self._generation = assigned.generation
         self._is_assigned = True
         self._is_revoking = self.owes_release = False
-        recreated = self._find_recreated(assigned.topic_ids)
+        recreated = self._find_recreated(assigned.topic_ids, {tp.topic for tp in starts})
         lost = [
             tp
             for tp, one in self._partitions.items()
@@ -332,6 +341,9 @@ class ConsumerState:
                 self._partitions[tp] = TopicPartitionState(tp, offset)
                 if offset != UNKNOWN:
                     fresh[tp] = offset
+                if tp.topic in self._recreated and not self._config.can_commit:
+                    # "latest" would skip records that were written after this consumer began.
+                    self._seek(self._partitions[tp], Position.earliest())
             elif is_first:
                 # A member epoch also rises while the member keeps its partitions, so it shows no other reader.
                 is_own_commit = is_incremental and offset <= progress.reached
@@ -347,8 +359,10 @@ class ConsumerState:
         if is_news or not self._partitions:
             self._events.append(RebalanceEvent("assigned", tuple(starts)))
 
-    def _find_recreated(self, topic_ids: Mapping[str, bytes]) -> set[str]:
-        """Remember the ids, and return the topics that had another one."""
+    def _find_recreated(self, topic_ids: Mapping[str, bytes], topics: Set[str]) -> set[str]:
+        """Remember the ids of the assigned `topics`, and return those that had another one."""
+        for name in topics - topic_ids.keys():  # this node may serve a successor without saying so
+            self._topic_ids.pop(name, None)
         recreated = {name for name, one in topic_ids.items() if self._topic_ids.get(name, one) != one}
         self._topic_ids.update(topic_ids)
         self._recreated |= recreated
@@ -388,7 +402,7 @@ class ConsumerState:
                 self._outbox.append(_seek_request(request_id, progress.tp, position))
         for request_id, (wanted, promise) in list(self._commits.items()):
             if any(tp.topic in recreated for tp in wanted):
-                reason = "UNKNOWN_TOPIC_OR_PARTITION"
+                reason = _DELETED
             elif self._config.is_member and any(tp not in self._partitions for tp in wanted):
                 # Another member owns a partition now, and this commit would move its offset back.
                 reason = "ILLEGAL_GENERATION"

@@ -37,7 +37,10 @@ class InFlight:
     def begin(self, record: ConsumerRecord) -> Ticket:
         """Register a record as in progress. Call this in the order in which records are read."""
         ticket = Ticket(record)
-        self._tickets.setdefault(record.topic_partition, deque()).append(ticket)
+        tickets = self._tickets.setdefault(record.topic_partition, deque())
+        while tickets and tickets[-1].record.offset >= record.offset:  # as in a topic that was created again
+            tickets.pop()
+        tickets.append(ticket)
         return ticket
 
     def finish(self, ticket: Ticket) -> ConsumerRecord | None:

@@ -431,15 +431,27 @@ def test_nothing_of_a_deleted_topic_is_applied_to_its_successor():
     state.on_response(assigned((0, 0), topic_id=b"new"))
     state.on_response(records(0, [0, 1]))
     state.acknowledge(second, 0)
+    state.commit({T0: 9}, late := Told())
     assert (told(state, 1000), state.take_events()) == ([], [("revoked", (T0,)), ("assigned", (T0,))])
-    assert promise.error.failed == {T0: "UNKNOWN_TOPIC_OR_PARTITION"}
+    assert promise.error.failed == late.error.failed == {T0: "UNKNOWN_TOPIC_OR_PARTITION"}
     state.acknowledge(state.take()[0], 0)
     assert told(state, 1000) == ["acknowledge 0:0"]
 
 
 def test_the_given_start_of_a_deleted_topic_is_not_used_for_its_successor():
-    state = ConsumerState(ConsumerConfig(partitions={T0: 7}))
+    state = ConsumerState(ConsumerConfig(partitions={T0: 7}, group_id="g"))
     for topic_id, offset in ((b"old", 7), (b"new", -1)):
         state.on_response(assigned((0, offset), topic_id=topic_id))
         state.on_disconnected()
     assert not state.first_request().assign.partitions[0].HasField("position")
+
+
+@pytest.mark.parametrize(
+    ("topic_ids", "seek"), [((b"old", b"new"), "seek #1 0:0"), ((b"old", None, b"new"), "seek #1 0:7")]
+)
+def test_without_a_group_a_successor_is_read_from_its_start_unless_it_may_have_been_read(topic_ids, seek):
+    state = alone(assigned((0, 7), topic_id=topic_ids[0]), offset_reset="latest")
+    for topic_id in topic_ids[1:]:
+        state.on_disconnected()
+        state.on_response(assigned((0, 9), topic_id=topic_id))
+    assert told(state) == [seek]

@@ -26,6 +26,14 @@ def test_a_partition_that_came_back_begins_anew():
     assert flight.finish(new) == record(3)
 
 
+def test_a_record_of_a_deleted_topic_does_not_acknowledge_those_of_its_successor():
+    flight = InFlight()
+    old = flight.begin(record(1))
+    new = [flight.begin(record(offset)) for offset in range(3)]
+    assert flight.finish(old) is None
+    assert flight.finish(new[0]) == record(0)
+
+
 def test_whatever_the_order_nothing_is_acknowledged_before_what_is_in_front_of_it():
     for seed in range(50):
         random = Random(seed)

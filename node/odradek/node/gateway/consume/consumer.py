@@ -491,8 +491,8 @@ class StreamConsumer:
             if one.key not in left_out:
                 one.is_withheld = False
                 assigned.partitions.add(topic=one.topic, partition=one.index, offset=one.position)
-                if one.topic_id is not None:
-                    assigned.topic_ids[one.topic] = one.topic_id
+            if one.topic_id is not None:
+                assigned.topic_ids[one.topic] = one.topic_id
             yield
         return message
 
