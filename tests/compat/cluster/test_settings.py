@@ -1,5 +1,7 @@
 """Settings of groups, log levels, features and the check of a node's identity, with real nodes and Kafka's tools."""
 
+from itertools import pairwise
+
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from tests.support.clients import confluent
@@ -63,7 +65,8 @@ def test_separate_roles_have_group_settings_and_log_levels_of_each_node(tmp_path
 
 @pytest.mark.long
 def test_each_process_of_a_node_checks_for_its_own_id(tmp_path):
-    first, second = sorted(quiet_ports(2))
+    # The step is at most 10,000.
+    first, second = min(pairwise(sorted(quiet_ports(4))), key=lambda pair: pair[1] - pair[0])
     settings = {"odradek.processes": "2", "odradek.processes.port.step": str(second - first)}
     with Server(Odradek(), tmp_path, settings, first) as server:
         server.start()

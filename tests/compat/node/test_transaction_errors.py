@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.raw_producer import V1, V2, RawProducer, over, read_committed
+from tests.support.processes.clusters import until
 from tests.support.processes.presets import PROPERTIES, create_topic, flavour, on_kafka
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import Server
@@ -214,7 +215,7 @@ def test_while_the_controller_is_silent_every_request_gets_an_error_that_clients
     topics = [{"name": "t", "partitions": [{}]}]
     added = {"v3_and_below_transactional_id": "x", "v3_and_below_topics": [{"name": "t", "partitions": [0]}]}
     requests = [
-        ("INIT_PRODUCER_ID", 4, name),
+        ("INIT_PRODUCER_ID", 4, name | {"transaction_timeout_ms": 60_000}),
         ("ADD_PARTITIONS_TO_TXN", 3, added),
         ("ADD_OFFSETS_TO_TXN", 3, name | group),
         ("TXN_OFFSET_COMMIT", 3, name | group | {"topics": topics}),
@@ -240,6 +241,8 @@ def test_while_the_controller_is_silent_every_request_gets_an_error_that_clients
 
     with Isolated(tmp_path, 1, 1) as cluster, ThreadPoolExecutor(len(requests)) as pool:
         cluster.start()
+        fetch = "OFFSET_FETCH", 8, {"groups": [group]}
+        until(lambda: not errors_of(fetch)[1], 30, "the broker knowing the coordinators")
         cluster.pause(101)
         expected = [(api, {ErrorCode.COORDINATOR_NOT_AVAILABLE}) for api, *_ in requests]
         assert list(pool.map(errors_of, requests)) == expected
