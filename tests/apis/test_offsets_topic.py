@@ -261,10 +261,12 @@ async def test_two_emptied_voters_that_have_guessed_the_number_do_not_stop_the_t
         cluster.disks[2], cluster.disks[3] = VolatileDisk(), VolatileDisk()
         emptied = [asyncio.create_task(cluster.start([number], {})) for number in (2, 3)]
         await asyncio.sleep(1)
-        await cluster.start([1], {})
+        third = asyncio.create_task(cluster.start([1], {}))  # it may lose its majority before it is ready
         for one in emptied:
             with pytest.raises(ConfigError, match="over 2 shards"):
                 await one
+        await asyncio.gather(third, cluster.start([2, 3], {}))
+        assert [one.node.coordinators.shard_count for one in cluster.members.values()] == [2, 2, 2]
 
 
 @pytest.mark.parametrize(("guesses", "chosen"), [([True, False, True], 2), ([True, True, True], 8)])
