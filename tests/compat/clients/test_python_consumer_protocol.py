@@ -11,6 +11,7 @@ from tests.support.waiting import until
 
 from odradek.client import Consumer, OutputRecord, Producer, sync
 from odradek.client.patterns import Cluster, WorkQueue, running
+from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.testing import Broker
 
 PARTITIONS = 4
@@ -242,3 +243,18 @@ async def test_a_topic_that_is_created_again_during_a_reconnect_is_read_from_its
                 await broker.create_topic("t")
             await write(b"c", b"d", b"e")
         assert (await anext(consumer)).value == b"c"
+
+
+async def test_catching_up_waits_for_the_records_of_a_topic_that_was_created_again(broker):
+    seen = []
+    async with broker.producer(linger_ms=0) as producer:
+        for _ in range(5):
+            await producer.publish("t", b"old", partition=0)
+    async with TopicFollower(Cluster(broker.grpc_servers), "t", seen.append) as follower:
+        async with broker.admin() as admin:
+            await admin.delete_topic("t")
+        await broker.create_topic("t", partitions=PARTITIONS)
+        async with broker.producer(linger_ms=0) as producer:
+            await producer.publish("t", b"new", partition=0)
+        await until(lambda: seen[-1].value == b"new")
+        assert follower.position(("t", 0)) == 1  # `catch_up` compares this with the end of the topic

@@ -92,7 +92,10 @@ class TopicFollower:
         error: Exception = ClosedError(f"the reader of topic {self._topic} is closed")
         try:
             async with self._log.reader(
-                partitions=starts, offset_reset="earliest", on_assigned=self._on_assigned
+                partitions=starts,
+                offset_reset="earliest",
+                on_assigned=self._on_assigned,
+                on_revoked=self._on_revoked,
             ) as self._reader:
                 while True:
                     for record in await self._reader.poll():
@@ -109,6 +112,10 @@ class TopicFollower:
     def _on_assigned(self, _: object) -> None:
         """Refresh the positions after an assignment, since a partition that starts at its end delivers no record."""
         self._advance()
+
+    def _on_revoked(self, partitions: Collection[TopicPartition]) -> None:
+        """Forget the offsets of a topic that was deleted and created again. Nothing else revokes given partitions."""
+        self._reached |= dict.fromkeys(partitions, -1)
 
     def _advance(self) -> None:
         assert self._reader is not None

@@ -165,3 +165,19 @@ async def _read_regions(response: FetchResponse) -> None:
 
 def _records_size(response: FetchResponse) -> int:
     return sum([len(one.records) for topic in response.responses for one in topic.partitions if one.records])
+
+
+def use_topic_ids(topics: list[Any], topic_id: Callable[[str, int], bytes | None]) -> Steps[bool]:
+    """Replace the topic names of an offset commit by ids if all are known, and return whether they are.
+
+    This node's metadata may be behind. By name, the coordinator could store the offsets for a topic's successor."""
+    ids = []
+    for topic in topics:
+        if (found := topic_id(topic.name, topic.partitions[0].partition_index)) is None:
+            return False
+        ids.append(found)
+        yield
+    for topic, found in zip(topics, ids, strict=True):
+        topic.name, topic.topic_id = "", found
+        yield
+    return True

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps, run
-from odradek.node.gateway.partition_requests import drained
+from odradek.node.gateway.partition_requests import drained, use_topic_ids
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.transactions.states import ProducerIdAndEpoch
@@ -26,7 +26,13 @@ FENCED: Final = (
     ErrorCode.INVALID_PRODUCER_EPOCH,
     ErrorCode.INVALID_PRODUCER_ID_MAPPING,
 )
-_REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND)
+_REPLACED: Final = (
+    ErrorCode.UNKNOWN_MEMBER_ID,
+    ErrorCode.GROUP_ID_NOT_FOUND,
+    ErrorCode.STALE_MEMBER_EPOCH,
+    ErrorCode.UNKNOWN_TOPIC_ID,
+)
+_WITH_TOPIC_IDS: Final = 6
 
 
 class ProducerTransaction(NamedTuple):
@@ -74,7 +80,11 @@ class TransactionRequests(NamedTuple):
         )
 
     async def send_offsets(
-        self, transaction: ProducerTransaction, member: GroupMetadata, offsets: Iterable[tuple[str, int, int]]
+        self,
+        transaction: ProducerTransaction,
+        member: GroupMetadata,
+        offsets: Iterable[tuple[str, int, int]],
+        topic_id: Callable[[str, int], bytes | None] = lambda *_: None,
     ) -> None:
         request = TxnOffsetCommitRequest(
             transactional_id=transaction.transactional_id,
@@ -93,7 +103,8 @@ class TransactionRequests(NamedTuple):
                 yield
 
         await run(add())
-        await self._ask(request)
+        has_ids = await run(use_topic_ids(request.topics, topic_id))
+        await self._ask(request, _WITH_TOPIC_IDS if has_ids else None)
 
     async def end(self, transaction: ProducerTransaction, *, commits: bool) -> ProducerTransaction:
         """Commit or abort the transaction, and return the producer's state for the next one."""
@@ -105,12 +116,12 @@ class TransactionRequests(NamedTuple):
         )
         return ProducerTransaction(name, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
 
-    async def _ask(self, request: Message) -> Any:
+    async def _ask(self, request: Message, version: int | None = None) -> Any:
         """Send a request with retries. If a retried commit is fenced, report a timeout: it may have succeeded."""
         may_be_committed = False
         while True:
             try:
-                response = await self.router.attempt(self.context, request, self.deadline)
+                response = await self.router.attempt(self.context, request, self.deadline, version=version)
                 error = await run(_error_of(response))
             except NoAnswerError as failure:
                 error = failure.error
@@ -118,7 +129,7 @@ class TransactionRequests(NamedTuple):
                 return response
             if may_be_committed and error in FENCED:
                 raise TransactionError(ErrorCode.REQUEST_TIMED_OUT)
-            is_final = not error.retriable or error is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            is_final = not error.retriable or error in (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, *_REPLACED)
             if is_final or after(RETRY_PAUSE_S) >= self.deadline:
                 raise TransactionError(ErrorCode.ILLEGAL_GENERATION if error in _REPLACED else error)
             may_be_committed = isinstance(request, EndTxnRequest) and request.committed

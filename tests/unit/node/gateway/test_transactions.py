@@ -23,7 +23,7 @@ from odradek.proto.kafka.messages.transactions import EndTxnResponse
 async def test_a_commit_that_may_have_succeeded_is_not_reported_as_fenced(commits, errors, expected):
     answers = (ErrorCode[name] for name in errors.split())
 
-    async def attempt(*_):
+    async def attempt(*_, version):
         if (error := next(answers)) is ErrorCode.REQUEST_TIMED_OUT:
             raise NoAnswerError(error, "")
         return EndTxnResponse(error_code=error)

@@ -18,7 +18,7 @@ from odradek.node.gateway.consume.subscription import (
     Subscription,
     partition_count,
 )
-from odradek.node.gateway.partition_requests import drained
+from odradek.node.gateway.partition_requests import drained, use_topic_ids
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
@@ -28,6 +28,12 @@ from odradek.v1 import record_service_pb2 as pb
 
 RETRY_FOR_S: Final = 5.0
 _BEFORE_END_S: Final = 1.0
+_WITH_TOPIC_IDS: Final = 10
+_KNOWN_AS: Final = {
+    ErrorCode.STALE_MEMBER_EPOCH: ErrorCode.ILLEGAL_GENERATION,
+    ErrorCode.UNKNOWN_TOPIC_ID: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+}
+"""Clients know one name for a lost partition, and one for a missing topic."""
 _FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
 _Offset = tuple[str, int, int, str]
 """An offset to commit: topic, partition, offset and metadata."""
@@ -101,10 +107,13 @@ class Committer:
         held = await run(self._add(request, offsets))
         if not held:
             return []
+        version = _WITH_TOPIC_IDS if await run(use_topic_ids(request.topics, self._topic_id)) else None
         if self._membership is not None and self._membership.is_incremental and self._membership.was_lost:
             return [ErrorCode.ILLEGAL_GENERATION] * len(held)
         try:
-            response = await self._router.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+            response = await self._router.attempt(
+                self._context, request, after(REQUEST_TIMEOUT_S), version=version
+            )
         except NoAnswerError:
             return [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(held)
         return await run(_note_committed(held, asked_at, response))
@@ -124,6 +133,10 @@ class Committer:
                 held.append((self._progress.get((topic, index)), offset))
             yield
         return held
+
+    def _topic_id(self, topic: str, index: int) -> bytes | None:
+        progress = self._progress.get((topic, index))
+        return None if progress is None else progress.topic_id
 
     async def wait_for_sent(self) -> None:
         """Wait until the commits and transactions that have begun are answered."""
@@ -210,7 +223,6 @@ def _note_committed(
         if not result.error_code and progress is not None and progress.moved_at < asked_at:
             progress.committed = max(progress.committed, offset)
         error = ErrorCode(result.error_code)
-        # Both mean that the member has lost the partition, and clients know one name for that.
-        errors.append(ErrorCode.ILLEGAL_GENERATION if error is ErrorCode.STALE_MEMBER_EPOCH else error)
+        errors.append(_KNOWN_AS.get(error, error))
         yield
     return errors

@@ -119,7 +119,7 @@ class TransactionalCommitter(Committer):
         try:
             transaction = transaction or await self._init(requests)
             try:
-                await requests.send_offsets(transaction, member, offsets)
+                await requests.send_offsets(transaction, member, offsets, self._topic_id)
                 for output in outputs:
                     command = output._replace(transaction=transaction)
                     await self._publish.publish(self._context, command, requests.deadline)

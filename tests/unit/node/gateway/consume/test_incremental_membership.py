@@ -6,6 +6,7 @@ from unittest.mock import patch
 import pytest
 from tests.support.in_process.stream_node import Client, on_node, settle
 
+from odradek.node.gateway.consume.progress import ConsumeProgress
 from odradek.node.gateway.consume.service import RECONNECT_GRACE_S
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -260,8 +261,13 @@ async def test_a_stream_with_given_partitions_ends_if_their_topic_is_replaced(no
 
 
 @pytest.mark.parametrize("exactly_once", [False, True])
+@pytest.mark.parametrize("is_behind", [False, True])
 @on_node
-async def test_a_commit_or_transaction_for_a_deleted_topic_is_refused(node, exactly_once):
+async def test_a_commit_or_transaction_for_a_deleted_topic_is_refused(
+    node, monkeypatch, exactly_once, is_behind
+):
+    if is_behind:  # the stream's node has not learned of the deletion, but the coordinator has
+        monkeypatch.setattr(ConsumeProgress, "is_of_deleted_topic", lambda *_: False)
     await node.write(0, b"a")
     client = await member(node, exactly_once=exactly_once)
     await create_again(node)
