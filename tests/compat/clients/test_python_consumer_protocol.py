@@ -10,6 +10,7 @@ import pytest
 from tests.support.waiting import until
 
 from odradek.client import Consumer, OutputRecord, Producer, sync
+from odradek.client.errors import UnknownTopicError
 from odradek.client.patterns import Cluster, WorkQueue, running
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.testing import Broker
@@ -245,7 +246,7 @@ async def test_a_topic_that_is_created_again_during_a_reconnect_is_read_from_its
         assert (await anext(consumer)).value == b"c"
 
 
-async def test_catching_up_waits_for_the_records_of_a_topic_that_was_created_again(broker):
+async def test_a_follower_fails_if_its_topic_is_created_again(broker):
     seen = []
     async with broker.producer(linger_ms=0) as producer:
         for _ in range(5):
@@ -256,5 +257,7 @@ async def test_catching_up_waits_for_the_records_of_a_topic_that_was_created_aga
         await broker.create_topic("t", partitions=PARTITIONS)
         async with broker.producer(linger_ms=0) as producer:
             await producer.publish("t", b"new", partition=0)
-        await until(lambda: seen[-1].value == b"new")
-        assert follower.position(("t", 0)) == 1  # `catch_up` compares this with the end of the topic
+        await until(lambda: follower.position(("t", 0)) < 5)
+        with pytest.raises(UnknownTopicError, match="created again"):
+            await follower.catch_up()
+    assert {one.value for one in seen} == {b"old"}

@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Callable, Collection, Mapping
 from typing import Self
 
-from odradek.client.errors import ClosedError
+from odradek.client.errors import ClosedError, UnknownTopicError
 from odradek.client.patterns.log_access import Log, Reader
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
 
@@ -114,8 +114,11 @@ class TopicFollower:
         self._advance()
 
     def _on_revoked(self, partitions: Collection[TopicPartition]) -> None:
-        """Forget the offsets of a topic that was deleted and created again. Nothing else revokes given partitions."""
+        """End the follower: given partitions are revoked only with their topic, so all that it applied is outdated."""
         self._reached |= dict.fromkeys(partitions, -1)
+        raise UnknownTopicError(
+            "UNKNOWN_TOPIC_OR_PARTITION", f"topic {self._topic} was deleted and created again", 3
+        )
 
     def _advance(self) -> None:
         assert self._reader is not None

@@ -70,9 +70,11 @@ class Committer:
         """Make one attempt at the client's explicit commit, and return the response for the client."""
         message = pb.ConsumeResponse(committed=pb.Committed(request_id=asked.request_id))
         results, asked_at = message.committed.partitions, tick()
+        # Partitions without a known topic id go in a request of their own, or all would go by name.
+        by_name: dict[int, _Offset] = {}
 
         def own() -> Iterator[_Offset | None]:
-            for one in asked.offsets:
+            for at, one in enumerate(asked.offsets):
                 result = results.add(topic=one.topic, partition=one.partition)
                 progress = self._progress.get((one.topic, one.partition))
                 if progress is not None and progress.is_of_deleted_topic(self._controller.image):
@@ -85,16 +87,21 @@ class Committer:
                     and self._subscription.is_visible(one.topic)
                 ):
                     result.reason = ErrorCode.ILLEGAL_GENERATION.name
-                yield None if result.reason else (one.topic, one.partition, one.offset, one.metadata)
+                offset = one.topic, one.partition, one.offset, one.metadata
+                if not result.reason and self._topic_id(one.topic, one.partition) is None:
+                    by_name[at] = offset
+                yield None if result.reason or at in by_name else offset
 
-        def add_errors(errors: Iterator[ErrorCode]) -> Steps[None]:
-            for result in results:
-                if not result.reason and (error := next(errors)):
+        def add_errors(errors: Iterator[ErrorCode], *, is_by_name: bool) -> Steps[None]:
+            for at, result in enumerate(results):
+                if not result.reason and (at in by_name) == is_by_name and (error := next(errors)):
                     result.reason = error.name
                 yield
 
         async with self._turn:
-            await run(add_errors(iter(await self._send(own(), asked_at))))
+            await run(add_errors(iter(await self._send(own(), asked_at)), is_by_name=False))
+            if by_name:
+                await run(add_errors(iter(await self._send(by_name.values(), asked_at)), is_by_name=True))
         return message
 
     async def _send(self, offsets: Iterable[_Offset | None], asked_at: int) -> list[ErrorCode]:

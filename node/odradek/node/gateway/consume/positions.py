@@ -29,6 +29,7 @@ from odradek.proto.kafka.messages.offsets import OffsetFetchRequest, OffsetFetch
 
 ELECTION_WAIT_S: Final = 15.0
 """How long to wait for a leader or coordinator. Then the stream ends, and its client tries another node."""
+_WITH_TOPIC_IDS: Final = 10
 
 
 class PositionFinder:
@@ -140,27 +141,38 @@ class PositionFinder:
 
         return await list_offsets(ask, self._controller.image, timestamps, self._subscription.isolation_level)
 
-    async def _committed(self, asked: Iterable[ConsumeProgress]) -> dict[TopicPartition, int]:
-        group_id = self._subscription.group_id
-        indexes: dict[str, list[int]] = {}
+    async def _committed(self, asked: Sequence[ConsumeProgress]) -> dict[TopicPartition, int]:
+        """Return the group's offsets. By name, a coordinator that is behind would give those of a deleted topic."""
+        group_id, by_id = self._subscription.group_id, all(one.topic_id for one in asked)
+        topics: dict[str, OffsetFetchRequest.OffsetFetchRequestTopics] = {}
         for one in asked:
-            indexes.setdefault(one.topic, []).append(one.index)
-        if not indexes or not group_id:
+            if one.topic not in topics:
+                named: Any = {"topic_id": one.topic_id} if by_id else {"name": one.topic}
+                topics[one.topic] = OffsetFetchRequest.OffsetFetchRequestTopics(**named, partition_indexes=[])
+            topics[one.topic].partition_indexes.append(one.index)
+        if not topics or not group_id:
             return {}
-        topics = [
-            OffsetFetchRequest.OffsetFetchRequestTopics(name=name, partition_indexes=partitions)
-            for name, partitions in indexes.items()
-        ]
-        group = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=topics)
+        group = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=list(topics.values()))
         request = OffsetFetchRequest(groups=[group], require_stable=True)
+        names = {one.topic_id: name for name, one in topics.items()}
+        deadline = after(ELECTION_WAIT_S)
         while True:  # this ends, because the coordinator ends an open transaction within its timeout
             response: OffsetFetchResponse = await self._router.send(
-                self._context, request, after(ELECTION_WAIT_S)
+                self._context, request, after(ELECTION_WAIT_S), version=_WITH_TOPIC_IDS if by_id else None
             )
-            errors = (one.error_code for topic in response.groups[0].topics for one in topic.partitions)
-            if ErrorCode.UNSTABLE_OFFSET_COMMIT not in errors:
+            errors = {
+                one.error_code
+                for topic in response.groups[0].topics
+                if not by_id or topic.topic_id in self._controller.image.topics_by_id
+                for one in topic.partitions
+            }
+            if ErrorCode.UNSTABLE_OFFSET_COMMIT in errors:
+                await self._commits.on_unstable()
+            elif ErrorCode.UNKNOWN_TOPIC_ID not in errors:
                 break
-            await self._commits.on_unstable()
+            elif after(0) > deadline:
+                message = f"this node and the coordinator of group {group_id} know different topics"
+                raise ConsumeError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message)
             await asyncio.sleep(RETRY_PAUSE_S)
         error = ErrorCode(response.groups[0].error_code)
         if error.retriable:
@@ -169,7 +181,7 @@ class PositionFinder:
         if error is not ErrorCode.NONE:
             raise ConsumeError(error)
         return {
-            (topic.name, one.partition_index): one.committed_offset
+            (names[topic.topic_id] if by_id else topic.name, one.partition_index): one.committed_offset
             for topic in response.groups[0].topics
             for one in topic.partitions
             if one.committed_offset >= 0

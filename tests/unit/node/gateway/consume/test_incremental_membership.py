@@ -1,11 +1,13 @@
 """A Consume stream with the consumer protocol: what moves, what is committed, and how it shares a group."""
 
 from asyncio import sleep
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
 from tests.support.in_process.stream_node import Client, on_node, settle
 
+from odradek.node.api.kafka.handlers import offsets as offset_handlers
 from odradek.node.gateway.consume.progress import ConsumeProgress
 from odradek.node.gateway.consume.service import RECONNECT_GRACE_S
 from odradek.node.requests.router import after
@@ -279,6 +281,43 @@ async def test_a_commit_or_transaction_for_a_deleted_topic_is_refused(
         assert await client.ending() == "ILLEGAL_GENERATION"
     else:
         assert client.events("committed")[0].partitions[0].reason == "UNKNOWN_TOPIC_OR_PARTITION"
+
+
+@on_node
+async def test_an_unknown_topic_in_a_commit_does_not_make_the_others_go_by_name(node, monkeypatch):
+    monkeypatch.setattr(ConsumeProgress, "is_of_deleted_topic", lambda *_: False)
+    client = Client(node)
+    await client.send(assign={"group_id": "g", "partitions": [{"topic": "t"}]}, credit=1)
+    with patch.object(node.services.consume, "on_image"):
+        await create_again(node)
+    await client.send(commit={"offsets": [place(1, 3), {"topic": "none", "offset": 1}, place(0, 2)]})
+    await sleep(1)
+    reasons = [one.reason for one in client.events("committed")[0].partitions]
+    assert (reasons, await committed(node)) == (["", *["UNKNOWN_TOPIC_OR_PARTITION"] * 2], {1: 3})
+
+
+@pytest.mark.parametrize("is_behind_for_ever", [False, True])
+@on_node
+async def test_a_stream_waits_for_a_coordinator_that_does_not_know_its_topic(node, is_behind_for_ever):
+    await node.write(0, b"a", b"b")
+    client, fetch = await member(node), offset_handlers._fetch
+    await client.commit(1)
+    await client.ending(None)
+
+    def behind(services, *arguments):
+        image = SimpleNamespace(topic=lambda _: None, topics_by_id={})
+        stale = SimpleNamespace(
+            image=image, coordinators=services.coordinators, internal_topics=services.internal_topics
+        )
+        return fetch(stale, *arguments)
+
+    with patch.object(offset_handlers, "_fetch", behind):
+        client = await member(node)
+        await sleep(20 if is_behind_for_ever else 2)
+        assert client.offsets() == []
+    await sleep(1)
+    assert client.offsets() == ([] if is_behind_for_ever else [1])
+    assert await client.ending(None) == ("COORDINATOR_NOT_AVAILABLE" if is_behind_for_ever else None)
 
 
 # -- faults
