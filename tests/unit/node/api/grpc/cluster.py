@@ -116,6 +116,10 @@ class Cluster:
         await asyncio.gather(*(broker.start() for broker in self.brokers))
         self.clients = dict(enumerate(map(Client, self.brokers), 1))
         await self.everywhere(lambda node: len(node.controller.image.live_brokers) == 3)
+        # A call that meets the move of a shard to its preferred leader has no known outcome.
+        await self.everywhere(
+            lambda node: all(one == at % 3 + 1 for at, one in enumerate(node.coordinators.leaders()))
+        )
         return self
 
     async def __aexit__(self, *_):
