@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from itertools import chain
-from typing import Any
+from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, in_order, run
 from odradek.node.cluster.auto_topics import INTERNAL_TOPICS
@@ -28,14 +29,18 @@ from odradek.proto.kafka.messages.metadata import (
 )
 from odradek.proto.kafka.schema import ZERO_UUID
 
+_UNFENCING_S: Final = 3.0
 _Topic = MetadataResponse.MetadataResponseTopic
 _Partition = MetadataResponse.MetadataResponsePartition
 
 
 def metadata(node: Node, context: RequestContext, request: MetadataRequest, version: int) -> Steps[Any]:
-    """Answer at once, unless a client would be told a leader that this node has just lost (`cluster/lost_brokers`)."""
+    """Answer at once, unless a client would be told a leader that this node has just lost (`cluster/lost_brokers`),
+    or that there is no broker."""
     fences = node.lost_brokers.fences(context)
     response = yield from _describe(node, context, request, version)
+    if response.controller_id < 0 and node.lifecycle is not None:
+        return _when_unfenced(node, context, request, version)
     awaited: set[asyncio.Future[None]] = set()
     for topic in response.topics if fences else ():
         awaited.update(fences[one.leader_id] for one in topic.partitions if one.leader_id in fences)
@@ -46,6 +51,18 @@ def metadata(node: Node, context: RequestContext, request: MetadataRequest, vers
         return await run(_describe(node, context, request, version))
 
     return later() if awaited else response
+
+
+async def _when_unfenced(
+    node: Node, context: RequestContext, request: MetadataRequest, version: int
+) -> MetadataResponse:
+    """Hold the response of a cluster's first broker. Told of no broker, librdkafka's admin client never asks again."""
+    assert node.lifecycle is not None
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_UNFENCING_S):
+            await node.lifecycle.serving()
+            await node.current()
+    return await run(_describe(node, context, request, version))
 
 
 def _describe(

@@ -1,0 +1,28 @@
+"""What a client is told by a broker that accepts connections, and is not unfenced yet."""
+
+import asyncio
+
+from confluent_kafka.admin import AdminClient, NewTopic
+from tests.apis.roles import Cluster
+from tests.support.processes.servers import HOST, free_port
+
+from odradek.node.cluster.lifecycle import BrokerLifecycle
+
+
+async def test_an_admin_client_that_connects_to_the_first_broker_as_it_starts_is_served(monkeypatch):
+    begin, accepts, address = BrokerLifecycle.begin, asyncio.Event(), f"{HOST}:{free_port()}"
+
+    def begin_later(lifecycle):
+        accepts.set()
+        asyncio.get_running_loop().call_later(1, begin, lifecycle)
+
+    monkeypatch.setattr(BrokerLifecycle, "begin", begin_later)
+    async with Cluster("controller", "broker") as cluster:
+        await cluster.start([1], {})
+        starting = asyncio.create_task(cluster.start([2], {"listeners": f"PLAINTEXT://{address}"}))
+        await accepts.wait()
+        admin = AdminClient({"bootstrap.servers": address, "log_level": 0})
+        created = admin.create_topics([NewTopic("t", 1, 1)])["t"]
+        await starting
+        await asyncio.to_thread(created.result, 10)
+        assert cluster.members[1].node.image.topic("t")
