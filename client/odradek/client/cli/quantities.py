@@ -5,13 +5,21 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_DURATION_MS: Final = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000}
+DURATION_UNITS_MS: Final = {
+    "ms": 1,
+    "s": 1000,
+    "m": 60_000,
+    "h": 3_600_000,
+    "d": 86_400_000,
+    "w": 604_800_000,
+}
 _DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|w)")
 _SIZE: Final = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]*)", re.IGNORECASE)
 _SIZE_UNITS: Final = {
     "": 1,
     "b": 1,
     **{f"{letter}ib": 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
+    **{f"{letter}i": 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
     **{letter: 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
     **{f"{letter}b": 1000 ** (power + 1) for power, letter in enumerate("kmgt")},
 }
@@ -26,7 +34,7 @@ def parse_duration_ms(text: str) -> int:
         raise ValueError(
             f"{text!r} is not a duration: write a number with ms, s, m, h, d or w, such as 90s or 1h30m"
         )
-    total: float = sum(float(number) * _DURATION_MS[unit] for number, unit in parts)
+    total: float = sum(float(number) * DURATION_UNITS_MS[unit] for number, unit in parts)
     return round(total)
 
 
@@ -38,7 +46,7 @@ def parse_duration_with_unit_ms(text: str) -> int:
 
 
 def parse_size_bytes(text: str) -> int:
-    """Parse a size such as `512`, `64KiB`, `64k` (also binary) or `10MB` (decimal) into bytes."""
+    """Parse a size such as `512`, `64KiB`, `64Ki` or `64k` (all binary) or `10MB` (decimal) into bytes."""
     found = _SIZE.fullmatch(text.strip())
     if found is None or found[2].lower() not in _SIZE_UNITS:
         raise ValueError(

@@ -3,11 +3,22 @@
 from __future__ import annotations
 
 import argparse
+import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
-from odradek.client.cli.main import CommandParser, Verbs, argument, completes, open_admin, say, show_rows
+from odradek.client.cli.main import (
+    CommandParser,
+    Verbs,
+    argument,
+    complain,
+    completes,
+    open_admin,
+    say,
+    show_rows,
+)
+from odradek.client.cli.setting_values import parse_settings
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -16,11 +27,12 @@ if TYPE_CHECKING:
 _EXAMPLES = """\
   odradek config list topic:orders
   odradek config get cluster log.retention.ms
-  odradek config set node:1 log.retention.ms=3600000
+  odradek config set node:1 log.retention.ms=7d log.retention.bytes=10GiB
   odradek config set group:billing consumer.session.timeout.ms=60000
   odradek config set loggers:1 odradek.node.replication=DEBUG
   odradek config delete topic:orders retention.ms"""
 _RESOURCES = "topic:NAME, group:ID, node:ID, loggers:NODE or cluster"
+_OF_LISTENER = re.compile(r"^listener\.name\.[^.]+\.([^.]+\.(?=sasl\.|connections\.))?")
 
 
 def fill(parser: CommandParser) -> None:
@@ -120,7 +132,6 @@ async def _get(options: argparse.Namespace) -> int:
 
 
 async def _set(options: argparse.Namespace) -> int:
-    from odradek.client.cli.commands.topic import parse_settings
     from odradek.client.descriptions import ConfigChange
 
     changes = [ConfigChange(name, value) for name, value in parse_settings(options.settings).items()]
@@ -136,21 +147,25 @@ async def _delete(options: argparse.Namespace) -> int:
 
     changes = [ConfigChange(name, operation="delete") for name in options.names]
     async with open_admin(options) as admin:
-        await admin.update_configs(_of(options), changes, validate_only=options.dry_run)
         unknown = await _unknown(admin, options)
+        await admin.update_configs(_of(options), changes, validate_only=options.dry_run)
     for name in options.names:
         if name in unknown:
-            say(f"{name}: there is no such setting (`odradek config list` shows all)")
+            complain(f"there is no setting {name} (`odradek config list` shows all)")
         else:
             say(f"{name}: {'could be reset' if options.dry_run else 'reset'} to its default")
-    return exits.OK
+    return exits.worst([exits.NOT_FOUND if name in unknown else exits.OK for name in options.names])
 
 
 async def _unknown(admin: Admin, options: argparse.Namespace) -> set[str]:
-    """Return the names that are no settings of a topic or group. A node deletes them without an error."""
+    """Return the names that are no settings of the resource. A node deletes them without an error."""
+    from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import OdradekError
 
-    if options.resource[0] in ("topic", "group"):
-        with suppress(OdradekError):  # the change itself has succeeded
-            return set(options.names) - {config.name async for config in admin.list_configs(_of(options))}
+    resources = [_of(options)]
+    with suppress(OdradekError):  # a user may be allowed to change settings, but not to read them
+        if options.resource == ("node", ""):  # the cluster lists only what has been set
+            resources.append(ConfigResource.node((await admin.get_cluster()).answered_by))
+        known = {config.name for one in resources async for config in admin.list_configs(one)}
+        return {name for name in options.names if not known & {name, _OF_LISTENER.sub("", name)}}
     return set()

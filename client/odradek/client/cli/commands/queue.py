@@ -24,6 +24,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.quantities import counted, format_duration_ms, parse_duration_with_unit_ms
 from odradek.client.cli.rendering import Table, printable
+from odradek.client.cli.setting_values import parse_settings
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -157,8 +158,6 @@ def _duration_ms(text: str) -> int:
 
 
 async def _create(options: argparse.Namespace) -> int:
-    from odradek.client.cli.commands.topic import parse_settings
-
     # An empty name is usually an unset shell variable, and the API gives it a meaning.
     if "" in (options.topic, options.dead_letter_topic):
         raise exits.usage("the name of --topic or --dead-letter-topic is empty")

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from odradek.client.cli import exits, name_checks
 from odradek.client.cli.main import CommandParser, Verbs, argument, open_admin, say, show_rows
 from odradek.client.cli.name_checks import NameProblem
-from odradek.client.cli.quantities import parse_size_bytes
+from odradek.client.cli.setting_values import without_unit
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import QuotaEntity
@@ -50,7 +50,11 @@ def _parse(text: str) -> tuple[str, float]:
     name, _, value = text.partition("=")
     if name not in _NAMES or not value:
         raise ValueError(f"{text!r} is not NAME=VALUE with one of the names {', '.join(_NAMES)}")
-    return name, parse_size_bytes(value) if name.endswith("_byte_rate") else float(value)
+    number = without_unit(name, value.removesuffix("%") if name == "request_percentage" else value)
+    try:
+        return name, float(number)
+    except ValueError:
+        raise ValueError(f"{name} must be a number, not {value!r}") from None
 
 
 async def _list(options: argparse.Namespace) -> int:

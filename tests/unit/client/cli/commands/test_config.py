@@ -26,9 +26,32 @@ def test_settings_of_a_topic(odradek):
     assert odradek("config", "delete", "topic:conf", "retention.ms").code == exits.OK
     assert odradek("config", "get", "topic:conf", "retention.ms", "nope").code == exits.PARTLY
     assert odradek("config", "get", "topic:conf", "nope").code == exits.NOT_FOUND
-    wrong = odradek("config", "set", "topic:conf", "retention.ms=soon")
+    wrong = odradek("config", "set", "topic:conf", "min.insync.replicas=few")
     assert wrong.code == exits.FAILED and "expected a whole number" in wrong.err
     assert odradek("config", "list", "topic:ghost").code == exits.NOT_FOUND
+
+
+def test_values_with_units(odradek):
+    def values():
+        listed = odradek("config", "get", "topic:units", "retention.ms", "retention.bytes", "-o", "json")
+        return [int(row["value"]) for row in json.loads(listed.out)]
+
+    odradek("topic", "create", "units", "-c", "retention.ms=7d", "-c", "retention.bytes=10GiB")
+    assert values() == [604_800_000, 10 << 30]
+    odradek("topic", "alter-config", "units", "--set", "retention.ms=2w")
+    odradek("config", "set", "topic:units", "retention.bytes=1TB")
+    assert values() == [1_209_600_000, 10**12]
+    assert (
+        odradek("config", "set", "topic:units", "retention.bytes=1GB", "retention.ms=1M").code == exits.USAGE
+    )
+    assert values() == [1_209_600_000, 10**12]
+
+
+@pytest.mark.parametrize("resource", ["cluster", "node:1"])
+def test_only_a_setting_that_exists_is_reported_as_reset(odradek, resource):
+    assert odradek("config", "delete", resource, "log.retention.ms").code == exits.OK
+    wrong = odradek("config", "delete", resource, "retention.ms")
+    assert (wrong.code, wrong.out) == (exits.NOT_FOUND, "") and "no setting retention.ms" in wrong.err
 
 
 def test_settings_of_nodes(odradek):
@@ -44,8 +67,8 @@ def test_settings_of_a_group_that_does_not_exist_yet(odradek):
     wrong = odradek("config", "set", "group:later", f"{session}=5")
     assert wrong.code == exits.FAILED and "below group.consumer.min.session.timeout.ms" in wrong.err
     deleted = odradek("config", "delete", "group:later", session, "session.timeout.ms")
-    assert deleted.code == exits.OK and f"{session}: reset" in deleted.out
-    assert "\nsession.timeout.ms: there is no such setting" in deleted.out
+    assert deleted.code == exits.PARTLY and f"{session}: reset" in deleted.out
+    assert "there is no setting session.timeout.ms" in deleted.err
     assert odradek("config", "get", "group:later", session).out == "45000\n"
 
 
