@@ -24,6 +24,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.partitions import parse_numbers
 from odradek.client.cli.quantities import counted
+from odradek.client.cli.setting_values import parse_settings
 from odradek.client.cli.times import ALLOWED as TIMES
 
 if TYPE_CHECKING:
@@ -154,17 +155,6 @@ def _nodes(text: str) -> list[int]:
     if not all(part.isdecimal() for part in text.split(",")):
         raise ValueError(f"{text!r} is not a list of node ids: write them with commas, such as 1,2,3")
     return [int(part) for part in text.split(",")]
-
-
-def parse_settings(texts: list[str]) -> dict[str, str]:
-    """Parse arguments of the form `NAME=VALUE`."""
-    settings = {}
-    for text in texts:
-        name, found, value = text.partition("=")
-        if not name or not found:
-            raise exits.usage(f"{text!r} is not a setting: write NAME=VALUE")
-        settings[name] = value
-    return settings
 
 
 async def _list(options: argparse.Namespace) -> int:

@@ -1,7 +1,6 @@
 import json
 
 from odradek.client.cli import exits
-from odradek.client.cli.commands.topic import parse_settings
 
 
 def test_the_life_of_a_topic(odradek):
@@ -49,7 +48,3 @@ def test_trimming(odradek):
         *("PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "OFFLINE", "START", "END")
     ]
     assert table.splitlines()[3].split()[-2:] == ["2", "3"]
-
-
-def test_settings():
-    assert parse_settings(["a=1", "b=x=y", "c="]) == {"a": "1", "b": "x=y", "c": ""}
