@@ -8,11 +8,15 @@ Needs grpcio-tools in the version that pyproject.toml names, so that everybody g
 
 The services of the public API also get `*_pb2_grpc.py`, for the programs of users. Node and client do not import
 these stubs, because they have no types and fix the serialisers.
+
+The compiler makes each module refuse a protobuf or grpcio older than itself. These checks are removed: the package is
+installed beside applications that hold both back. pyproject.toml has the real bounds, and a test runs the lowest.
 """
 
 from __future__ import annotations
 
 import fnmatch
+import re
 import sys
 import tempfile
 from importlib import resources
@@ -21,6 +25,12 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 FOLDERS = (ROOT / "odradek" / "v1", ROOT / "odradek" / "proto" / "v1")
 SUFFIXES = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py")
+VERSION_CHECKS = re.compile(
+    rb"^from google.protobuf import runtime_version as .*?\n"
+    rb"|^_runtime_version.ValidateProtobufRuntimeVersion\(.*?^\)\n"
+    rb"|^GRPC_GENERATED_VERSION = .*?^    \)\n",
+    re.MULTILINE | re.DOTALL,
+)
 
 
 def generated() -> dict[Path, bytes]:
@@ -39,7 +49,7 @@ def generated() -> dict[Path, bytes]:
             if protoc.main(["protoc", f"-I{ROOT}", f"-I{well_known}", *arguments]) != 0:
                 raise SystemExit("protoc refused the sources")
         return {
-            ROOT / path.relative_to(target): path.read_bytes()
+            ROOT / path.relative_to(target): VERSION_CHECKS.sub(b"", path.read_bytes())
             for path in sorted(Path(target).rglob("*"))
             if path.is_file()
         }

@@ -150,7 +150,8 @@ def _samples(payload: bytes, prefixes: tuple[str, ...]) -> Iterator[Sample | Non
     """Yields the gauges and sums (all that Kafka's clients send) of an OTLP payload, and None to allow a pause."""
     # Imported here, because a node without gRPC and subscriptions needs no protobuf.
     from google.protobuf.message import DecodeError
-    from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
+
+    from odradek.proto.v1.client_metrics_pb2 import MetricsData
 
     try:
         data = MetricsData.FromString(payload)

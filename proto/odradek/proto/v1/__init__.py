@@ -1,1 +1,1 @@
-"""The protobuf schema of Raft between nodes, and the modules that `proto/tools/compile_protos.py` generates from it."""
+"""The protobuf schemas of Raft and of client metrics, and what `proto/tools/compile_protos.py` generates from them."""

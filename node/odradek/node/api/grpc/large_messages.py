@@ -8,6 +8,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any, Final
 
+from google.protobuf.message import Message
+
 from odradek.common.slices import Steps
 from odradek.proto.kafka.primitives import read_uvarint, uvarint
 
@@ -43,7 +45,7 @@ def long_lists(response: Any) -> list[tuple[Any, Any]]:
     return [
         (field, value)
         for field, value in response.ListFields()
-        if field.is_repeated and len(value) > ENCODED_AT_ONCE and field.message_type
+        if field.message_type and not isinstance(value, Message) and len(value) > ENCODED_AT_ONCE
     ]
 
 

@@ -107,6 +107,12 @@ class GrpcSecurity:
         if self._requires_certificate and sys.platform == "linux":
             self.relay = TlsRelay(certificates)
             return None
+        context = tls.server_context
+        if context.minimum_version == context.maximum_version and not _reports_tls_version():
+            raise ConfigError(
+                f"gRPC can follow {self._security.name_of('ssl.enabled.protocols')} only with grpcio 1.85 or newer,"
+                f" and this is {grpc.__version__}: upgrade it, or set {_OWN}ssl.enabled.protocols=TLSv1.2,TLSv1.3"
+            )
         if self._security.value("ssl.cipher.suites"):
             name = self._security.name_of("ssl.cipher.suites")
             text = f"gRPC cannot follow {name}, and has its own suites: AES-GCM and ChaCha20, with ECDHE"
@@ -123,6 +129,10 @@ class GrpcSecurity:
         return grpc.dynamic_ssl_server_credentials(
             _configuration(tls), if_replaced, self._requires_certificate
         )
+
+
+def _reports_tls_version() -> bool:
+    return [int(part) for part in grpc.__version__.split(".")[:2]] >= [1, 85]
 
 
 def _caller(relay: TlsRelay, context: Any) -> Caller:

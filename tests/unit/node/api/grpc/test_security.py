@@ -225,6 +225,16 @@ async def test_calls_over_a_version_of_tls_that_is_not_enabled_are_refused(ca, v
         assert said in await publish(channel)
 
 
+async def test_one_version_of_tls_needs_a_grpcio_that_reports_it(ca, monkeypatch):
+    monkeypatch.setattr(grpc, "__version__", "1.84.5")
+    settings = secured(ca, "SSL") | {"ssl.enabled.protocols": "TLSv1.3"}
+    with pytest.raises(ValueError, match=r"only with grpcio 1\.85 or newer, and this is 1\.84\.5"):
+        await Broker(settings=settings).start()
+    settings["listener.name.grpc.ssl.enabled.protocols"] = "TLSv1.2,TLSv1.3"
+    async with Broker(settings=settings) as broker, channel_to(broker, ca) as channel:
+        assert "OK" in await publish(channel)
+
+
 async def test_cipher_suites_that_grpc_cannot_follow_are_a_warning_unless_they_are_meant_for_it(ca, caplog):
     suites, settings = "TLS_AES_256_GCM_SHA384", secured(ca, "SSL")
     async with Broker(settings=settings | {"ssl.cipher.suites": suites}):
