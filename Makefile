@@ -110,7 +110,9 @@ dist: $(VENV)/.installed-test ## build the wheel, the sdist and a CycloneDX SBOM
 	$(PY) -m venv --clear --without-pip $(RUNTIME)
 	$(PY) -m pip --python $(RUNTIME)/bin/python install --quiet --no-compile $(DIST)/odradek-*.whl
 	$(RUNTIME)/bin/python -c 'from odradek.common import native; raise SystemExit(native.WHY_NOT_COMPILED or 0)'
-	$(PY) -m cyclonedx_py environment $(RUNTIME) --pyproject pyproject.toml --output-reproducible -o $(DIST)/odradek.cdx.json
+	sed "s/^dynamic = .*/version = '$$($(RUNTIME)/bin/odradek --version | cut -d' ' -f2)'/" pyproject.toml > $(RUNTIME)/pyproject.toml
+	cp LICENSE NOTICE $(RUNTIME)
+	$(PY) -m cyclonedx_py environment $(RUNTIME) --pyproject $(RUNTIME)/pyproject.toml --output-reproducible -o $(DIST)/odradek.cdx.json
 
 audit: dist ## fail if a run-time dependency has a known vulnerability; warn if there are no advisories in reach
 	$(PY) -m pip --python $(RUNTIME)/bin/python freeze --exclude odradek > $(RUNTIME)/requirements.txt

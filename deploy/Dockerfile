@@ -2,7 +2,7 @@
 #
 #   docker build -f deploy/Dockerfile -t odradek .
 #
-# Without a package index in reach: `pip wheel -w deploy/wheels .` first, and --build-arg PIP_NO_INDEX=1.
+# Without a package index in reach: `pip wheel -w deploy/wheels '.[s3]'` first, and --build-arg PIP_NO_INDEX=1.
 ARG BASE=python:3.13-slim
 
 FROM ${BASE} AS build
@@ -15,7 +15,7 @@ WORKDIR /src
 COPY . .
 RUN python3 -m venv /opt/odradek \
  && PIP_FIND_LINKS=/src/deploy/wheels /opt/odradek/bin/pip install --no-cache-dir --no-compile \
-    $([ -n "$PIP_NO_INDEX" ] && echo deploy/wheels/odradek-*.whl || echo .) \
+    "$([ -n "$PIP_NO_INDEX" ] && echo deploy/wheels/odradek-*.whl || echo .)[s3]" \
  && /opt/odradek/bin/python -c 'from odradek.common import native; raise SystemExit(native.WHY_NOT_COMPILED or 0)' \
  && /opt/odradek/bin/pip uninstall -y pip \
  && python3 -m compileall -q /opt/odradek/lib

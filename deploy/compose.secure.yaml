@@ -51,9 +51,7 @@ services:
       dockerfile: deploy/Dockerfile
       args:
         BASE: ${BASE:-python:3.13-slim}
-    command: >-
-      /opt/odradek/bin/python /opt/odradek/make_secrets.py --ca-key /var/lib/odradek/ca.key
-      /etc/kafka/secrets odradek-1 odradek-2 odradek-3
+    command: make-secrets --ca-key /var/lib/odradek/ca.key /etc/kafka/secrets odradek-1 odradek-2 odradek-3
     healthcheck:
       disable: true
     volumes:

@@ -247,6 +247,7 @@ def test_nothing_swallows_everything() -> None:
 OPEN_FILES = {
     "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
     "node/odradek/node/runtime/machine_limits.py": "files of the kernel",
+    "node/odradek/node/security/tls/make_secrets.py": "the key that it wrote itself",
     "node/odradek/node/security/tls/stores.py": "stores, which may be binary; PEM goes to text_files.decode",
 }
 

@@ -72,7 +72,9 @@ def main(arguments: Sequence[str] | None = None, parent: Parent | None = None) -
 
 def _parser() -> CommandParser:
     parser = CommandParser(prog="odradek", description="A Kafka-compatible distributed log.")
-    parser.add_argument("--version", action=_ShowVersion)
+    parser.add_argument(
+        "--version", action="version", version=f"odradek {VERSION}", help="show the version and exit"
+    )
     commands = parser.add_subparsers(
         title="commands", metavar="COMMAND", required=True, parser_class=CommandParser
     )
@@ -121,19 +123,17 @@ def _parser() -> CommandParser:
         help="least severe messages to log; default: info",
     )
     start.set_defaults(run=_start)
+    commands.add_parser(
+        "make-secrets", help="make certificates and a password for a cluster", fill=_fill_secrets
+    )
     mount(commands, parser)
     return parser
 
 
-class _ShowVersion(argparse.Action):
-    """Implements --version, and reads the package metadata only then: that takes longer than the rest of the start."""
+def _fill_secrets(parser: CommandParser) -> None:
+    from odradek.node.security.tls.make_secrets import fill
 
-    def __init__(self, option_strings: Sequence[str], dest: str) -> None:
-        super().__init__(option_strings, dest, nargs=0, help="show the version and exit")
-
-    def __call__(self, parser: argparse.ArgumentParser, *_: Any) -> None:
-        sys.stdout.write(f"odradek {VERSION}\n")
-        parser.exit(EXIT_CLEAN)
+    fill(parser)
 
 
 def _start(options: argparse.Namespace) -> int:

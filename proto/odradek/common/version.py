@@ -1,3 +1,3 @@
-"""The version of Odradek, as in `pyproject.toml`. To ask `importlib.metadata` for it would cost each node 1.5 MB."""
+"""The number of this release. The build reads it from here: to ask `importlib.metadata` would cost each node 1.5 MB."""
 
-VERSION = "0.1.0"
+VERSION = "0.3.0"

@@ -89,8 +89,7 @@ class Compose:
             f"nsenter -t {host} -n ip link set port$$ master bridge0 up",
             f"ip address add {self._addresses[name]}/24 dev eth0; ip link set eth0 up; ip link set lo up",
         ]
-        command = service.get("command", "").replace("/opt/odradek/bin", str(BIN))
-        steps += [f"exec sh {ROOT}/deploy/entrypoint.sh {command.replace('/opt/odradek', f'{ROOT}/deploy')}"]
+        steps += [f"exec sh {ROOT}/deploy/entrypoint.sh {service.get('command', '')}"]
         with (self.folder / f"{name}.log").open("ab") as log:
             command = [*self._enter, "unshare", "-nmu", "sh", "-ec", "\n".join(steps)]
             self._running[name] = subprocess.Popen(command, env=self._environ(name), stdout=log, stderr=log)

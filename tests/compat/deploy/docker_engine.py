@@ -180,7 +180,7 @@ def build_image(found: Engine, base: str, tag: str) -> None:
     """Build deploy/Dockerfile. What it installs is fetched here, because a container may reach no index."""
     existed = WHEELS.exists()
     try:
-        wheel = [sys.executable, "-m", "pip", "wheel", "--quiet", "--wheel-dir", str(WHEELS), "."]
+        wheel = [sys.executable, "-m", "pip", "wheel", "--quiet", "--wheel-dir", str(WHEELS), ".[s3]"]
         _must(["env", "-C", str(ROOT), *wheel], "fetching wheels")
         arguments = ["--build-arg", f"BASE={base}", "--build-arg", "PIP_NO_INDEX=1"]
         found.run("build", "-f", "deploy/Dockerfile", "-t", tag, *arguments, ".", timeout_s=600)

@@ -12,6 +12,8 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from tests.support.places import ROOT
 
+from odradek.common.version import VERSION
+
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
@@ -29,10 +31,11 @@ def test_the_wheel_has_the_core_and_the_sbom_each_run_time_dependency_with_versi
     assert [name for name in ZipFile(wheel).namelist() if name.endswith((".c", ".h", ".so"))] == [
         "odradek/common/_native.abi3.so"
     ]
+    assert f"odradek-{VERSION}.dist-info/licenses/NOTICE" in ZipFile(wheel).namelist()
     text = (tmp_path / "odradek.cdx.json").read_text()
     sbom = json.loads(text)
     assert JsonStrictValidator(SchemaVersion.from_version(sbom["specVersion"])).validate_str(text) is None
-    assert sbom["metadata"]["component"]["name"] == "odradek"
+    assert [sbom["metadata"]["component"][key] for key in ("name", "version")] == ["odradek", VERSION]
     assert all(part["version"] and part["licenses"] for part in sbom["components"])
     names = {canonicalize_name(part["name"]) for part in sbom["components"]}
     direct = {

@@ -1,0 +1,68 @@
+"""The package as users install it: from git, and beside an application that holds its dependencies back.
+
+It needs a package index."""
+
+import shutil
+import subprocess
+import sys
+import tomllib
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+from packaging.version import Version
+from tests.support.places import ROOT
+
+from odradek.common.version import VERSION
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+UV = (sys.executable, "-m", "uv")
+
+
+def run(*command, cwd=None):
+    done = subprocess.run(list(map(str, command)), cwd=cwd, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_the_wheel_works_with_the_lowest_version_of_each_dependency(tmp_path):
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    needed = [*project["dependencies"], *project["optional-dependencies"]["s3"]]
+    python = tmp_path / "env" / "bin" / "python"
+    run(*UV, "build", "--wheel", "--python", sys.executable, "--out-dir", tmp_path, ROOT)
+    run(*UV, "venv", "--python", sys.executable, tmp_path / "env")
+    (wheel,) = tmp_path.glob("*.whl")
+    lowest = ("--resolution", "lowest-direct", "--only-binary", ":all:")
+    run(
+        *UV,
+        "pip",
+        "install",
+        "--python",
+        python,
+        *lowest,
+        wheel,
+        *needed,
+        "pytest>=7",
+        "confluent-kafka>=2.12",
+    )
+    installed = dict(
+        line.split("==")
+        for line in run(*UV, "pip", "freeze", "--python", python).splitlines()
+        if "==" in line
+    )
+    if sys.version_info[:2] == (3, 11):  # later Pythons have no wheels of some
+        for one in map(Requirement, needed):
+            (bound,) = one.specifier
+            assert (
+                Version(installed[canonicalize_name(one.name)]).release[:2]
+                <= (*Version(bound.version).release, 0)[:2]
+            )
+    shutil.copy(ROOT / "tests/compat/deploy/application.py", tmp_path / "test_application.py")
+    run(python, "-m", "pytest", "-q", "test_application.py", cwd=tmp_path)
+
+
+def test_uvx_runs_the_command_from_a_git_url(tmp_path):
+    source = f"git+{ROOT.as_uri()}@{run('git', 'rev-parse', 'HEAD', cwd=ROOT).strip()}"
+    uvx = (*UV, "tool", "run", "--python", sys.executable, "--from", source)
+    assert run(*uvx, "odradek", "--version", cwd=tmp_path) == f"odradek {VERSION}\n"
