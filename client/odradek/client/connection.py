@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 import grpc
 import grpc.aio
 
+from odradek.client import wrong_port
 from odradek.client.errors import (
     AuthenticationError,
     ClosedError,
@@ -45,6 +46,9 @@ _CLOSED_AT_ONCE: Final = re.compile(
     "failed to connect.*(closed|reset|broken pipe|handshake|verification|unwrap)", re.IGNORECASE
 )
 _NOT_VERIFIED: Final = re.compile("failed to connect.*certificate", re.IGNORECASE)
+_OTHER_PROTOCOL: Final = re.compile(
+    "failed to connect.*(closed|reset|broken pipe|HTTP/2|ALPN|handshake)|Method not found", re.IGNORECASE
+)
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
 
@@ -133,6 +137,7 @@ class ClusterConnection:
         self._timers: list[asyncio.TimerHandle] = []
         self._unreachable: dict[str, str] = {}
         self._answered: set[str] = set()
+        self._wrong_ports: dict[str, str | None] = {}
         self._authorities: dict[str, str | None] = {}
         self._replaced: set[grpc.aio.Channel] = set()
 
@@ -182,6 +187,7 @@ class ClusterConnection:
     def on_answer(self, address: str) -> None:
         self._answered.add(address)
         self._unreachable.pop(address, None)
+        self._wrong_ports.pop(address, None)
 
     async def on_failure(self, address: str, failed: grpc.aio.AioRpcError) -> OdradekError:
         """Convert the status of a failed call or stream to an error. Diagnoses TLS, and logs unreachable nodes."""
@@ -198,6 +204,11 @@ class ClusterConnection:
                 return AuthenticationError("TLS_FAILED", error.message, status="UNAUTHENTICATED")
         elif authority:
             return error  # the channel now trusts the right CA, so the next call will succeed
+        elif why := await self._why_wrong_port(address, failed):
+            if address not in self._unreachable:
+                wrong_port.log.warning("%s", why)
+            self._unreachable[address] = why
+            return unavailable(why)
         # These two reasons come from gRPC itself; a node that answers gives one of Kafka's error names.
         if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
             # A missed deadline is not logged: it would hide an earlier cause, and the attempt may have had only 1 ms.
@@ -206,6 +217,15 @@ class ClusterConnection:
             if address not in error.message:
                 error.message = f"{address}: {error.message}"
         return error
+
+    async def _why_wrong_port(self, address: str, failed: grpc.aio.AioRpcError) -> str | None:
+        """Explain the failure if another listener than that of gRPC is at the address. Each address is asked once."""
+        if address in self._answered or not _OTHER_PROTOCOL.match(failed.details() or ""):
+            self._wrong_ports.pop(address, None)
+            return None
+        if address not in self._wrong_ports:
+            self._wrong_ports[address] = await self._security.why_not_grpc(address)
+        return self._wrong_ports[address]
 
     def _trust(self, address: str, authority: str | None) -> None:
         """Replace the channel to `address` with one that trusts only `authority`. The old one closes later."""
@@ -265,6 +285,8 @@ class ClusterConnection:
                 is_broken = error.status in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
                 if not (is_refused or (is_broken and is_repeatable)):
                     raise
+                if all(wrong := [self._wrong_ports.get(one) or "" for one in self.addresses]):
+                    raise unavailable("; ".join(wrong)) from None
                 if error.status != "DEADLINE_EXCEEDED":
                     met = error
                 self.avoid(address)

@@ -10,10 +10,11 @@ from base64 import b64encode
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.errors import AuthenticationError
+from odradek.client.wrong_port import other_listener
 from odradek.common import text_files
 
 if TYPE_CHECKING:
@@ -142,14 +143,23 @@ class Security:
         except (OSError, ValueError):
             return None
 
+    async def why_not_grpc(self, address: str) -> str | None:
+        """Explain that `address` is a Kafka, controller or HTTP port, and name the right one. None if it is not."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                # A node may have TLS for gRPC, and none on its other listeners.
+                for context in (self._context, None) if self.tls else (None,):
+                    if why := await other_listener(address, partial(self._open, address, context)):
+                        return why
+        return None
+
     async def _open(
-        self, address: str, context: ssl.SSLContext
+        self, address: str, context: ssl.SSLContext | None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         host, _, port = address.rpartition(":")
         host = host.strip("[]")
-        return await asyncio.open_connection(
-            host, int(port), ssl=context, server_hostname=self.tls_server_name or host
-        )
+        name = (self.tls_server_name or host) if context else None
+        return await asyncio.open_connection(host, int(port), ssl=context, server_hostname=name)
 
     def _certificate_refused(self) -> str:
         if self.tls_cert:

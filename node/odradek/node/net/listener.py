@@ -23,7 +23,7 @@ from odradek.node.net.liveness import ClientLiveness, is_sending
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part, send_file, sendfile_socket
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.codec import DecodeError
-from odradek.proto.kafka.frames import FrameError, FrameReader
+from odradek.proto.kafka.frames import FrameError, FrameReader, HttpOptionsError
 from odradek.storage.disk.descriptors import refusal
 from odradek.storage.log.region import Region, RegionGoneError
 
@@ -123,6 +123,8 @@ class SocketListener:
         """Create an unbound listener. `throttle_ms` charges a connection to its IP's quota, returning a delay."""
         self.wrap: Callable[[KafkaConnection], asyncio.BaseProtocol] = lambda connection: connection
         """Returns the asyncio protocol for an accepted socket: the connection itself, or a TLS layer around it."""
+        self.signpost: Callable[[], bytes] = bytes
+        """Returns the HTTP response that tells a gRPC client where it belongs."""
         self._throttle_ms = throttle_ms
         self._node = node or NodeConnections()
         self._rate = ConnectionRate()
@@ -767,6 +769,8 @@ class KafkaConnection(asyncio.BufferedProtocol):
         if not isinstance(error, (FrameError, DecodeError, PeerError, RegionGoneError)):
             log.error("a request from %s failed", self.peer_host, exc_info=error)
             failure = repr(error)
+        if isinstance(error, HttpOptionsError):
+            self.write((self._listener.signpost(),))
         kind = re.sub(r"\d+", "", failure)
         self._listener.refusals.warn(
             kind, "closing connection of %s:%d: %s", self.peer_host, self.peer_port, failure

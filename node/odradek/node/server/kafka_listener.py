@@ -7,6 +7,7 @@ from functools import partial
 
 from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import KafkaSession
+from odradek.node.config.listeners import GRPC_LISTENER, format_address
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import FrameHandler, KafkaConnection, SocketListener
 from odradek.node.node import Node
@@ -32,6 +33,7 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Socket
         listener = SocketListener(
             name, limits, open_session, node.memory, node.quotas.admit, node.connections
         )
+    listener.signpost = partial(_signpost, node, name)
     if node.config.process is not None:
         listener.inherited = node.config.process.sockets.get(name)
     if security.uses_tls:
@@ -40,6 +42,16 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Socket
     if security.uses_sasl:
         node.authenticator.prepare(name)
     return listener
+
+
+def _signpost(node: Node, listener: str) -> bytes:
+    """Build the HTTP response that names the kind of a listener, and the gRPC address of this node if it has one."""
+    kind = "controller" if listener in node.config.controller_listener_names else "Kafka"
+    lines = ["HTTP/1.1 421 Misdirected Request", "content-length: 0", f"odradek-listener: {kind}"]
+    broker = node.image.brokers.get(node.node_id)
+    if grpc := broker and broker.endpoints.get(GRPC_LISTENER):
+        lines.append(f"odradek-grpc: {format_address(grpc.host, grpc.port)}")
+    return "\r\n".join([*lines, "", ""]).encode()
 
 
 def context_of(listener: str, connection: KafkaConnection, client_id: str | None) -> RequestContext:

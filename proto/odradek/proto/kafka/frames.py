@@ -28,6 +28,10 @@ class FrameError(ValueError):
     """The peer broke the framing; its connection must be closed."""
 
 
+class HttpOptionsError(FrameError):
+    """The peer sent HTTP's OPTIONS, with which a gRPC client that got no connection asks what listens here."""
+
+
 def keep(frame: memoryview) -> memoryview:
     """Return a frame that outlives the shared receive buffer's next use: a copy, unless it has its own buffer."""
     return frame if len(memoryview(frame.obj)) == len(frame) else memoryview(bytearray(frame))
@@ -128,6 +132,8 @@ class FrameReader:
                 raise FrameError(
                     "this listener does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT in the client"
                 )
+            if window[start : start + 4] == b"OPTI":
+                raise HttpOptionsError("this is the Kafka listener, and the client uses HTTP or gRPC")
             if bytes(window[start : start + 4]) in _HTTP:
                 raise FrameError("this is the Kafka listener, and the client uses HTTP or gRPC")
             raise FrameError(f"frame of {size} bytes; allowed are 0 to {self.frame_bytes_max}")
