@@ -10,7 +10,8 @@ import argparse
 import os
 import re
 import sys
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from functools import cache
 from io import StringIO, TextIOWrapper
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
@@ -45,6 +46,12 @@ COMMANDS: Final = (
 CALL_TIMEOUT_MS: Final = 15_000
 CONNECT_TIMEOUT_S: Final = 3.0
 
+#: What other tools call --server. A command that has no such option of its own accepts these too.
+_SERVER_SPELLINGS: Final = (
+    "--bootstrap-servers", "--bootstrap", "--bootstrap.servers", "--bootstrap_servers", "--servers", "--broker-list",
+    "--brokers", "-b",
+)  # fmt: skip
+
 Run = Callable[[argparse.Namespace], "int | Coroutine[Any, Any, int]"]
 
 
@@ -77,6 +84,9 @@ class CommandParser(argparse.ArgumentParser):
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         self.filled()
+        _add_server_spellings(self)
+        if self._subparsers is not None:
+            args = self._command_first(sys.argv[1:] if args is None else list(args))
         parsed, unknown = super().parse_known_args(args, namespace)
         if unknown and self._subparsers is None:
             unknown = self._scattered(parsed, unknown)
@@ -84,6 +94,19 @@ class CommandParser(argparse.ArgumentParser):
             # Report them in the verb's own parser, so that the message names the verb.
             self.error(f"unrecognized arguments: {' '.join(unknown)}")
         return parsed, unknown
+
+    def _command_first(self, words: list[str]) -> list[str]:
+        """Move the options that choose the cluster from before a command or verb to behind it, where it has them."""
+        at = 0
+        while at < len(words) and (action := cluster_options().get(words[at].partition("=")[0])):
+            at += 1 if action.nargs == 0 or "=" in words[at] else 2
+        if at < len(words) and not words[at].startswith("-"):
+            return [words[at], *words[:at], *words[at + 1 :]]
+        if "--server" in self._option_string_actions:  # the command also runs without a verb
+            return words
+        if at < len(words) and words[at] not in ("--", *self._option_string_actions):
+            self.error(f"{words[at]} is not known here: only options that choose the cluster may stand first")
+        return words[at:]
 
     def _scattered(self, parsed: argparse.Namespace, unknown: list[str]) -> list[str]:
         """Accept positionals after a flag (`produce orders -k 1 FILE`), which argparse skips. Returns the rest."""
@@ -133,21 +156,7 @@ def leaf(parser: CommandParser, run: Run, *, examples: str = "", output: bool = 
     """Set `run` as the function that a subcommand executes, and add the flags that all subcommands share."""
     parts = [f"examples:\n{examples}"] if examples else []
     parser.epilog = "\n".join([*parts, exits.EXPLANATION])
-    cluster = parser.add_argument_group("cluster")
-    completes(
-        cluster.add_argument(
-            "-s",
-            "--server",
-            metavar="HOST:PORT,...",
-            help="gRPC addresses of nodes; default: ODRADEK_SERVER, then the current profile, then localhost:50051",
-        ),
-        "server",
-    )
-    completes(
-        cluster.add_argument("--profile", metavar="NAME", help="use this profile instead of the current one"),
-        "profile",
-    )
-    credentials.add_options(parser)
+    _add_cluster_options(parser)
     if output:
         parser.add_argument(
             "-o",
@@ -158,6 +167,41 @@ def leaf(parser: CommandParser, run: Run, *, examples: str = "", output: bool = 
         )
     parser.set_defaults(run=lambda options: guarded(run, options))
     return parser
+
+
+def _add_cluster_options(parser: argparse.ArgumentParser) -> None:
+    cluster = parser.add_argument_group("cluster (these may also stand before the command)")
+    completes(
+        cluster.add_argument(
+            "-s",
+            "--server",
+            "--bootstrap-server",
+            metavar="HOST:PORT,...",
+            help="gRPC addresses of nodes; default: ODRADEK_SERVER, then the current profile, then localhost:50051",
+        ),
+        "server",
+    )
+    completes(
+        cluster.add_argument("--profile", metavar="NAME", help="use this profile instead of the current one"),
+        "profile",
+    )
+    credentials.add_options(parser)
+
+
+def _add_server_spellings(parser: argparse.ArgumentParser) -> None:
+    """Accept other spellings of --server, without showing them in the help."""
+    if server := parser._option_string_actions.get("--server"):
+        for spelling in _SERVER_SPELLINGS:
+            parser._option_string_actions.setdefault(spelling, server)
+
+
+@cache
+def cluster_options() -> Mapping[str, argparse.Action]:
+    """Return the options that choose the cluster and the login, by each of their spellings."""
+    parser = argparse.ArgumentParser(add_help=False)
+    _add_cluster_options(parser)
+    _add_server_spellings(parser)
+    return parser._option_string_actions
 
 
 def _sentence(text: str) -> str:
@@ -323,9 +367,12 @@ class ClientArguments(NamedTuple):
 def target_of(options: argparse.Namespace) -> ClientArguments:
     """Return the client arguments, cached in `options` so that a password is asked once. Raises CommandError."""
     if "dialled" not in options:
+        from odradek.client import wrong_port
+
+        wrong_port.log.disabled = True  # the command's error says the same
         cluster = cluster_of(options)
         security = credentials.security_of(credentials.settings_of(options, os.environ, cluster.security))
-        options.dialled = ClientArguments(reachable(cluster.servers), cluster.client_id, security)
+        options.dialled = ClientArguments(reachable(cluster, security), cluster.client_id, security)
     target: ClientArguments = options.dialled
     return target
 
@@ -338,27 +385,39 @@ def open_admin(options: argparse.Namespace) -> Admin:
     return Admin(servers, client_id=client_id, timeout_ms=CALL_TIMEOUT_MS, security=security)
 
 
-def reachable(servers: Sequence[str]) -> str:
+def reachable(cluster: Profile, security: Security | None) -> str:
     """Return the servers that accept a TCP connection, joined by commas. Raises CommandError if none does.
 
     Without this check, gRPC would wait for a dead server until the call times out, and then give a vague error."""
-    import socket
+    from odradek.client.cli import local_cluster
 
-    found, failures = [], []
-    for server in servers:
-        host, _, port = server.rpartition(":")
-        try:
-            socket.create_connection((host.strip("[]"), int(port)), CONNECT_TIMEOUT_S).close()
-            found.append(server)
-        except OSError as error:
-            failures.append(f"{server} ({error.strerror or error})")
+    failures = {server: _why_closed(server) for server in cluster.servers}
+    found = [server for server, why in failures.items() if not why]
+    hint = ""
+    if not found and cluster.is_default:
+        [default] = cluster.servers
+        others = [one for one in local_cluster.next_addresses(default) if not _why_closed(one)]
+        found = [one for one in others if local_cluster.stands_in(one, default, security)]
+        hint = f". What listens at {others[0]} is not known to be of the same cluster" if others else ""
     if found:
         return ",".join(found)
     raise exits.CommandError(
-        f"cannot reach the cluster at {', '.join(failures)}: start a node (`odradek start`), or give another"
-        " address (-s HOST:PORT)",
+        f"cannot reach the cluster at {', '.join(f'{server} ({why})' for server, why in failures.items())}:"
+        f" start a node (`odradek start`), or give another address (-s HOST:PORT){hint}",
         exits.UNREACHABLE,
     )
+
+
+def _why_closed(server: str) -> str:
+    """Return why a server accepts no TCP connection; empty if it accepts one."""
+    import socket
+
+    host, _, port = server.rpartition(":")
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), CONNECT_TIMEOUT_S).close()
+    except (OSError, UnicodeError) as error:
+        return str(getattr(error, "strerror", None) or error)
+    return ""
 
 
 async def each(names: Sequence[str], do: Callable[[str], Coroutine[Any, Any, str]]) -> int:

@@ -17,6 +17,7 @@ import os
 import re
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
@@ -46,6 +47,8 @@ class Profile(NamedTuple):
     servers: tuple[str, ...]
     client_id: str = DEFAULT_CLIENT_ID
     security: Settings = MappingProxyType({})
+    #: Nobody has named a cluster, so the one on this machine is meant.
+    is_default: bool = False
 
     def __repr__(self) -> str:
         return f"Profile({self.servers}, {self.client_id!r}, {masked(self.security)})"
@@ -96,7 +99,7 @@ def profiles_path(environ: Mapping[str, str]) -> str:
 def parse_servers(text: str) -> tuple[str, ...]:
     """Parse `host:port,host:port`. The default port is 50051. Raises ProfileError."""
     servers = []
-    for one in (part.strip() for part in text.split(",")):
+    for one in (part.strip().removeprefix("PLAINTEXT://") for part in text.split(",")):
         with_port = one if ":" in one and not one.endswith("]") else f"{one}:50051"
         found = _SERVER.fullmatch(with_port)
         if found is None or not 0 < int(found[2]) < 65536:
@@ -128,14 +131,23 @@ def parse_profiles(text: str) -> Profiles:
     for name, table in tables.items():
         profiles = profiles.put(name, _parse_profile(name, table))
     current = data.get("current")
-    if current is not None and current not in profiles.by_name:
+    if current is not None and str(current) not in profiles.by_name:
         raise ProfileError(f"current = {current!r} names a profile that is not in the file")
-    return profiles._replace(current=current)
+    return profiles._replace(current=current and str(current))
 
 
 def _parse_profile(name: str, table: Any) -> Profile:
-    if not isinstance(table, dict) or table.keys() - set(_FIELDS):
-        raise ProfileError(f'profile {name}: allowed are servers = ["host:port"], {", ".join(_FIELDS[1:])}')
+    allowed = f'allowed are servers = ["host:port"], {", ".join(_FIELDS[1:])}'
+    if not isinstance(table, dict):
+        raise ProfileError(f"profile {name} must be a table, which begins with [profiles.{name}]: {allowed}")
+    if unknown := sorted(table.keys() - set(_FIELDS)):
+        from difflib import get_close_matches
+
+        meant = get_close_matches(unknown[0].lower(), _FIELDS, 1)
+        advice = f"is {meant[0]} meant?" if meant else allowed
+        if unknown[0] == "current":
+            advice = "it belongs above the first [profiles.NAME]"
+        raise ProfileError(f"profile {name} cannot have the key {unknown[0]!r}: {advice}")
     servers, client_id = table.get("servers"), table.get("client_id", DEFAULT_CLIENT_ID)
     if not isinstance(servers, list) or not servers or not all(isinstance(one, str) for one in servers):
         raise ProfileError(f'profile {name}: servers must be a list, such as ["localhost:50051"]')
@@ -146,7 +158,10 @@ def _parse_profile(name: str, table: Any) -> Profile:
         kind, wanted = (bool, "true or false") if setting == "tls" else (str, "a string in quotes")
         if not isinstance(value, kind):
             raise ProfileError(f"profile {name}: {setting} must be {wanted}")
-    return Profile(parse_servers(",".join(servers)), client_id, security)
+    try:
+        return Profile(parse_servers(",".join(servers)), client_id, security)
+    except ProfileError as error:
+        raise ProfileError(f"profile {name}: {error}") from None
 
 
 def format_profiles(profiles: Profiles) -> str:
@@ -188,14 +203,24 @@ def read_profiles(environ: Mapping[str, str]) -> Profiles:
 
 
 def write_profiles(environ: Mapping[str, str], profiles: Profiles) -> None:
-    """Write the profiles file atomically, through a temporary file and a rename."""
-    path = profiles_path(environ)
-    os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
+    """Write the profiles file atomically, through a temporary file and a rename. A link to it stays a link, and its
+    permissions stay unless it gets a secret."""
+    path = os.path.realpath(profiles_path(environ))
+    os.makedirs(os.path.dirname(path), exist_ok=True)
     beside = f"{path}.{os.getpid()}.new"
-    mode = 0o600 if profiles.has_secrets else 0o666
-    with open(os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w", encoding="utf-8") as file:
-        file.write(format_profiles(profiles))
-    os.replace(beside, path)
+    mode = os.stat(path).st_mode & 0o777 if os.path.exists(path) else 0o666
+    try:
+        descriptor = os.open(
+            beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600 if profiles.has_secrets else mode
+        )
+        with open(descriptor, "w", encoding="utf-8") as file:
+            file.write(format_profiles(profiles))
+        os.replace(beside, path)
+    except OSError as error:  # it would name the temporary file
+        raise OSError(error.errno, error.strerror, path) from None
+    finally:
+        with suppress(OSError):
+            os.unlink(beside)
 
 
 def choose(servers: Sequence[str] | None, profile_name: str | None, environ: Mapping[str, str]) -> Profile:
@@ -209,4 +234,4 @@ def choose(servers: Sequence[str] | None, profile_name: str | None, environ: Map
     if environ.get("ODRADEK_SERVER"):
         return Profile(parse_servers(environ["ODRADEK_SERVER"]))
     profiles = read_profiles(environ)
-    return profiles.get(profiles.current) if profiles.current else Profile((DEFAULT_SERVER,))
+    return profiles.get(profiles.current) if profiles.current else Profile((DEFAULT_SERVER,), is_default=True)

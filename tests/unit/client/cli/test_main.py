@@ -55,6 +55,8 @@ def test_every_command_can_be_filled(alone, name, _):
     [
         (["topik"], "invalid choice: 'topik' (choose from"),
         (["topic"], "required: VERB"),
+        (["-s", "h:1"], "required: COMMAND"),
+        (["-o", "json", "topic", "list"], "-o is not known here"),
         (["produce"], "required: TOPIC (see"),
         (["topic", "list", "--colour"], "odradek topic list: unrecognized arguments: --colour"),
         (["topic", "create", "a", "-p", "many"], "invalid int value: 'many'"),
@@ -97,6 +99,21 @@ def test_a_cluster_that_is_not_there(alone, deaf):
         outcome = alone(*arguments, "-s", deaf)
         assert outcome.code == exits.UNREACHABLE
         assert outcome.err.startswith(f"odradek: cannot reach the cluster at {deaf} (")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "-s {} topic list",
+        "--server={} --no-tls topic list -o json",
+        "topic --bootstrap-server {} list",
+        "topic list --bootstrap-servers={}",
+        "--brokers {} cluster features list",
+        "-s elsewhere:1 topic list -b {}",
+    ],
+)
+def test_the_server_as_people_type_it(alone, deaf, line):
+    assert f"cannot reach the cluster at {deaf} (" in alone(*line.format(deaf).split()).err
 
 
 def test_a_server_that_is_not_there_is_left_out(odradek, server, deaf):

@@ -30,7 +30,10 @@ def test_the_file_says_what_it_was_told():
         ("other = 1", "unknown: other; allowed: current"),
         ('current = "a"', "not in the file"),
         ("[profiles.a]", "servers must be a list"),
-        ('[profiles.a]\nservers = ["h"]\nport = 1', "allowed are servers"),
+        ('[profiles.a]\nservers = ["h"]\nport = 1', "key 'port': allowed are servers"),
+        ('[profiles.a]\nservers = ["h"]\ntls-ca = "x"', "key 'tls-ca': is tls_ca meant"),
+        ('[profiles.a]\nservers = ["h"]\ncurrent = "a"', "belongs above"),
+        ("current = []", "not in the file"),
         ('[profiles.a]\nservers = ["h:99999"]', "is not a server"),
         ('[profiles."a b"]\nservers = ["h"]', "is not a name"),
     ],
@@ -92,3 +95,12 @@ def test_a_broken_file_names_itself(tmp_path):
     (tmp_path / "p.toml").write_text("[")
     with pytest.raises(ProfileError, match=r"p\.toml: not TOML"):
         read_profiles({"ODRADEK_CONFIG": str(tmp_path / "p.toml")})
+
+
+def test_a_link_stays_a_link_and_a_private_file_private(tmp_path):
+    kept, link = tmp_path / "kept.toml", tmp_path / "p.toml"
+    kept.touch(0o600)
+    link.symlink_to(kept.name)
+    write_profiles({"ODRADEK_CONFIG": str(link)}, TWO)
+    assert link.is_symlink() and parse_profiles(kept.read_text()) == TWO
+    assert kept.stat().st_mode & 0o777 == 0o600 and len(list(tmp_path.iterdir())) == 2

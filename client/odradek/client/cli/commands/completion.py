@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from odradek.client.cli import credentials, exits
-from odradek.client.cli.main import CommandParser, Verbs, say
+from odradek.client.cli.main import CommandParser, Verbs, cluster_options, say
 
 #: The timeout for looking up names in the cluster, while the user's shell waits.
 LOOK_UP_S: Final = 1.5
@@ -137,7 +137,7 @@ def completions_for(parser: CommandParser, words: Sequence[str]) -> Completions:
             waiting = None
         elif word.startswith("-") and word != "-":
             name, found, value = word.partition("=")
-            action = actions.get(name)
+            action = actions.get(name) or cluster_options().get(name)
             if action is not None and found:
                 _note(flags, action, value)
             elif action is not None and action.nargs != 0:
@@ -225,7 +225,10 @@ def _looked_up(wanted: Completions) -> list[str]:
         cluster = cluster_of(namespace)
         settings = credentials.settings_of(namespace, os.environ, cluster.security)
         security = credentials.security_of(settings, may_ask=False)
-        async with asyncio.timeout(LOOK_UP_S), Admin(reachable(cluster.servers), security=security) as admin:
+        async with (
+            asyncio.timeout(LOOK_UP_S),
+            Admin(reachable(cluster, security), security=security) as admin,
+        ):
             return await _names(admin, wanted.kind)
 
     try:

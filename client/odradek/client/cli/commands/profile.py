@@ -22,6 +22,7 @@ from odradek.client.cli.profiles import (
     DEFAULT_CLIENT_ID,
     DEFAULT_SERVER,
     Profile,
+    ProfileError,
     Profiles,
     format_profiles,
     parse_profiles,
@@ -147,7 +148,10 @@ def _edit(options: argparse.Namespace) -> int:
     import tempfile
 
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
-    before = format_profiles(read_profiles(os.environ))
+    try:
+        before = format_profiles(read_profiles(os.environ))
+    except ProfileError:  # so that the fault can be mended
+        before = text_files.read(profiles_path(os.environ)).encode(errors="replace").decode()
     with tempfile.NamedTemporaryFile("w", suffix=".toml", delete=False, encoding="utf-8") as copy:
         copy.write(before)
     try:
