@@ -83,6 +83,8 @@ ALTER_PARTITION_TIMEOUT_S = 2
 class Node:
     """All parts of a running node. Kafka handlers and gRPC methods get it as `node`."""
 
+    controller_class = Controller
+
     def __init__(
         self,
         config: NodeConfig,
@@ -169,7 +171,7 @@ class Node:
         to_voters = probe = ControllerRequests(
             self._ask, lambda one: self.quorum.address_of(one), self._peers
         )
-        self.controller = Controller(
+        self.controller = self.controller_class(
             config.node_id, self._effective, ports.random, new_timer, settings, probe
         )
         limits = self.coordinator_config = CoordinatorConfig(config, self.image)

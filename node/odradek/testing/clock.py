@@ -8,6 +8,7 @@ from odradek.node.node import Node
 from odradek.node.runtime.clock import wall_ms
 from odradek.node.server.server import Server
 from odradek.storage.log_config import LogConfig
+from odradek.testing.one_replica import OneReplicaController
 
 
 class AdvancedClock:
@@ -26,6 +27,8 @@ class _AdvancedNode(Node):
     A delay counts from the record's timestamp. With the producer's time, a delay of an hour would be over at once
     after an advance of an hour.
     """
+
+    controller_class = OneReplicaController
 
     def log_config(self, name: str) -> LogConfig:
         config = super().log_config(name)

@@ -254,7 +254,7 @@ async def test_a_second_topic_keeps_the_bindings_of_the_first(node):
         ({"topic": "compacted"}, "compaction would remove"),
         ({"topic": "dlq.q"}, "the queue's own topic"),
         ({"partition_count": 0}, "INVALID_PARTITIONS"),
-        ({"replication_factor": 2}, "INVALID_REPLICATION_FACTOR"),
+        ({"replication_factor": 0}, "INVALID_REPLICATION_FACTOR"),
         ({"bindings": ["a,t:b"]}, "cannot have a comma"),
         ({"bindings": [".".join("#" * 10_000)]}, "at most 255 bytes"),
         ({"max_deliveries": 0}, "max_deliveries 0"),

@@ -6,7 +6,9 @@ from contextlib import AsyncExitStack
 import pytest
 from tests.support.in_process.handlers import Kafka
 
+from odradek.node.controller.controller import Controller
 from odradek.testing import Broker
+from odradek.testing.clock import AdvancedServer
 
 
 @pytest.fixture
@@ -25,3 +27,8 @@ async def start():
 @pytest.fixture
 async def kafka(start):
     return await start()
+
+
+@pytest.fixture(autouse=True)
+def _replicas_as_in_production(monkeypatch):
+    monkeypatch.setattr(AdvancedServer.node_class, "controller_class", Controller)

@@ -16,7 +16,9 @@ from odradek.proto.kafka.messages.consumer_group import (
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
 )
+from odradek.testing.clock import AdvancedServer
 from odradek.testing.kafka_faults import KafkaFaults
+from odradek.testing.one_replica import OneReplicaController
 
 CONSUMER, STREAMS = "CONSUMER_GROUP_HEARTBEAT", "STREAMS_GROUP_HEARTBEAT"
 AT_ONCE = {"group.streams.initial.rebalance.delay.ms": "0", "group.streams.assignment.interval.ms": "0"}
@@ -265,6 +267,16 @@ async def test_internal_topics_are_created_with_the_permissions_of_the_member(st
     ready = await send(kafka, beat(STREAMS, 2), alice)
     assert (ready.status, ready.active_tasks[0].partitions) == ([], [0, 1])
     assert dict(kafka.node.image.config(2, "log")) == {"cleanup.policy": "compact"}
+
+
+async def test_the_test_broker_creates_an_internal_topic_that_asks_for_three_replicas(start, monkeypatch):
+    monkeypatch.setattr(AdvancedServer.node_class, "controller_class", OneReplicaController)
+    kafka = await start(AT_ONCE)
+    await kafka.create("t")
+    wanted = topology(state_changelog_topics=[{"name": "log", "replication_factor": 3}])
+    await send(kafka, join(STREAMS, member_id="m", topology=wanted))
+    await kafka.until(lambda: not kafka.node.auto_topics.is_creating("log"))
+    assert kafka.node.image.topic("log") is not None
 
 
 async def test_a_member_learns_why_an_internal_topic_cannot_be_created(start):
