@@ -42,6 +42,9 @@ IDLE_RELEASE_S: Final = 5.0
 batch before it commits. The limit does not apply to a program that is known to process records in the background."""
 SLOW_REBALANCE_S: Final = 10.0
 """A consumer that holds up a rebalance for so long logs a warning."""
+_NOT_STARTED: Final = (
+    "the consumer is not started: use `async with Consumer(...) as consumer`, or call start()"
+)
 
 log = logging.getLogger("odradek.client.consumer")  # the name under which programs import this module
 
@@ -123,6 +126,9 @@ class Consumer(Generic[V, K]):
             "assigned": settings.get("on_assigned"),
             "revoked": settings.get("on_revoked"),
         }
+        for kind, callback in self._callbacks.items():
+            if callback is not None and not callable(callback):
+                raise TypeError(f"on_{kind} must be a function, not {callback!r:.80}")
         self._of_key = converter_of(settings, "key_deserializer")
         self._of_value = converter_of(settings, "value_deserializer")
         chosen = {
@@ -253,9 +259,7 @@ class Consumer(Generic[V, K]):
             raise error
         stream = self._stream
         if stream is None:
-            raise ClosedError(
-                "the consumer is not started: use `async with Consumer(...) as consumer`, or call start()"
-            )
+            raise ClosedError(_NOT_STARTED)
         if stream.failure is not None:
             raise stream.failure
         if self._state.owes_release:  # the partitions that it keeps may never run out of records
@@ -317,7 +321,7 @@ class Consumer(Generic[V, K]):
         promise: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._state.commit(offsets, promise)
         self._send_due()
-        await self._outcome("commit", promise, timeout_ms)
+        await self._outcome("commit", promise, timeout_ms, steady_ms())
 
     async def transact(self, records: Iterable[OutputRecord]) -> bool:
         """Write `records` and commit the offsets of all consumed records in one transaction. Needs `exactly_once`.
@@ -330,7 +334,7 @@ class Consumer(Generic[V, K]):
         try:
             state.transact(claim, records, promise)
             self._send_due()
-            await self._outcome("transaction", promise, None)
+            await self._outcome("transaction", promise, None, steady_ms())
             is_committed = bool(promise.result())
         finally:
             self._settle(is_committed=is_committed)
@@ -351,15 +355,24 @@ class Consumer(Generic[V, K]):
     ) -> int:
         """Move the consumer to another position in a partition, and return the resulting offset.
 
-        Raises InvalidRequestError if the partition is not assigned. If the offset is out of range and `offset_reset`
-        is "none", this and all further reading raise OffsetOutOfRangeError. Raises CallTimeoutError after `timeout_ms`;
+        It first waits for the consumer's first assignment. Raises InvalidRequestError if the partition is not assigned.
+        If the offset is out of range and `offset_reset` is "none", this and all further reading raise
+        OffsetOutOfRangeError. Raises CallTimeoutError after `timeout_ms`; if the consumer had its assignment by then,
         the seek still takes effect when a node answers.
         """
         self._check_open()
+        tp, position, begun_ms = TopicPartition(*tp), Position.of(position), steady_ms()
+        if self._config.partitions is not None:
+            self._state.progress(tp)  # raises for a partition that is not named
+        while not self._state.has_been_assigned:
+            if self._stream is None:
+                raise InvalidRequestError("INVALID_REQUEST", _NOT_STARTED, 42)
+            await self._wait_for_change("no partition was assigned", begun_ms, timeout_ms)
+            self._check_open()
         promise: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._state.seek(TopicPartition(*tp), Position.of(position), promise)
+        self._state.seek(tp, position, promise)
         self._send_due()
-        await self._outcome("seek", promise, timeout_ms)
+        await self._outcome("seek", promise, timeout_ms, begun_ms)
         return promise.result()
 
     def pause(self, *tps: TopicPartition) -> None:
@@ -415,19 +428,24 @@ class Consumer(Generic[V, K]):
         finally:
             self._waiting.discard(future)
 
-    async def _outcome(self, what: str, promise: asyncio.Future[Any], timeout_ms: int | None) -> None:
+    async def _wait_for_change(self, problem: str, begun_ms: int, timeout_ms: int | None) -> None:
+        """Wait like `_wait`. Raises the consumer's failure, or CallTimeoutError if the time is up."""
+        if self._stream is not None and self._stream.failure is not None:
+            raise self._stream.failure
+        left_ms = None if timeout_ms is None else begun_ms + timeout_ms - steady_ms()
+        if left_ms is not None and left_ms <= 0:
+            text = f"{problem} within {timeout_ms} ms{self._connection.explain()}"
+            raise CallTimeoutError("REQUEST_TIMED_OUT", text, 7, True)
+        await self._wait(left_ms)
+
+    async def _outcome(
+        self, what: str, promise: asyncio.Future[Any], timeout_ms: int | None, begun_ms: int
+    ) -> None:
         """Wait for the result of a commit, seek or transaction. Raises the consumer's failure if that comes first."""
-        begun_ms = steady_ms()
         promise.add_done_callback(lambda _: self._wake_waiting())
         try:
             while not promise.done():
-                if self._stream is not None and self._stream.failure is not None:
-                    raise self._stream.failure
-                left_ms = None if timeout_ms is None else begun_ms + timeout_ms - steady_ms()
-                if left_ms is not None and left_ms <= 0:
-                    text = f"the {what} was not confirmed within {timeout_ms} ms{self._connection.explain()}"
-                    raise CallTimeoutError("REQUEST_TIMED_OUT", text, 7, True)
-                await self._wait(left_ms)
+                await self._wait_for_change(f"the {what} was not confirmed", begun_ms, timeout_ms)
             promise.result()
         finally:
             promise.cancel()  # if it is not done, no caller waits for its result

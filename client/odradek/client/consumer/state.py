@@ -50,6 +50,12 @@ class ConsumerState:
     def __init__(self, config: ConsumerConfig) -> None:
         self._config = config
         self._partitions: dict[TopicPartition, TopicPartitionState] = {}
+        self._named = {
+            TopicPartition(*tp): TopicPartitionState(TopicPartition(*tp), UNKNOWN)
+            for tp in config.partitions or ()
+        }
+        """The partitions of the setting `partitions` until the first assignment, so that they can be paused early."""
+        self.has_been_assigned = False
         self._topic_ids: dict[str, bytes] = {}
         self._recreated: set[str] = set()
         """Topics whose id has changed. The program may still hold records of their predecessors."""
@@ -88,9 +94,10 @@ class ConsumerState:
 
     def progress(self, tp: TopicPartition) -> TopicPartitionState:
         """Return the state of a partition. Raises InvalidRequestError if it is not assigned to this consumer."""
-        found = self._partitions.get(TopicPartition(*tp))
+        found = (self._partitions or self._named).get(TopicPartition(*tp))
         if found is None:
-            raise _not_assigned(tp)
+            is_early = not self.has_been_assigned and not self._named
+            raise _not_assigned(tp, ", which has no assignment yet: wait for on_assigned" if is_early else "")
         return found
 
     def peek(self) -> ConsumerRecord | None:
@@ -320,7 +327,8 @@ class ConsumerState:
         is_same_generation = assigned.generation == self._generation
         is_incremental = assigned.group_protocol == pb.GROUP_PROTOCOL_CONSUMER
         self._generation = assigned.generation
-        self._is_assigned = True
+        self._is_assigned = self.has_been_assigned = True
+        named, self._named = self._named, {}
         self._is_revoking = self.owes_release = False
         recreated = self._find_recreated(assigned.topic_ids, {tp.topic for tp in starts})
         lost = [
@@ -339,6 +347,7 @@ class ConsumerState:
             progress = self._partitions.get(tp)
             if progress is None:
                 self._partitions[tp] = TopicPartitionState(tp, offset)
+                self._partitions[tp].is_paused = tp in named and named[tp].is_paused
                 if offset != UNKNOWN:
                     fresh[tp] = offset
                 if tp.topic in self._recreated and not self._config.can_commit:
@@ -503,8 +512,10 @@ class ConsumerState:
         return self._last_id
 
 
-def _not_assigned(tp: TopicPartition) -> InvalidRequestError:
-    return InvalidRequestError("INVALID_REQUEST", f"{tp[0]}-{tp[1]} is not assigned to this consumer", 42)
+def _not_assigned(tp: TopicPartition, more: str = "") -> InvalidRequestError:
+    return InvalidRequestError(
+        "INVALID_REQUEST", f"{tp[0]}-{tp[1]} is not assigned to this consumer{more}", 42
+    )
 
 
 def _commit_request(request_id: int, offsets: Mapping[TopicPartition, int]) -> pb.ConsumeRequest:

@@ -409,3 +409,28 @@ async def test_a_refused_seek_or_commit_changes_nothing_and_stop_ends_the_iterat
             with pytest.raises(TypeError, match="offset must be an int"):
                 await call
         assert [consumer.stop() or record.offset async for record in consumer] == [1]
+
+
+async def test_a_seek_waits_for_the_first_assignment():
+    async with reading() as (consumer, end, _):
+        with pytest.raises(CallTimeoutError, match="no partition was assigned within 1 ms"):
+            await consumer.seek(T0, 3, timeout_ms=1)
+        with pytest.raises(InvalidRequestError, match="no assignment yet"):
+            consumer.pause(T0)
+        mine, other = (asyncio.create_task(consumer.seek(tp, 3)) for tp in (T0, T1))
+        await asyncio.sleep(0)
+        await end.say(assigned((0, 0)))
+        await end.say(seeked((await end.hears("seek")).seek.request_id, 0, 3))
+        assert await mine == 3
+        with pytest.raises(InvalidRequestError, match="t-1 is not assigned"):
+            await other
+
+
+async def test_a_consumer_that_names_its_partitions_has_them_before_the_node_answers():
+    async with reading(topics=(), partitions={T0: 0}) as (consumer, end, _):
+        with pytest.raises(InvalidRequestError, match="t-1 is not assigned"):
+            await consumer.seek(T1, 0)
+        assert consumer.position(T0) == consumer.high_watermark(T0) == -1
+        consumer.pause(T0)
+        await end.say(assigned((0, 0)))
+        assert [one.partition for one in (await end.hears("pause")).pause.partitions] == [0]
