@@ -49,12 +49,13 @@ from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from odradek.client.errors import RecordTooLargeError
-from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
+from odradek.client.patterns.argument_checks import check_function, check_like, check_name, check_topic
+from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.dedup_window import DedupWindow
 from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.header_fields import field, text_of
 from odradek.client.patterns.log_access import Log, Writer, log_of
-from odradek.client.patterns.retry_policy import RetryPolicy
+from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord
 
@@ -88,6 +89,11 @@ class Reaction:
     react: React
     failure: str | None = None
 
+    def __post_init__(self) -> None:
+        check_function("react", self.react, "the event")
+        if self.failure is not None:
+            check_name("failure, the type of an event,", self.failure)
+
 
 def event_of(record: ConsumerRecord) -> SagaEvent | None:
     """Parse a record as a saga event; None if it is not one."""
@@ -114,7 +120,9 @@ async def emit(
     writer: Writer, topic: str, kind: str, saga_id: str, data: Any = None, *, event_id: str | None = None
 ) -> SagaEvent:
     """Publish the first event of a saga. With an `event_id`, the call can safely be repeated."""
-    event = SagaEvent(kind, saga_id, data, event_id or uuid.uuid4().hex)
+    event = SagaEvent(
+        check_name("kind", kind), check_name("saga_id", saga_id), data, event_id or uuid.uuid4().hex
+    )
     await _publish(writer, topic, event)
     return event
 
@@ -142,11 +150,17 @@ class Participant:
         clock: Clock | None = None,
     ) -> None:
         self._log = log_of(servers)
-        self._name = name
-        self._topic = topic
-        self._reactions = dict(reactions)
-        self._retry = retry or RetryPolicy()
-        self._clock = clock or SystemClock()
+        self._name = check_name("name", name)
+        self._topic = check_topic("topic", topic)
+        try:
+            self._reactions = dict(reactions)
+        except (TypeError, ValueError):
+            raise TypeError('reactions must be a dict such as {"order.placed": Reaction(reserve)}') from None
+        for kind, reaction in self._reactions.items():
+            check_name("the type of an event in reactions", kind)
+            check_like(f"reactions[{kind!r}]", reaction, "Reaction(function)", "react", "failure")
+        self._retry = policy_of("retry", retry)
+        self._clock = clock_of(clock)
         self._random = Random()
         self._runner = HandlerRunner(1)
         self._seen = DedupWindow()

@@ -6,6 +6,8 @@ import asyncio
 import time
 from typing import Protocol
 
+from odradek.client.patterns.argument_checks import check_like
+
 
 class Clock(Protocol):
     """Tells the wall-clock time, and sleeps until a given time."""
@@ -28,6 +30,11 @@ class SystemClock:
         while left_ms > 0:
             await asyncio.sleep(left_ms / 1000)
             left_ms = at_ms - self.now_ms()
+
+
+def clock_of(given: Clock | None) -> Clock:
+    """Return the clock that a pattern was given, or that of the system. Raises TypeError."""
+    return SystemClock() if given is None else check_like("clock", given, "SystemClock()", "now_ms")
 
 
 async def sleep_unless(stopping: asyncio.Event, clock: Clock, until_ms: int) -> bool:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from odradek.client.patterns.argument_checks import check_number
+
 
 class DedupWindow:
     """Remembers up to `max_count` keys for `max_age_ms` each. The oldest leave first; adding a key renews it."""
 
     def __init__(self, max_count: int = 100_000, max_age_ms: int = 24 * 3_600_000) -> None:
-        if max_count < 1 or max_age_ms < 1:
-            raise ValueError("max_count and max_age_ms must be at least 1")
-        self.max_count = max_count
-        self.max_age_ms = max_age_ms
+        self.max_count = check_number("max_count", max_count, 1)
+        self.max_age_ms = check_number("max_age_ms", max_age_ms, 1)
         self._seen_ms: dict[bytes, int] = {}
         """The time at which each key was seen, in order of insertion."""
 

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from odradek.client.patterns import header_fields
+from odradek.client.patterns.argument_checks import check_plain_function
 from odradek.client.records import ConsumerRecord, Header
 
 COMMIT_ID: Final = "commit_id"
@@ -75,6 +76,11 @@ class Aggregate(Generic[S]):
     evolve: Callable[[S, Event], S]
     to_json: Callable[[S], Any] = _same
     from_json: Callable[[Any], S] = _same
+
+    def __post_init__(self) -> None:
+        check_plain_function("evolve", self.evolve, "the state", "the event")
+        check_plain_function("to_json", self.to_json, "the state")
+        check_plain_function("from_json", self.from_json, "the JSON data")
 
     def fold(self, events: Sequence[Event], state: S | None = None) -> S:
         """Apply events to a state in order, and return the resulting state."""

@@ -43,7 +43,9 @@ from typing import Final, Generic, NamedTuple, Self, TypeVar
 from weakref import WeakValueDictionary
 
 from odradek.client.errors import ClosedError
+from odradek.client.patterns.argument_checks import check_like, check_number, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
+from odradek.client.patterns.handlers import is_async
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, StateSnapshot
 from odradek.client.patterns.topic_follower import TopicFollower
@@ -80,8 +82,17 @@ class EventStore(Generic[S]):
         partitions: Collection[int] | None = None,
     ) -> None:
         self._log = log_of(servers)
-        self._topic = topic
-        self._aggregate = aggregate
+        self._topic = check_topic("topic", topic)
+        self._aggregate = check_like(
+            "aggregate", aggregate, "Aggregate(initial, evolve)", "initial", "evolve"
+        )
+        if snapshots is not None:
+            check_like("snapshots", snapshots, "SnapshotTopic(servers, topic)", "load", "save")
+        if partitions is not None:
+            for partition in check_like("partitions", partitions, "[0, 1]", "__iter__", "__len__"):
+                check_number("each of partitions", partition, 0)
+            if not len(partitions):
+                raise ValueError("partitions is empty: leave it out for all partitions")
         self._snapshots = snapshots
         self._partitions = partitions
         self._partition_count = 0
@@ -130,6 +141,10 @@ class EventStore(Generic[S]):
             raise ClosedError(_NOT_OPEN)
         if not events:
             raise ValueError("there are no events to append")
+        events = [
+            check_like("each of events", one, "Event(type, data)", "type", "data")
+            for one in check_like("events", events, "[Event(type, data)]", "__iter__")
+        ]
         partition = self._partition_of(aggregate_id)
         version = self._fold.get(aggregate_id).version
         if version != expected_version:
@@ -159,6 +174,8 @@ class EventStore(Generic[S]):
         repeat that with the new state, up to `attempts` times in all.
 
         Returns None for no events. Raises the errors of `decide` and `evolve`, ConflictError or OdradekError."""
+        if is_async(decide):
+            raise TypeError("decide must be a plain function: an `async def` would never be awaited")
         turn = self._turns.setdefault(aggregate_id, asyncio.Lock())
         for attempt in range(1, attempts + 1):
             # The lock keeps this store's commands on one aggregate from conflicting with each other.
@@ -206,6 +223,8 @@ class EventStore(Generic[S]):
     def _partition_of(self, aggregate_id: str) -> int:
         if not self._partition_count:
             raise ClosedError(_NOT_OPEN)
+        if not isinstance(aggregate_id, str):
+            raise TypeError(f"aggregate_id must be a str, not {aggregate_id!r:.80}")
         partition = partition_for(aggregate_id.encode(), self._partition_count)
         if self._partitions is not None and partition not in self._partitions:
             raise ValueError(f"{aggregate_id} is in partition {partition}, which this store does not read")

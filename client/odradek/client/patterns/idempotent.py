@@ -34,7 +34,13 @@ from functools import partial
 from typing import Any, Final, Protocol, Self, TypeAlias
 
 from odradek.client.errors import ClosedError
-from odradek.client.patterns.clock import Clock, SystemClock
+from odradek.client.patterns.argument_checks import (
+    check_function,
+    check_like,
+    check_plain_function,
+    check_topic,
+)
+from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.dedup_window import DedupWindow
 from odradek.client.patterns.handlers import HandlerRunner, is_async, result_of
 from odradek.client.patterns.log_access import Log, Writer, log_of
@@ -74,9 +80,11 @@ class IdempotentHandler:
         *,
         key: Callable[[ConsumerRecord[Any, Any]], bytes] = message_key,
     ) -> None:
+        check_function("the handler", handler, "the record")
+        check_plain_function("key", key, "the record")
         self._handler = handler
         self._runner = HandlerRunner()
-        self._store = store
+        self._store = check_like("store", store, "MemorySeenStore()", "contains", "add")
         self._key = key
         self._under_way: dict[bytes, asyncio.Future[None]] = {}
         self.skipped_count = 0
@@ -129,7 +137,7 @@ class MemorySeenStore:
         clock: Clock | None = None,
     ) -> None:
         self._window = DedupWindow(max_count, max_age_ms)
-        self._clock = clock or SystemClock()
+        self._clock = clock_of(clock)
 
     async def contains(self, key: bytes) -> bool:
         return self._window.contains(key, self._clock.now_ms())
@@ -151,9 +159,9 @@ class TopicSeenStore:
         clock: Clock | None = None,
     ) -> None:
         self._log = log_of(servers)
-        self._topic = topic
+        self._topic = check_topic("topic", topic)
         self._window = DedupWindow(max_count, max_age_ms)
-        self._clock = clock or SystemClock()
+        self._clock = clock_of(clock)
         self._follower: TopicFollower | None = None
         self._writer: Writer | None = None
         self._open = AsyncExitStack()

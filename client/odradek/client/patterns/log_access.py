@@ -14,6 +14,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, Unpack, cast
 
 from odradek.client.errors import TopicExistsError, UnknownTopicError
+from odradek.client.patterns.argument_checks import check_like
 from odradek.client.patterns.handlers import result_of
 from odradek.client.records import ConsumerRecord, Headers, Position, RecordMetadata, TopicPartition
 
@@ -107,6 +108,12 @@ class Cluster:
         for name in (*self._producer, *self._consumer):
             if name.endswith("serializer"):
                 raise TypeError(f"a Cluster takes no {name}: give it to the pattern, such as the WorkQueue")
+        # Clients check their arguments when they are constructed, and connect only when they are entered.
+        Cluster.admin(self)
+        if producer:
+            Cluster.writer(self)
+        if consumer:
+            Cluster.reader(self, topics=("any",), topic_pattern=None, group_id="any")
 
     def writer(self) -> AbstractAsyncContextManager[Writer]:
         from odradek.client.producer import Producer
@@ -173,7 +180,9 @@ class Cluster:
 
 
 def log_of(servers: str | Log) -> Log:
-    return Cluster(servers) if isinstance(servers, str) else servers
+    if isinstance(servers, str):
+        return Cluster(servers)
+    return check_like("servers", servers, 'Cluster(...), or a str such as "a:50051,b:50051"', "reader")
 
 
 async def read_to(reader: Reader, ends: Mapping[TopicPartition, int]) -> AsyncIterator[list[ConsumerRecord]]:

@@ -35,6 +35,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from odradek.client.errors import DeserializationError
 from odradek.client.patterns import dead_letters
+from odradek.client.patterns.argument_checks import check_function, check_name, check_topic
 from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.worker_lane import WorkerLane
@@ -64,6 +65,18 @@ class Subscriber:
         key_deserializer: Callable[[bytes], Any] | None = None,
         value_deserializer: Callable[[bytes], Any] | None = None,
     ) -> None:
+        check_function("the handler", handler, "the record")
+        if isinstance(topics, str):
+            raise ValueError(f"topics must be a list of names: write [{topics!r}]")
+        topics = [check_topic("topic", one) for one in topics or ()]
+        if bool(topics) == (topic_pattern is not None):
+            raise ValueError("give either topics or topic_pattern")
+        if topic_pattern is not None:
+            check_name("topic_pattern", topic_pattern)
+        if name not in (None, ""):
+            check_name("name", name)
+        if start not in ("latest", "earliest", "none"):
+            raise ValueError(f'start must be "latest" or "earliest", not {start!r}')
         self._log = log_of(servers)
         self._name = name
         self._decode = decoder_of(

@@ -27,8 +27,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol, Self
 
+from odradek.client.patterns.argument_checks import check_plain_function, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Event, EventFold, StoredEvent
-from odradek.client.patterns.handlers import is_async
 from odradek.client.patterns.log_access import Log, log_of
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.records import ConsumerRecord, TopicPartition
@@ -48,10 +48,9 @@ class ReadModel:
     it (`async with`) replays all earlier events."""
 
     def __init__(self, servers: str | Log, topic: str, project: Callable[[StoredEvent], None]) -> None:
-        if is_async(project):
-            raise TypeError("project must be a plain function: an `async def` would never be awaited")
+        check_plain_function("project", project, "the event")
         self._log = log_of(servers)
-        self._topic = topic
+        self._topic = check_topic("topic", topic)
         self._project = project
         self._fold: EventFold[Any] = EventFold(Aggregate(None, _no_state))
         self._follower = TopicFollower(self._log, topic, self._on_record)

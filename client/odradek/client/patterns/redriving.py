@@ -25,9 +25,16 @@ letters stay in the dead letter topic until its retention deletes them.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
+from odradek.client.patterns.argument_checks import (
+    check_name,
+    check_number,
+    check_plain_function,
+    check_topic,
+)
 from odradek.client.patterns.dead_letters import TOPIC, redriven_headers
 from odradek.client.patterns.header_fields import text_of
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of, read_to
@@ -51,8 +58,17 @@ async def redrive(
     Raises ValueError for a letter without a topic in its headers, if there is no `to`. Letters that were sent before it
     stay committed. Raises UnknownTopicError if the dead letter topic does not exist.
     """
-    if limit is not None and limit < 0:
+    check_topic("dead_letter_topic", dead_letter_topic)
+    if to:
+        check_topic("to", to)
+    if group_id:
+        check_name("group_id", group_id)
+    if limit is not None and check_number("limit", limit, -math.inf) < 0:
         raise ValueError(f"limit {limit} is negative")
+    if predicate is not None:
+        check_plain_function("predicate", predicate, "the letter")
+    if on_progress is not None:
+        check_plain_function("on_progress", on_progress, "the count")
     log = log_of(servers)
     bounds = await log.bounds(dead_letter_topic)
     ends = {tp: one.end for tp, one in bounds.items() if one.end > one.start}

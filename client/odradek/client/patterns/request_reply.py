@@ -30,6 +30,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import uuid
 from collections.abc import Callable
 from contextlib import AsyncExitStack
@@ -44,7 +45,8 @@ from odradek.client.errors import (
     RecordTooLargeError,
     UnknownTopicError,
 )
-from odradek.client.patterns.clock import Clock, SystemClock
+from odradek.client.patterns.argument_checks import check_function, check_name, check_number, check_topic
+from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.correlation import Arrival, CorrelationTable
 from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.header_fields import field, number_of, text_of
@@ -108,10 +110,10 @@ class Requester:
         self._of_value = converter_of({"value_serializer": value_serializer}, "value_serializer")
         self._decode = decoder_of({"value_deserializer": value_deserializer})
         self._log = log_of(servers)
-        self._topic = topic
-        self._reply_topic = reply_topic or f"{topic}.replies"
-        self._timeout_ms = timeout_ms
-        self._clock = clock or SystemClock()
+        self._topic = check_topic("topic", topic)
+        self._reply_topic = check_topic("reply_topic", reply_topic or f"{topic}.replies")
+        self._timeout_ms = check_number("timeout_ms", timeout_ms, 1)
+        self._clock = clock_of(clock)
         self._name = uuid.uuid4().hex
         self._table: CorrelationTable[asyncio.Future[ConsumerRecord]] = CorrelationTable(self._name)
         self._partition = 0
@@ -155,7 +157,9 @@ class Requester:
         """Send a request, and return the value of its reply. Raises RemoteError, TimeoutError or an OdradekError."""
         if self._writer is None or self._receiving is None or self._receiving.done():
             raise ClosedError("the requester is not open")
-        timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
+        timeout_ms = (
+            self._timeout_ms if timeout_ms is None else check_number("timeout_ms", timeout_ms, -math.inf)
+        )
         value, key = serialized("value", value, self._of_value), serialized("key", key, self._of_key)
         promise: asyncio.Future[ConsumerRecord] = asyncio.get_running_loop().create_future()
         correlation_id = self._table.ask(promise)
@@ -163,7 +167,7 @@ class Requester:
             field(REPLY_TO, self._reply_topic),
             field(REPLY_PARTITION, self._partition),
             field(CORRELATION_ID, correlation_id),
-            field(DEADLINE_MS, self._clock.now_ms() + timeout_ms),
+            field(DEADLINE_MS, round(self._clock.now_ms() + timeout_ms)),
         ]
         try:
             async with asyncio.timeout(timeout_ms / 1000):
@@ -239,6 +243,10 @@ class Responder:
         value_serializer: Callable[[Any], bytes | str | None] | None = None,
         clock: Clock | None = None,
     ) -> None:
+        check_topic("topic", topic)
+        check_name("group_id", group_id)
+        check_function("the handler", handler, "the request")
+        check_number("concurrency", concurrency, 1)
         self._decode = decoder_of(
             {"key_deserializer": key_deserializer, "value_deserializer": value_deserializer}
         )
@@ -246,7 +254,7 @@ class Responder:
         self._log = log_of(servers)
         self._handler = handler
         self._runner = HandlerRunner(concurrency)
-        self._clock = clock or SystemClock()
+        self._clock = clock_of(clock)
         self._writer: Writer | None = None
         self._lane = WorkerLane(
             self._log, self._on_request, concurrency, {"topics": (topic,), "group_id": group_id}

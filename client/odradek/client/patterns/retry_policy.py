@@ -6,6 +6,8 @@ import logging
 from dataclasses import dataclass
 from random import Random
 
+from odradek.client.patterns.argument_checks import check_like, check_number
+
 log = logging.getLogger(__name__)
 
 
@@ -28,12 +30,11 @@ class RetryPolicy:
     jitter: float = 0.2
 
     def __post_init__(self) -> None:
-        if self.max_attempts < 1:
-            raise ValueError("max_attempts must be at least 1")
-        if self.first_delay_ms < 0 or self.max_delay_ms < 0 or self.factor < 1 or not 0 <= self.jitter <= 1:
-            raise ValueError(
-                "delays must not be negative, factor must be at least 1, and jitter between 0 and 1"
-            )
+        limits = {"max_attempts": 1, "first_delay_ms": 0, "factor": 1, "max_delay_ms": 0, "jitter": 0}
+        for name, least in limits.items():
+            check_number(name, getattr(self, name), least)
+        if self.jitter > 1:
+            raise ValueError(f"jitter must be between 0 and 1, not {self.jitter}")
 
     def delay_ms(self, attempts: int, error: BaseException, random: Random) -> int | None:
         """Return the backoff after `attempts` failed attempts (1, 2, ...), or None if there is to be no retry."""
@@ -55,3 +56,13 @@ class RetryPolicy:
             text = "%s failed at attempt %d of %d, and is retried in %.1f s: %r"
             log.warning(text, work, attempts, self.max_attempts, delay_ms / 1000, error)
         return delay_ms
+
+
+def policy_of(name: str, given: RetryPolicy | None) -> RetryPolicy:
+    """Return the policy in the argument `name`, or the default one. Raises TypeError, also for a number: some libraries
+    count attempts with it, and others retries."""
+    return (
+        RetryPolicy()
+        if given is None
+        else check_like(name, given, "RetryPolicy(max_attempts=3)", "on_failure")
+    )

@@ -45,10 +45,17 @@ from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from odradek.client.errors import ClosedError, RecordTooLargeError
-from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
+from odradek.client.patterns.argument_checks import (
+    check_function,
+    check_like,
+    check_name,
+    check_number,
+    check_topic,
+)
+from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
-from odradek.client.patterns.retry_policy import RetryPolicy
+from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.saga_state import (
     CompensateStep,
     EndSaga,
@@ -88,12 +95,20 @@ class Step:
     action: Action
     compensation: Action | None = None
 
+    def __post_init__(self) -> None:
+        check_name("the name of a step", self.name)
+        check_function(f"the action of step {self.name}", self.action, "the context")
+        if self.compensation is not None:
+            check_function(f"the compensation of step {self.name}", self.compensation, "the context")
+
 
 class Saga:
     """Defines a saga: its name and its steps, in order."""
 
     def __init__(self, name: str, steps: Sequence[Step]) -> None:
-        self.name = name
+        self.name = check_name("the name of a saga", name)
+        for step in check_like("steps", steps, "[Step(name, action)]", "__iter__", "__len__"):
+            check_like("each of steps", step, "Step(name, action)", "name", "action", "compensation")
         self.steps = {step.name: step for step in steps}
         if len(self.steps) != len(steps):
             raise ValueError(f"two steps of saga {name} have the same name")
@@ -101,6 +116,7 @@ class Saga:
 
 async def start_saga(writer: Writer, topic: str, saga_id: str, data: Any = None) -> None:
     """Write a saga's start entry from any process, for a `SagaRunner` to execute. A repeated start is ignored."""
+    check_name("saga_id", saga_id)
     await writer.publish(topic, SagaEntry(0, Kind.STARTED, data=data).to_json(), saga_id.encode())
 
 
@@ -125,18 +141,20 @@ class SagaRunner:
         saga: Saga,
         *,
         retry: RetryPolicy | None = None,
-        compensation_retry: RetryPolicy = _COMPENSATION_RETRY,
+        compensation_retry: RetryPolicy | None = None,
         concurrency: int = 100,
         clock: Clock | None = None,
     ) -> None:
         self._log = log_of(servers)
-        self._topic = topic
-        self._saga = saga
-        self._retry = retry or RetryPolicy()
-        self._compensation_retry = compensation_retry
-        self._clock = clock or SystemClock()
+        self._topic = check_topic("topic", topic)
+        self._saga = check_like("saga", saga, "Saga(name, steps)", "name", "steps")
+        self._retry = policy_of("retry", retry)
+        self._compensation_retry = policy_of(
+            "compensation_retry", _COMPENSATION_RETRY if compensation_retry is None else compensation_retry
+        )
+        self._clock = clock_of(clock)
         self._random = Random()
-        self._runner = HandlerRunner(concurrency)
+        self._runner = HandlerRunner(check_number("concurrency", concurrency, 1))
         self._slots = asyncio.Semaphore(concurrency)
         self._stable = asyncio.Event()
         """Cleared during a rebalance, in which no attempt starts."""
@@ -202,7 +220,7 @@ class SagaRunner:
 
     async def outcome(self, saga_id: str) -> Outcome:
         """Wait for the end of a saga in one of the partitions of this runner."""
-        instance = self._instances.get(saga_id)
+        instance = self._instances.get(check_name("saga_id", saga_id))
         if instance is not None and instance.state.outcome is not None:
             return _outcome(instance.state)
         promise: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()

@@ -14,6 +14,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Protocol
 
+from odradek.client.patterns.argument_checks import check_like
+
 
 class Service(Protocol):
     """A pattern that consumes records until it is stopped, such as a `WorkQueue` or a `Subscriber`."""
@@ -31,6 +33,8 @@ class Service(Protocol):
 @asynccontextmanager
 async def running(*services: Service) -> AsyncIterator[None]:
     """Run services in the background while an `async with` block executes, and stop them when it ends."""
+    for service in services:
+        check_like("each argument of running", service, "WorkQueue(...)", "run", "ready", "stop")
     try:
         async with asyncio.TaskGroup() as group:
             for service in services:

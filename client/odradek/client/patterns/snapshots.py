@@ -19,6 +19,7 @@ import json
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol
 
+from odradek.client.patterns.argument_checks import check_topic
 from odradek.client.patterns.log_access import Log, log_of, read_to
 from odradek.client.records import ConsumerRecord
 
@@ -70,7 +71,7 @@ class SnapshotTopic:
 
     def __init__(self, servers: str | Log, topic: str) -> None:
         self._log = log_of(servers)
-        self._topic = topic
+        self._topic = check_topic("topic", topic)
 
     async def load(self) -> Snapshots:
         await self._log.create_topic(self._topic, configs={"cleanup.policy": "compact"})

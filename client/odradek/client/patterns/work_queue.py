@@ -40,23 +40,28 @@ large with the headers of a failure. The handler always sees the original topic,
 from __future__ import annotations
 
 import asyncio
-import inspect
 import logging
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypedDict, Unpack
 
 from odradek.client.errors import DeserializationError, UnknownTopicError
 from odradek.client.patterns import dead_letters
-from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
+from odradek.client.patterns.argument_checks import (
+    check_function,
+    check_like,
+    check_name,
+    check_number,
+    check_topic,
+)
+from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.header_fields import number_of
 from odradek.client.patterns.idempotent import IdempotentHandler, StoreNotOpenError
 from odradek.client.patterns.log_access import Cluster, Log, Writer, log_of
 from odradek.client.patterns.queue_lane import Failure, QueueLane, QueuePlan, WorkCounts
-from odradek.client.patterns.retry_policy import RetryPolicy
+from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.service import Service, running
 from odradek.client.patterns.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord, TopicPartition, check_settings
@@ -126,17 +131,19 @@ class WorkQueue:
             if queue is not None:
                 raise
             log.warning("%s", error)
+        _check(topic, group_id, settings)
+        check_function("the handler", handler, "the record")
         self._log = log_of(servers)
         self._topic = topic or ""
         self._group_id = group_id or ""
         self._handler: Handler = handler
         self._decode = decoder_of(settings)
-        self._retry = settings.get("retry", RetryPolicy())
+        self._retry = policy_of("retry", settings.get("retry"))
         self._attempt_timeout_ms = settings.get("attempt_timeout_ms")
         if type(handler) is IdempotentHandler:  # it applies the timeout to the handler that it wraps
             self._handler = partial(handler.attempt, timeout_ms=self._attempt_timeout_ms)
             self._attempt_timeout_ms = None
-        self._clock = settings.get("clock") or SystemClock()
+        self._clock = clock_of(settings.get("clock"))
         self._random = settings.get("random") or Random()
         concurrency = settings.get("concurrency", 10)
         self.retry_topic = dead_letters.retry_topic(self._topic, self._group_id) if group_id else ""
@@ -145,6 +152,7 @@ class WorkQueue:
         self.counts = WorkCounts()
         self._runner = HandlerRunner(concurrency)
         self._slots = asyncio.Semaphore(concurrency)
+        self._ready = asyncio.Event()
         self._stopping = asyncio.Event()
         self._leaving = asyncio.Event()
         """Set at a rebalance or at `stop`, to wake the retries that wait in memory for their due time."""
@@ -155,7 +163,6 @@ class WorkQueue:
             reading: ConsumerSettings = {"topics": (self._topic,), "group_id": group_id}
             self._lanes.append(WorkerLane(self._log, self._on_fresh, concurrency, reading))
         elif isinstance(self._log, Cluster):
-            _check_handler(handler)
             plan = QueuePlan(queue, topic, group_id, settings.get("retry"), concurrency)
             self._lanes.append(QueueLane(self._log, plan, self._on_message, self.counts))
         else:
@@ -174,17 +181,21 @@ class WorkQueue:
 
     async def run(self) -> None:
         """Work until `stop`. Raises OdradekError if reading fails, or a retry or dead letter cannot be written."""
-        if self.retry_topic:
-            await self._create_topics()
-        async with self._log.writer() as self._writer, running(*self._lanes):
-            await self._stopping.wait()
+        try:
+            if self.retry_topic:
+                await self._create_topics()
+            async with self._log.writer() as self._writer, running(*self._lanes):
+                self._ready.set()
+                await self._stopping.wait()
+        finally:
+            self._ready.set()
 
     async def ready(self) -> None:
-        for lane in self._lanes:
-            await lane.ready()
+        await self._ready.wait()
 
     @from_any_handler
     def stop(self) -> None:
+        self._ready.set()
         self._stopping.set()
         self._leaving.set()
         for lane in self._lanes:
@@ -263,10 +274,15 @@ class WorkQueue:
             self.counts.retried += 1
 
 
-def _check_handler(handler: Handler) -> None:
-    """Refuse a handler that cannot be called with a record, before it makes every message a dead letter."""
-    try:
-        with suppress(ValueError):  # some built-in functions have no signature
-            inspect.signature(handler, follow_wrapped=False).bind(None)
-    except TypeError as error:
-        raise TypeError(f"the handler must take one argument, the record: {error}") from None
+def _check(topic: str | None, group_id: str | None, settings: WorkQueueSettings) -> None:
+    if topic or group_id is not None:
+        check_topic("topic", topic)
+    if group_id is not None:
+        check_name("group_id", group_id)
+    if topic and group_id:
+        check_topic("the retry topic of this group_id,", dead_letters.retry_topic(topic, group_id))
+    check_number("concurrency", settings.get("concurrency", 1), 1)
+    check_number("waiting", settings.get("waiting", 1), 1)
+    if (timeout_ms := settings.get("attempt_timeout_ms")) is not None:
+        check_number("attempt_timeout_ms", timeout_ms, 1)
+    check_like("random", settings.get("random") or Random(), "random.Random()", "random")
