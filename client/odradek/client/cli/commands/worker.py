@@ -7,7 +7,8 @@ import io
 import os
 import signal
 import sys
-from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from collections.abc import Coroutine
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
@@ -42,7 +43,6 @@ def fill(parser: CommandParser) -> None:
 
 def _run(options: argparse.Namespace) -> int:
     """Run the command. An error of the user's code gets its traceback, where `guarded` would call it our bug."""
-    import asyncio
     import logging
     import traceback
 
@@ -54,7 +54,7 @@ def _run(options: argparse.Namespace) -> int:
     try:
         found = _find(options.target)
         logging.basicConfig(level=options.log_level.upper(), format="%(asctime)s %(levelname)s %(message)s")
-        asyncio.run(_serve(options.target, found))
+        _run_to_the_end(_serve(options.target, found))
     except KeyboardInterrupt:
         return exits.INTERRUPTED
     except (exits.CommandError, OdradekError) as error:
@@ -63,6 +63,19 @@ def _run(options: argparse.Namespace) -> int:
         traceback.print_exc()
         return exits.FAILED
     return exits.OK
+
+
+def _run_to_the_end(serving: Coroutine[Any, Any, None]) -> None:
+    """Run like `asyncio.run`. A handler's `sys.exit` ends the loop in each task that it passes, so start the loop again
+    until the services have closed their clients."""
+    import asyncio
+
+    with asyncio.Runner() as runner:
+        task = runner.get_loop().create_task(serving)
+        while not task.done():
+            with suppress(SystemExit):
+                runner.get_loop().run_until_complete(asyncio.wait([task]))
+        task.result()
 
 
 def _find(target: str) -> Any:
@@ -120,6 +133,7 @@ async def _serve(target: str, found: Any) -> None:
 
     log, loop = logging.getLogger(__name__), asyncio.get_running_loop()
     is_stopping = False
+    tasks: list[asyncio.Task[None]] = []
 
     def stop() -> None:
         log.info("stopping when the running handlers have finished; a second signal exits at once")
@@ -138,7 +152,7 @@ async def _serve(target: str, found: Any) -> None:
     async def tell_ready() -> None:
         for service in services:
             await service.ready()
-        if not is_stopping:
+        if not is_stopping and not any(task.done() for task in tasks):
             log.info("%s is running", target)
 
     async with AsyncExitStack() as stack:
@@ -150,8 +164,7 @@ async def _serve(target: str, found: Any) -> None:
         stack.callback(asyncio.create_task(tell_ready()).cancel)
         try:
             async with asyncio.TaskGroup() as group:
-                for service in services:
-                    group.create_task(service.run())
+                tasks += [group.create_task(service.run()) for service in services]
         except BaseExceptionGroup as failed:
             error = first_of(failed)
             raise error from error.__cause__

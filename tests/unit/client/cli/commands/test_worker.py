@@ -75,3 +75,31 @@ def test_a_wrong_target_is_explained(alone, tmp_path, monkeypatch, target, code,
     monkeypatch.setattr(sys, "path", list(sys.path))
     outcome = alone("worker", target)
     assert outcome.code == code and said in outcome.err
+
+
+EXITING = """
+import sys
+from odradek.client.patterns import WorkQueue
+
+{kind} handle(record):
+    sys.exit(7)
+
+worker = WorkQueue("{server}", queue="{queue}", handler=handle)
+"""
+
+
+@pytest.mark.parametrize("kind", ["def", "async def"])
+def test_a_handler_that_exits_gives_its_exit_code(odradek, server, tmp_path, kind):
+    queue = f"w-exits-{len(kind)}"
+    (tmp_path / "tasks.py").write_text(EXITING.format(kind=kind, server=server, queue=queue))
+    odradek("queue", "create", queue)
+    odradek("produce", queue, "-k", "k", "--tombstone")
+    done = subprocess.run([*WORKER, "tasks:worker"], cwd=tmp_path, capture_output=True, text=True, timeout=30)
+    assert done.returncode == 7 and "Traceback" not in done.stderr
+
+
+def test_a_worker_that_cannot_join_is_not_called_running(odradek, server, tmp_path):
+    odradek("topic", "create", "w-compacted", "-c", "cleanup.policy=compact")
+    (tmp_path / "tasks.py").write_text(EXITING.format(kind="def", server=server, queue="w-compacted"))
+    done = subprocess.run([*WORKER, "tasks:worker"], cwd=tmp_path, capture_output=True, text=True, timeout=30)
+    assert done.returncode == exits.FAILED and "is running" not in done.stderr
