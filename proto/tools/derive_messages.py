@@ -31,6 +31,7 @@ OWN_APIS = {
     10004: "FindQuorum",
     10005: "UpdateShareState",
     10006: "ManageSharePartition",
+    10007: "ReportOffsets",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

@@ -106,6 +106,8 @@ class Node:
         self.memory = memory_limit(config)
         self.connections = NodeConnections()
         self.client_metrics = ClientMetrics()
+        self.unclean_elections = 0
+        """Those that this node has made as the active controller."""
         self.warnings = RateLimitedLog(logging.getLogger(__name__))
         self.directory_ids: Mapping[str, bytes] = {}
         """The ids of the log directories by path, once they are known."""
@@ -409,6 +411,8 @@ class Node:
             self.replication.directories.may_be_followed(topic, log.partition, partition_image)
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        if self.controller.is_active:
+            self.unclean_elections += delta.unclean_elections
         self.consume.on_acls(image.acls)
         if self.config.is_broker:
             self.replication.on_image(delta, image)

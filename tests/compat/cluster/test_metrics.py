@@ -1,18 +1,19 @@
-"""Metrics and health of three nodes: each series once, and a node that lost its cluster says so."""
+"""Metrics and health of three nodes: each series once, the whole cluster at any node, and a node without it says so."""
 
 from __future__ import annotations
 
 import http.client
 import math
+import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from tests.support.processes.clusters import Cluster, OdradekFromFile, until
 from tests.support.processes.roles import Isolated
-from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.processes.servers import HOST, Odradek, Server, free_port, quiet_ports
 
 from odradek.client.sync import Admin
 
@@ -48,8 +49,8 @@ def get(port: int, path: str) -> tuple[int, str]:
         connection.close()
 
 
-def samples(port: int) -> dict[str, float]:
-    status, text = get(port, "/metrics")
+def samples(port: int, path: str = "/metrics") -> dict[str, float]:
+    status, text = get(port, path)
     assert status == 200
     lines = (line for line in text.splitlines() if not line.startswith("#"))
     return {name: float(number) for name, number in (line.rsplit(" ", 1) for line in lines)}
@@ -81,7 +82,7 @@ def in_all(bytes_in: float) -> dict[str, float]:
 
 def differences(told: list[dict[str, float]]) -> list[str]:
     """Series that more than one node tells, and numbers that are not as they should be."""
-    names = Counter(name for each in told for name in each if name.startswith(ONCE) and "_sum" not in name)
+    names = Counter(name for each in told for name in each if name.startswith(ONCE))
     found = [f"{name}: told {count} times" for name, count in names.items() if count > 1]
     every = {name: number for each in told for name, number in each.items() if name.startswith(ONCE)}
     found += [
@@ -128,18 +129,97 @@ def test_each_series_of_the_cluster_comes_from_one_node(cluster: Cluster, ports:
         return not wrong
 
     until(is_all_told_once, 30, lambda: "each series once, with its number:\n" + "\n".join(wrong))
+    for port in ports.values():
+        assert in_each().items() <= samples(port, "/metrics/cluster").items()
+        assert not [name for name in samples(port, "/metrics/node") if name.startswith(ONCE)]
     consumer.close()
+
+
+def with_http(cluster: Cluster) -> dict[int, int]:
+    ports = dict(zip(cluster.nodes, quiet_ports(len(cluster.nodes)), strict=True))
+    for node, port in ports.items():
+        with (cluster.nodes[node].folder / "server.properties").open("a") as file:
+            file.write(f"odradek.http.listener={HOST}:{port}\n")
+    return ports
+
+
+def fall_behind(bootstrap: str, topic: str) -> None:
+    """Give each of eight groups a lag of 7 in each of the topic's two partitions."""
+    producer = Producer({"bootstrap.servers": bootstrap})
+    for number in range(20):
+        producer.produce(topic, b"x", partition=number % 2)
+    assert producer.flush(30) == 0
+    for number in range(8):
+        consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": f"g{number}"})
+        consumer.commit(offsets=[TopicPartition(topic, index, 3) for index in (0, 1)], asynchronous=False)
+        consumer.close()
+
+
+def await_lags(ports: Collection[int], topics: list[str]) -> None:
+    """Wait until each node has the lag of all groups in just these topics, and one of them has it at /metrics."""
+    expected = {(f"g{number}", topic): 14 for number in range(8) for topic in topics}
+    seen: list[dict[tuple[str, str], int]] = []
+
+    def lags(port: int, path: str) -> dict[tuple[str, str], int]:
+        found: Counter[tuple[str, str]] = Counter()
+        line = r'^kafka_consumergroup_lag{consumergroup="(.*)",topic="(.*)",partition=.*} (\d+)$'
+        for group, topic, lag in re.findall(line, get(port, path)[1], re.MULTILINE):
+            found[group, topic] += int(lag)
+        assert set(found.values()) <= {14}, f"port {port} has a part of a lag: {found}"
+        return dict(found)
+
+    def look() -> bool:
+        seen[:] = [lags(port, "/metrics/cluster") for port in ports]
+        seen.extend(filter(None, (lags(port, "/metrics") for port in ports)))
+        return seen == [expected] * (len(ports) + 1)
+
+    until(look, 60, lambda: f"{expected}\n{seen}")
+
+
+@pytest.mark.long
+def test_any_node_has_the_whole_lag_with_separate_roles_and_after_failures(tmp_path: Path) -> None:
+    cluster = Isolated(tmp_path, brokers=2)
+    ports = with_http(cluster)
+    with cluster:
+        cluster.start()
+        for topic, replicas in ("safe", 2), ("single", 1):
+            cluster.create_topic(topic, 2, replicas)
+            cluster.await_in_sync({topic: 2}, replicas)
+            fall_behind(cluster.bootstrap, topic)
+        await_lags(ports.values(), ["safe", "single"])
+        for node in cluster.controller(), 1:
+            cluster.kill(node)
+            del ports[node]
+        await_lags(ports.values(), ["safe"])
+        assert (
+            samples(ports[2], "/metrics/cluster")['odradek_cluster_unknown_partitions{topic="single"}'] == 1
+        )
+
+
+@pytest.mark.long
+def test_any_process_has_the_whole_lag_with_an_authorizer(tmp_path: Path) -> None:
+    port, step = free_port(), 101
+    settings = {
+        "odradek.http.listener": f"{HOST}:{port}",
+        "odradek.processes": "2",
+        "odradek.processes.port.step": str(step),
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
+        "num.partitions": "2",
+    }
+    with Server(Odradek(), tmp_path, settings) as server:
+        server.start()
+        await_ready(port)
+        fall_behind(server.bootstrap, "t")
+        await_lags([port, port + step], ["t"])
 
 
 @pytest.mark.long
 def test_a_queue_is_reported_once_with_separate_roles_and_after_failures(tmp_path: Path) -> None:
     cluster = Isolated(tmp_path, brokers=2, properties={"broker.session.timeout.ms": "60000"})
-    door, *free = quiet_ports(1 + len(cluster.nodes))
-    ports = dict(zip(cluster.nodes, free, strict=True))
-    for node, port in ports.items():
-        with (cluster.nodes[node].folder / "server.properties").open("a") as file:
-            file.write(f"odradek.http.listener={HOST}:{port}\n")
-            file.write(f"odradek.grpc.listener={HOST}:{door}\n" if node == 1 else "")
+    ports, (door,) = with_http(cluster), quiet_ports(1)
+    with (cluster.nodes[1].folder / "server.properties").open("a") as file:
+        file.write(f"odradek.grpc.listener={HOST}:{door}\n")
 
     def reporter_of(partitions: Iterable[int]) -> int:
         """Wait until the nodes report one ready message in just these partitions, and return the node that does."""
@@ -188,6 +268,8 @@ def test_a_node_without_its_cluster_is_alive_and_not_ready(cluster: Cluster, por
     assert len(until(why_not_ready, 30, "not ready").splitlines()) == 1
     assert get(ports[1], "/healthz/live") == (200, "ok\n")
     assert samples(ports[1])["odradek_node_ready"] == 0
+    assert not [name for name in samples(ports[1]) if name.startswith(ONCE)]
+    assert get(ports[1], "/metrics/cluster")[0] == 503
     cluster.start([2, 3])
     for port in ports.values():
         await_ready(port)

@@ -19,6 +19,7 @@ from odradek.common.slices import Steps
 from odradek.node.config.definitions import is_password
 from odradek.node.metadata.acl_table import AclEdits
 from odradek.node.metadata.image import (
+    NO_LEADER,
     PARTITIONS_PER_STEP,
     BrokerImage,
     ConfigResource,
@@ -65,6 +66,14 @@ class _Move:
     after: PartitionImage
     count: int = 0
 
+    @property
+    def is_unclean(self) -> bool:
+        """Whether the new leader may lack committed records. One that a reassignment adds can join the ISR and take
+        over from a living leader in one change."""
+        before, leader = self.before, self.after.leader
+        is_handed_over = before.leader != NO_LEADER and leader in before.adding_replicas
+        return not is_handed_over and leader not in (NO_LEADER, *before.isr, *before.eligible_leader_replicas)
+
 
 class MetadataDelta:
     """The changes to topics, configs, brokers and features since the image `before`, as listeners receive them.
@@ -81,6 +90,7 @@ class MetadataDelta:
         self.changed_configs: dict[ConfigResource, Configs | None] = {}
         self.changed_brokers: dict[int, BrokerImage | None] = {}
         self.changed_features: dict[str, int] = {}
+        self.unclean_elections = 0
         self._changed_rows: dict[str, dict[Any, Row | None]] = {}
         """Changed SCRAM users, tokens, quotas and controllers. Listeners find these by comparing two images."""
         self._acls = AclEdits(before.acls)
@@ -250,6 +260,7 @@ class MetadataDelta:
             for move in made.values():
                 self._layouts[move.before.layout] -= move.count
                 self._layouts[move.after.layout] += move.count
+                self.unclean_elections += move.count * move.is_unclean
                 yield
         for topic_id in list(changed):
             topic, partitions = changed.pop(topic_id)

@@ -269,15 +269,22 @@ class Replicas:
         log = partition.log
         if acks == ACKS_ALL and not replica.has_enough_replicas:
             gaps.on_refused(records)
+            _count_rejected(partition, records)
             return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS, log_start_offset=log.log_start_offset)
         result = log.append_as_leader(records, replica.leader_epoch, now_ms, version, gaps, bulk, checked)
         if size := result.size:
             partition.appended_bytes += size
-            partition.traffic.bytes_in += size
-            partition.traffic.messages_in += result.last_offset - result.base_offset + 1
+            traffic = partition.traffic
+            traffic.bytes_in += size
+            traffic.messages_in += result.last_offset - result.base_offset + 1
+            traffic.produces += len(records) if isinstance(records, list) else 1
             if replica.followers or not log.offsets.waits_for_sync:
                 self._after_append(partition, result.base_offset)
             return result
+        if not result.error:  # a retry of a batch that the log has
+            partition.traffic.produces += 1
+        elif result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
+            _count_rejected(partition, records)
         if result.error.retriable and result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
             gaps.on_refused(records)  # e.g. a full disk, where a later, smaller batch might still fit
         if result.log_start_offset < 0 and not log.is_offline:
@@ -472,3 +479,9 @@ class Replicas:
 
         if waiters:
             self._ports.call_soon(fail)
+
+
+def _count_rejected(partition: LocalPartition, records: Produced) -> None:
+    if not isinstance(records, list):  # the batches of a list are tried again one by one
+        partition.traffic.produces += 1
+        partition.traffic.failed_produces += 1

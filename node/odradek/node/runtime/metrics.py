@@ -7,26 +7,32 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from time import perf_counter_ns
+from collections import deque
+from dataclasses import dataclass
+from time import perf_counter_ns, thread_time
 from typing import Final
 
 from odradek.common.durations import SUM, Durations, new_durations
 
 LAG_PROBE_INTERVAL_S: Final = 0.25
 """How often the event loop's lag is sampled. Shorter stalls are hit in proportion to their share of the time."""
+IDLE_WINDOW_S: Final = 15
 
 
+@dataclass(slots=True)
 class TopicTraffic:
-    """The bytes and messages of one topic through this broker. Bytes are those of record batches on the wire."""
+    """The traffic of one topic through this broker. Bytes are those of record batches on the wire. As in Kafka, a
+    request counts once for each partition, and the failed ones are part of `produces` and `fetches`."""
 
-    __slots__ = ("bytes_in", "bytes_out", "messages_in", "replication_bytes_in", "replication_bytes_out")
-
-    def __init__(self) -> None:
-        self.bytes_in = 0
-        self.bytes_out = 0
-        self.messages_in = 0
-        self.replication_bytes_in = 0
-        self.replication_bytes_out = 0
+    bytes_in: int = 0
+    bytes_out: int = 0
+    messages_in: int = 0
+    replication_bytes_in: int = 0
+    replication_bytes_out: int = 0
+    produces: int = 0
+    failed_produces: int = 0
+    fetches: int = 0
+    failed_fetches: int = 0
 
     def add(self, other: TopicTraffic) -> None:
         self.bytes_in += other.bytes_in
@@ -34,6 +40,10 @@ class TopicTraffic:
         self.messages_in += other.messages_in
         self.replication_bytes_in += other.replication_bytes_in
         self.replication_bytes_out += other.replication_bytes_out
+        self.produces += other.produces
+        self.failed_produces += other.failed_produces
+        self.fetches += other.fetches
+        self.failed_fetches += other.failed_fetches
 
 
 class Traffic:
@@ -65,15 +75,23 @@ class Traffic:
 
 
 class LoopLag:
-    """Measures the lag of the event loop with a periodic timer that records how late it fires."""
+    """Measures the load of the event loop with a periodic timer, which records how late it fires and the CPU time."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.durations: Durations = new_durations()
         self._loop = loop
         self._timer: asyncio.TimerHandle | None = None
         self._due_s = 0.0
+        self._cpu_times: deque[tuple[float, float]] = deque(maxlen=int(IDLE_WINDOW_S / LAG_PROBE_INTERVAL_S))
+
+    def idle_share(self) -> float:
+        """Return the share of about the last `IDLE_WINDOW_S` in which the loop's thread, the caller, used no CPU."""
+        began_s, cpu_s = self._cpu_times[0]
+        elapsed_s = self._loop.time() - began_s
+        return max(0.0, 1 - (thread_time() - cpu_s) / elapsed_s) if elapsed_s > 0 else 1.0
 
     def start(self) -> None:
+        self._cpu_times.append((self._loop.time(), thread_time()))
         self._due_s = self._loop.time() + LAG_PROBE_INTERVAL_S
         self._timer = self._loop.call_at(self._due_s, self._measure)
 

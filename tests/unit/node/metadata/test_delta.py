@@ -165,3 +165,25 @@ def test_the_delta_between_two_images_leads_from_one_to_the_other():
         delta = finish(delta_between(before, after))
         assert finish(delta.build(after.applied_index)) == after
     assert list(finish(delta_between(one, two)).deleted_topics) == [ID]
+
+
+@pytest.mark.parametrize(
+    ("before", "leader", "unclean"),
+    [
+        ({"leader": 1, "isr": [1, 2]}, 2, 0),
+        ({"leader": 1, "isr": [1]}, -1, 0),
+        ({"leader": -1, "isr": [], "eligible_leader_replicas": [2]}, 2, 0),
+        ({"leader": 1, "isr": [1], "adding_replicas": [2]}, 2, 0),
+        ({"leader": 1, "isr": [1]}, 2, 3),
+        ({"leader": -1, "isr": [], "adding_replicas": [2], "eligible_leader_replicas": [1]}, 2, 3),
+    ],
+)
+def test_leaders_that_may_lack_records_are_counted(before, leader, unclean):
+    def change(**fields):
+        topics = [PartitionChangesRecord.Partitions(topic_id=ID, partitions=bytes([1, 1, 1]))]
+        return PartitionChangesRecord(changes=[PartitionChangesRecord.Change(topics=topics, **fields)])
+
+    topic = TopicRecord(name="a", topic_id=ID, partitions=[PartitionRun(count=3, replicas=[1, 2], leader=1)])
+    _, image = changed(EMPTY_IMAGE, topic, change(**before))
+    delta, _ = changed(image, change(leader=leader, isr=[leader] * (leader >= 0)), index=2)
+    assert delta.unclean_elections == unclean

@@ -1,4 +1,5 @@
 """The HTTP listener, on uvicorn and Starlette: health checks and Prometheus metrics.
 
-Start with `routes` for the paths, and `families` for the metrics. `connection` has TLS and the limits.
+Start with `routes` for the paths, `families` for the metrics of the node, and `cluster` for those of the whole cluster.
+`connection` has TLS and the limits.
 """

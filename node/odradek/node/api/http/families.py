@@ -1,4 +1,4 @@
-"""Writes all metrics of a node. Those of partitions, consumer groups and queues have modules of their own.
+"""Writes the metrics of a node. Those of its replicas, groups and queues have modules of their own.
 
 A scrape reads the counters of the node's components, and keeps nothing. A metric has the JMX exporter's name where a
 dashboard may look for it, and the prefix `odradek_` where Kafka has no such metric.
@@ -8,29 +8,40 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 from prometheus_client import PLATFORM_COLLECTOR, PROCESS_COLLECTOR, Metric
 
+from odradek.common import text_files
 from odradek.common.durations import SUM
 from odradek.common.native import COMPILED
 from odradek.common.version import VERSION
 from odradek.node.api.http.groups import write_groups
-from odradek.node.api.http.partitions import PartitionFamilies
+from odradek.node.api.http.partitions import write_controller
 from odradek.node.api.http.sources import Sources
 from odradek.node.api.http.text import Family, Page, labels
 from odradek.node.config.listeners import GRPC_LISTENER
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.runtime import long_turns
 from odradek.proto.kafka.api import ApiKey
+from odradek.raft.core.types import Role
+from odradek.storage.disk.port import DiskError
 
 _TOPICS: Final = "kafka_server_brokertopicmetrics_"
+_STATES: Final = {
+    Role.FOLLOWER: "follower",
+    Role.PRE_CANDIDATE: "prospective",
+    Role.CANDIDATE: "candidate",
+    Role.LEADER: "leader",
+}
 
 
-def write_all(page: Page, sources: Sources) -> Iterator[None]:
-    """Write all metrics of the node to the `/metrics` page, yielding to the event loop between groups of them."""
+def write_node(page: Page, sources: Sources) -> Iterator[None]:
+    """Write the metrics of the node, yielding to the event loop between groups of them."""
     for write in (
         _process,
+        _load,
         _requests,
         _replication,
         _listeners,
@@ -39,13 +50,13 @@ def write_all(page: Page, sources: Sources) -> Iterator[None]:
         _log_dirs,
         _compaction,
         _raft,
+        _metadata_quorum,
     ):
         write(page, sources)
         yield
     yield from _traffic(page, sources)
-    partitions = PartitionFamilies(page, sources.node)
-    yield from partitions.write()
-    yield from write_groups(page, sources.node, partitions.high_watermarks)
+    yield from write_controller(page, sources.node)
+    yield from write_groups(page, sources.node)
     yield from _clients(page, sources)
 
 
@@ -69,6 +80,23 @@ def _process(page: Page, sources: Sources) -> None:
         page.family(metric)
 
 
+def _load(page: Page, sources: Sources) -> None:
+    """Write how busy the process is. One event loop does the work of both of Kafka's thread pools."""
+    idle = round(sources.loop_lag.idle_share(), 4)
+    for name in (
+        "kafka_network_socketserver_networkprocessoravgidle_percent",
+        "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
+    ):
+        page.gauge(name, "Share of the last 15 s in which the event loop used no CPU, from 0 to 1").add(idle)
+    with suppress(OSError):  # only Linux has this file
+        counts = dict(line.split(": ") for line in text_files.read("/proc/self/io").splitlines())
+        for what, verb in ("read", "read from"), ("write", "written to"):
+            page.gauge(
+                f"kafka_server_kafkaserver_linux_disk_{what}_bytes",
+                f"Bytes that the process has {verb} disks",
+            ).add(int(counts[f"{what}_bytes"]))
+
+
 def _requests(page: Page, sources: Sources) -> None:
     counts = page.counter("kafka_network_requestmetrics_requests", "Requests answered")
     times = page.histogram(
@@ -81,21 +109,30 @@ def _requests(page: Page, sources: Sources) -> None:
         counts.add(answered, labels(request=name))
         if answered:
             times.add_durations(durations, labels(request=name), ns_per_unit=10**6)
-        if key in (ApiKey.PRODUCE, ApiKey.FETCH):
-            page.counter(f"{_TOPICS}total{name.lower()}requests", f"{name} requests answered").add(answered)
 
 
 def _traffic(page: Page, sources: Sources) -> Iterator[None]:
-    """Write bytes and records by topic. As in Kafka, the series without a label is the total of the node."""
+    """Write bytes, records and requests by topic. As in Kafka, the series without a label is the total of the node."""
     received = page.counter(_TOPICS + "bytesin", "Bytes of record batches that clients produced to this node")
     sent = page.counter(_TOPICS + "bytesout", "Bytes of record batches that this node sent to consumers")
     records = page.counter(_TOPICS + "messagesin", "Records that clients produced to this node")
-    traffic = sources.node.replicas.traffic
-    for topic, counters in (("", traffic.total()), *traffic.topics.items()):
+    text = "{} requests answered. With a topic, each of its partitions in a request counts"
+    produces = page.counter(_TOPICS + "totalproducerequests", text.format("Produce"))
+    fetches = page.counter(_TOPICS + "totalfetchrequests", text.format("Fetch"))
+    failed_produces = page.counter(_TOPICS + "failedproducerequests", "Batches that their leader rejected")
+    failed_fetches = page.counter(_TOPICS + "failedfetchrequests", "Reads of a partition that failed")
+    traffic, durations = sources.node.replicas.traffic, sources.node.router.durations
+    total = traffic.total()
+    total.produces, total.fetches = (sum(durations[key][:SUM]) for key in (ApiKey.PRODUCE, ApiKey.FETCH))
+    for topic, counters in (("", total), *traffic.topics.items()):
         series = labels(topic=topic) if topic else ""
         received.add(counters.bytes_in, series)
         sent.add(counters.bytes_out, series)
         records.add(counters.messages_in, series)
+        produces.add(counters.produces, series)
+        fetches.add(counters.fetches, series)
+        failed_produces.add(counters.failed_produces, series)
+        failed_fetches.add(counters.failed_fetches, series)
         yield
 
 
@@ -118,9 +155,14 @@ def _listeners(page: Page, sources: Sources) -> None:
     refused = page.counter("odradek_listener_refused_connections", "Connections rejected by a limit")
     received = page.counter("odradek_listener_received_bytes", "Bytes read from clients")
     sent = page.counter("odradek_listener_sent_bytes", "Bytes written to clients")
+    # The type is "unknown", because linters reserve the suffix _count for histograms.
+    same_connections = page.family(
+        Metric("kafka_server_socket_server_metrics_connection_count", "Open connections", "unknown")
+    )
     for listener in sources.listeners:
         series = labels(listener=listener.name)
         connections.add(listener.connection_count, series)
+        same_connections.add(listener.connection_count, series)
         accepted.add(listener.accepted, series)
         refused.add(listener.refused, series)
         received.add(listener.bytes_in, series)
@@ -170,6 +212,8 @@ def _log_dirs(page: Page, sources: Sources) -> None:
         "odradek_log_directory_writable",
         "1 while a log directory takes writes, 0 while it is full, hangs or has failed",
     )
+    size = page.gauge("odradek_log_directory_size_bytes", "Size of the file system of a log directory")
+    free = page.gauge("odradek_log_directory_free_bytes", "Bytes that a log directory can still use")
     files = page.counter("odradek_fsync_files", "Files and directories synced")
     times = page.histogram("odradek_fsync_seconds", "Duration of one sync of a log directory")
     log_dirs = sources.node.log_dirs.dirs
@@ -178,6 +222,11 @@ def _log_dirs(page: Page, sources: Sources) -> None:
         online.add(int(log_dir.error is None), series)
         reason = log_dir.error or log_dir.unwritable_reason(sources.node.monotonic_ms())
         writable.add(int(reason is None), series)
+        with suppress(DiskError):
+            if log_dir.responds:
+                size_bytes, free_bytes = log_dir.disk.space(log_dir.path)
+                size.add(size_bytes, series)
+                free.add(free_bytes, series)
         files.add(log_dir.flusher.synced_targets, series)
         times.add_durations(log_dir.flusher.durations, series)
     failed = [log_dir for log_dir in log_dirs if log_dir.error is not None]
@@ -232,6 +281,32 @@ def _raft(page: Page, sources: Sources) -> None:
     times = page.histogram(prefix + "fsync_seconds", "Duration of one sync of the Raft log")
     for name, durations in sources.node.quorum.sync_durations.items():
         times.add_durations(durations, labels(file=name))
+
+
+def _metadata_quorum(page: Page, sources: Sources) -> None:
+    """Write the state of Raft group 0 by Kafka's names. As in DescribeQuorum, an offset is an index plus 1."""
+    node, prefix = sources.node, "kafka_server_raftmetrics_"
+    state, values = "observer", {}
+    if node.config.is_controller and node.quorum.groups:
+        status = node.quorum.metadata.status()
+        state = _STATES[status.role] if node.node_id in status.configuration.voters else state
+        values = {
+            "current_epoch": ("Term of the metadata quorum", status.term),
+            "high_watermark": ("End of the committed metadata", status.commit_index + 1),
+            "log_end_offset": ("End of the metadata log on this node", status.last_index + 1),
+        }
+        up = page.gauge("odradek_voter_up", "1 if a voter answers the leader of the metadata quorum")
+        for member in status.members:
+            if member.is_voter:
+                up.add(int(member.answers), labels(node_id=member.node_id))
+    leader_id = node.controller.active_controller_id
+    values["current_leader"] = (
+        "Node id of the active controller, or -1",
+        -1 if leader_id is None else leader_id,
+    )
+    for name, (documentation, value) in values.items():
+        page.gauge(prefix + name, documentation).add(value)
+    page.gauge(prefix + "current_state", "Role in the metadata quorum").add(1, labels(current_state=state))
 
 
 def _clients(page: Page, sources: Sources) -> Iterator[None]:

@@ -1,4 +1,8 @@
-"""The routes of the HTTP listener: `/metrics`, and the health checks `/healthz/live` and `/healthz/ready`.
+"""The routes of the HTTP listener: the metrics, and the health checks `/healthz/live` and `/healthz/ready`.
+
+`/metrics/node` has the series of this node, and `/metrics/cluster` those of the whole cluster. `/metrics` has the
+first, and on one node also the second, so that a sum over all nodes counts everything once. That node is the live
+broker with the lowest id: unlike the active controller it rarely changes, and dashboards select it by its address.
 
 The health checks need no login. Handlers must be coroutines: Starlette would run a plain function in a thread.
 """
@@ -14,7 +18,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from odradek.node.api.http.connection import plain
-from odradek.node.api.http.scrapes import Scrapes
+from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.security import refusal
 from odradek.node.api.http.sources import Sources
 from odradek.node.config.listeners import HTTP_LISTENER
@@ -23,10 +27,16 @@ from odradek.node.config.listeners import HTTP_LISTENER
 def create_app(sources: Sources) -> Starlette:
     node, scrapes = sources.node, Scrapes(sources)
 
-    async def metrics(request: Request) -> Response:
-        return await refusal(node, request) or await scrapes.scrape(
-            ",".join(request.headers.getlist("accept"))
-        )
+    async def metrics(content: Content | None, request: Request) -> Response:
+        if refused := await refusal(node, request):
+            return refused
+        problems = sources.why_out_of_touch()
+        if content is None:
+            is_first = [one.broker_id for one in node.image.live_brokers[:1]] == [node.node_id]
+            content = Content.NODE | Content.CLUSTER if is_first and not problems else Content.NODE
+        elif content is Content.CLUSTER and problems:
+            return plain(HTTPStatus.SERVICE_UNAVAILABLE, f"{problems[0]}\n")
+        return await scrapes.scrape(",".join(request.headers.getlist("accept")), content)
 
     async def health(find_problems: Callable[[], list[str]], request: Request) -> Response:
         problems = find_problems()
@@ -38,7 +48,9 @@ def create_app(sources: Sources) -> Starlette:
 
     app = Starlette(exception_handlers={404: _no_route, 405: _no_route, 500: _bug})
     app.router.redirect_slashes = False
-    app.add_route("/metrics", metrics)
+    app.add_route("/metrics", partial(metrics, None))
+    app.add_route("/metrics/node", partial(metrics, Content.NODE))
+    app.add_route("/metrics/cluster", partial(metrics, Content.CLUSTER))
     app.add_route("/healthz/live", partial(health, sources.why_not_alive))
     app.add_route("/healthz/ready", partial(health, sources.why_not_ready))
     return app
@@ -47,9 +59,8 @@ def create_app(sources: Sources) -> Starlette:
 async def _no_route(request: Request, error: Exception) -> Response:
     if request.method not in ("GET", "HEAD"):
         return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", ("allow", "GET, HEAD"))
-    return plain(
-        HTTPStatus.NOT_FOUND, "not found: this node serves /metrics, /healthz/live and /healthz/ready\n"
-    )
+    paths = "/metrics, /metrics/node, /metrics/cluster, /healthz/live and /healthz/ready"
+    return plain(HTTPStatus.NOT_FOUND, f"not found: this node serves {paths}\n")
 
 
 async def _bug(request: Request, error: Exception) -> Response:

@@ -6,6 +6,7 @@ A page counts against the node's memory limit until its last reader has it.
 from __future__ import annotations
 
 import asyncio
+from enum import Flag, auto
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
@@ -13,8 +14,10 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import Steps, release, run, spawn
+from odradek.node.api.http.cluster import collect_reports, write_cluster
 from odradek.node.api.http.connection import response_headers
-from odradek.node.api.http.families import write_all
+from odradek.node.api.http.families import write_node
+from odradek.node.api.http.partitions import ReplicaMetrics
 from odradek.node.api.http.queues import QueueMetrics
 from odradek.node.api.http.sources import Sources
 from odradek.node.api.http.text import Page
@@ -80,38 +83,54 @@ class _Scrape:
             spawn(release(self._chunks))
 
 
+class Content(Flag):
+    """What a page has: the series of this node, those of the whole cluster, or both."""
+
+    NODE = auto()
+    CLUSTER = auto()
+
+
 class Scrapes:
-    """Builds `/metrics` pages, one at a time. A request shares the page being built if that has the format it wants."""
+    """Builds pages, one at a time. A request shares the page being built if content and format are the same."""
 
     def __init__(self, sources: Sources) -> None:
         self._sources = sources
-        self._scrapes: WeakValueDictionary[str, _Scrape] = WeakValueDictionary()
+        self._scrapes: WeakValueDictionary[tuple[Content, str], _Scrape] = WeakValueDictionary()
         self._queues = QueueMetrics(sources.node)
-        self._page_bytes = 0
+        self._replicas = ReplicaMetrics(sources.node)
+        self._page_bytes: dict[Content, int] = {}
         self._scraping, self._sending = asyncio.Lock(), asyncio.Lock()
 
-    async def scrape(self, accept: str) -> PageResponse:
+    async def scrape(self, accept: str, content: Content) -> PageResponse:
         """Return the page in the format of the Accept header. It is valid until the calling task ends."""
         page = Page(accept)
-        scrape = self._scrapes.get(page.content_type)
+        scrape = self._scrapes.get((content, page.content_type))
         if scrape is None or scrape.filling.done() or not scrape.readers:
             claim = MemoryClaim(self._sources.node.memory)
-            scrape = self._scrapes[page.content_type] = _Scrape(
-                self._sources.node.memory, claim, asyncio.create_task(self._fill(page, claim))
+            scrape = self._scrapes[content, page.content_type] = _Scrape(
+                self._sources.node.memory, claim, asyncio.create_task(self._fill(page, content, claim))
             )
         return await scrape.read()
 
-    async def _fill(self, page: Page, claim: MemoryClaim) -> PageResponse:
+    async def _fill(self, page: Page, content: Content, claim: MemoryClaim) -> PageResponse:
         def write() -> Steps[list[bytes]]:
-            yield from write_all(page, self._sources)
-            yield from self._queues.write(page)
+            if Content.NODE in content:
+                yield from write_node(page, self._sources)
+                yield from self._replicas.write(page)
+                yield from self._queues.write(page)
+            if Content.CLUSTER in content:
+                yield from write_cluster(page, node, reports)
             return (yield from page.chunks())
 
-        await self._queues.refresh()
+        node = self._sources.node
+        if Content.NODE in content:
+            await self._queues.refresh()
+        reports = await collect_reports(node) if Content.CLUSTER in content else {}
         async with self._scraping:
-            await claim.reserved(self._page_bytes, "metrics")  # a page is about as large as the one before
+            # A page is about as large as the one before.
+            await claim.reserved(self._page_bytes.get(content, 0), "metrics")
             claim.hold(0)  # or the page would report itself as used memory
             chunks = await run(write())
-        self._page_bytes = sum(map(len, chunks))
-        claim.hold(self._page_bytes)
+        self._page_bytes[content] = sum(map(len, chunks))
+        claim.hold(self._page_bytes[content])
         return PageResponse(page.content_type, chunks, claim, self._sending)

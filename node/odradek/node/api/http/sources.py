@@ -37,6 +37,13 @@ class Sources:
         return [] if failure is None else [f"the node failed and has to be started again: {failure!r}"]
 
     def why_not_ready(self) -> list[str]:
+        problems = self.why_out_of_touch()
+        if not problems and (absent := self.node.absent_processes()):
+            problems.append(f"a process of this host does not serve: node {', '.join(map(str, absent))}")
+        return problems
+
+    def why_out_of_touch(self) -> list[str]:
+        """Return the reasons why this process may have an outdated view of the cluster."""
         problems = self.why_not_alive()
         lifecycle = self.node.lifecycle  # None on a single node, and before the registration
         if lifecycle is not None and not lifecycle.is_serving:
@@ -50,6 +57,4 @@ class Sources:
                 problems.append("the quorum has no active controller")
         elif not self.node.lease.is_held():
             problems.append("no active controller has confirmed a heartbeat within broker.session.timeout.ms")
-        elif absent := self.node.absent_processes():
-            problems.append(f"a process of this host does not serve: node {', '.join(map(str, absent))}")
         return problems

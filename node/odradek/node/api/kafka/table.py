@@ -20,6 +20,7 @@ from odradek.node.api.kafka.handlers import (
     log_dirs,
     markers,
     metadata,
+    offset_report,
     offsets,
     partitions,
     produce,
@@ -164,5 +165,6 @@ TABLE: Final = (
     Api(Key.UPDATE_SHARE_STATE, 0, 0, share_fetch.update_state, COORDINATOR, CLUSTER, Op.CLUSTER_ACTION, by.group_id),
     Api(Key.MANAGE_SHARE_PARTITION, 0, 0, share_fetch.manage_partition, LEADER, CLUSTER, Op.CLUSTER_ACTION,
         by.managed_partition, once=True),
+    Api(Key.REPORT_OFFSETS, 0, 0, offset_report.report_offsets, BROKER, CLUSTER, Op.CLUSTER_ACTION),
 )
 # fmt: on

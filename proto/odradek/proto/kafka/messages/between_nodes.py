@@ -300,3 +300,36 @@ class ManageSharePartitionResponse(Message, key=10006, versions="0", flexible="0
     """REDRIVE: the letters that stay dead, because the log no longer has their records."""
     remaining: int = int64("0+")
     """REDRIVE: the letters that it did not reach, for lack of time or of room among the open records."""
+
+
+class ReportOffsetsRequest(Message, key=10007, versions="0", flexible="0+"):
+    """Asks a node for the offsets of all partitions and groups that it is responsible for, as metrics show them."""
+
+
+class ReportOffsetsResponse(Message, key=10007, versions="0", flexible="0+"):
+    """The arrays of a topic have one element for each of its `partitions`."""
+
+    class LedTopic(Struct):
+        topic_id: bytes = uuid("0+")
+        partitions: list[int] = array(int32, "0+")
+        """Those that the node leads, and whose high watermark it knows."""
+        log_start_offsets: list[int] = array(int64, "0+")
+        high_watermarks: list[int] = array(int64, "0+")
+
+    class CommittedTopic(Struct):
+        topic_id: bytes = uuid("0+")
+        partitions: list[int] = array(int32, "0+")
+        offsets: list[int] = array(int64, "0+")
+
+    class Group(Struct):
+        group_id: str = string("0+")
+        members: int = int32("0+")
+        topics: list[ReportOffsetsResponse.CommittedTopic] = array("CommittedTopic", "0+")
+
+    class LedShard(Struct):
+        number: int = int32("0+")
+        groups: list[ReportOffsetsResponse.Group] = array("Group", "0+")
+
+    error_code: int = int16("0+")
+    topics: list[LedTopic] = array("LedTopic", "0+")
+    shards: list[LedShard] = array("LedShard", "0+")

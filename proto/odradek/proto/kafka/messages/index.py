@@ -107,6 +107,7 @@ class ApiKey(IntEnum):
     FIND_QUORUM = 10004
     UPDATE_SHARE_STATE = 10005
     MANAGE_SHARE_PARTITION = 10006
+    REPORT_OFFSETS = 10007
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -209,4 +210,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10004: ("FindQuorum", "between_nodes", 0, 0, 0, False),
     10005: ("UpdateShareState", "between_nodes", 0, 0, 0, False),
     10006: ("ManageSharePartition", "between_nodes", 0, 0, 0, False),
+    10007: ("ReportOffsets", "between_nodes", 0, 0, 0, False),
 }

@@ -2,26 +2,33 @@
 
 import asyncio
 import re
+import time
+from collections import Counter
 from dataclasses import replace
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
 from prometheus_client import parser
 from prometheus_client.openmetrics import parser as openmetrics_parser
 from tests.support.in_process.group_members import ConsumerMember
 
 from odradek.common.durations import SUM, new_durations
 from odradek.common.slices import finish
-from odradek.node.api.http.scrapes import Scrapes
+from odradek.node.api.http.cluster import collect_reports, write_cluster
+from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.text import Page
 from odradek.node.groups.records import OffsetCommitRecord
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.image import PartitionImage, TopicImage
+from odradek.node.runtime.metrics import LoopLag
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.record_batch import build_batch
 from odradek.proto.kafka.records import Record
 
 OPENMETRICS = "application/openmetrics-text;version=1.0.0"
+BOTH = Content.NODE | Content.CLUSTER
+TOPICS = "kafka_server_brokertopicmetrics_"
 REPLICAS, CONTROLLER = "kafka_server_replicamanager_", "kafka_controller_kafkacontroller_"
 
 
@@ -37,12 +44,12 @@ def parse(chunks, reader=parser):
     return found
 
 
-async def page(server, accept=""):
-    return (await Scrapes(server._sources).scrape(accept)).chunks
+async def page(server, accept="", content=BOTH):
+    return (await Scrapes(server._sources).scrape(accept, content)).chunks
 
 
-async def scrape(server):
-    return parse(await page(server))
+async def scrape(server, content=BOTH):
+    return parse(await page(server, "", content))
 
 
 def values(found, prefix, names, series=""):
@@ -103,7 +110,7 @@ async def test_counters_of_the_parts_appear_under_their_names(server, node):
     assert values(found, "odradek_listener_", names, "PLAINTEXT") == [1, 2, 3, 4]
     assert values(found, REPLICAS, "isrexpands_total isrshrinks_total") == [5, 6]
     names = "replicationbytesin_total totalfetchrequests_total messagesin_total"
-    assert values(found, "kafka_server_brokertopicmetrics_", names) == [7, 8, 20]
+    assert values(found, TOPICS, names) == [7, 8, 20]
     assert found["kafka_network_requestmetrics_totaltimems_bucket"]["Fetch 1.04858"] == 8
     assert found["kafka_network_requestmetrics_requests_total"]["OffsetForLeaderEpoch"] == 0
     assert "OffsetForLeaderEpoch" not in found["kafka_network_requestmetrics_totaltimems_count"]
@@ -133,60 +140,149 @@ async def test_a_full_log_directory_is_online_and_a_failed_one_is_not(server, no
         assert found["kafka_log_logmanager_offlinelogdirectorycount"][""] == bool(error)
 
 
-async def test_the_leader_reports_a_partition_and_the_active_controller_the_rest(server, node, monkeypatch):
+async def test_the_node_and_the_cluster_have_no_series_in_common(server, node):
+    commit(node, "g", {0: 4})
+    of_node, of_cluster = await scrape(server, Content.NODE), await scrape(server, Content.CLUSTER)
+    assert not of_node.keys() & of_cluster.keys()
+    assert {
+        name for name in await scrape(server) if re.match("kafka_(topic|consumergroup|broker)", name)
+    } == {name for name in of_cluster if name.startswith("kafka_")}
+
+
+async def test_replicas_are_counted_by_their_leader_and_the_rest_by_the_active_controller(
+    server, node, monkeypatch
+):
     places = (
         PartitionImage((2, 1, 3), (1, 3), 1),
         PartitionImage((2, 1, 3), (2,), 2),
         PartitionImage((1, 2, 3), (1,), 1),
         PartitionImage((1, 2, 3, 4), (1, 2, 3), 1, adding_replicas=(4,)),
         PartitionImage((2, 3), (2,), -1),
+        PartitionImage((1,), (1,), 1),  # it takes writes, although min.insync.replicas is 2
     )
     image = node.controller.image
     brokers = {**image.brokers, 2: replace(image.brokers[1], fenced=True)}
     topics = {"t": TopicImage("t", image.topic("t").topic_id, places)}
-    node.controller.machine.image = replace(image, brokers=brokers, topics_by_name=topics)
+    layouts = Counter(one.layout for one in places)
+    node.controller.machine.image = replace(image, brokers=brokers, topics_by_name=topics, layouts=layouts)
     found = await scrape(server)
     monkeypatch.setattr(type(node.controller), "is_active", False)
-    follower = await scrape(server)
+    follower = await scrape(server, Content.NODE)
+    monkeypatch.setattr(node.config, "roles", {"controller"})
+    controller = await scrape(server, Content.NODE)
+    monkeypatch.undo()
     node.controller.machine.image = image
 
-    assert follower["kafka_topic_partition_leader"] == {"0 t": 1, "2 t": 1, "3 t": 1}
-    assert found["kafka_topic_partition_leader"] == {"0 t": 1, "2 t": 1, "3 t": 1, "4 t": -1}
-    names = "replicas in_sync_replica leader_is_preferred under_replicated_partition current_offset"
-    assert values(found, "kafka_topic_partition_", names, "0 t") == [3, 2, 0, 1, 10]
-    assert found["kafka_log_size"]["1 t"] > 0 and "1 t" not in found["kafka_topic_partition_current_offset"]
+    assert list(found["kafka_topic_partition_leader"].values()) == [1, 2, 1, 1, -1, 1]
+    names = "replicas in_sync_replica leader_is_preferred under_replicated_partition"
+    assert values(found, "kafka_topic_partition_", names, "0 t") == [3, 2, 0, 1]
+    assert found["kafka_log_size"]["1 t"] > 0 and found["kafka_log_size"] == found["kafka_log_log_size"]
+    prefix = "kafka_cluster_partition_"
+    assert found[prefix + "replicascount"] == {"0 t": 3, "1 t": 0, "2 t": 3, "3 t": 4, "5 t": 1}
+    assert found[prefix + "atminisr"] == {"0 t": 1, "2 t": 0, "3 t": 0, "5 t": 1}
+    assert found[prefix + "underminisr"] == {"0 t": 0, "2 t": 1, "3 t": 0, "5 t": 0}
     names = "partitioncount leadercount underreplicatedpartitions underminisrpartitioncount atminisrpartitioncount"
-    assert values(found, REPLICAS, names) == [4, 3, 2, 1, 1]
+    assert values(found, REPLICAS, names) == values(follower, REPLICAS, names) == [5, 4, 2, 1, 2]
     names = "activebrokercount fencedbrokercount offlinepartitionscount preferredreplicaimbalancecount"
     assert values(found, CONTROLLER, names) == [1, 1, 1, 2]
-    assert found["kafka_topic_partitions"] == {"t": 5} and len(found["kafka_broker_info"]) == 2
+    assert found["odradek_broker_up"] == {"1": 1, "2": 0}
+    assert found["kafka_topic_partitions"] == {"t": 6} and len(found["kafka_broker_info"]) == 2
     assert [each[CONTROLLER + "activecontrollercount"][""] for each in (found, follower)] == [1, 0]
-    assert not {"kafka_topic_partitions", "kafka_brokers", CONTROLLER + "globaltopiccount"} & set(follower)
+    assert not {"odradek_broker_up", CONTROLLER + "globaltopiccount"} & set(follower)
+    assert REPLICAS + "leadercount" not in controller, "Strimzi's dashboard would count it as a broker"
 
 
-async def test_a_scrape_takes_an_unused_log_from_its_checkpoint_and_does_not_load_it(broker):
+async def test_a_scrape_describes_unused_logs_without_loading_them(broker):
+    size = (await scrape(broker._server._http))["kafka_log_log_size"]["0 t"]
+    node = broker._server._node
+    node.replicas.delete_before(node.replicas.find("t", 0), 3)
     await broker.restart()
     for _ in range(2):
         found = await scrape(broker._server._http)
-        assert found["kafka_topic_partition_current_offset"]["0 t"] == 10
-        assert "kafka_topic_partition_oldest_offset" not in found and found["kafka_log_size"] == {"2 t": 0}
+        assert found["kafka_topic_partition_current_offset"] == {"0 t": 10, "1 t": 10, "2 t": 0}
+        assert found["kafka_topic_partition_oldest_offset"] == {"0 t": 3, "1 t": 0, "2 t": 0}
+        assert found["kafka_log_log_size"] == {"0 t": size, "1 t": size, "2 t": 0}
+    assert not broker._server._node.replicas.opened()
+
+
+async def test_the_checkpoint_of_a_killed_node_is_not_trusted(broker):
+    await broker.restart()
+    (log_dir,) = broker._server._node.log_dirs.dirs
+    log_dir.clean_names.clear()
+    log_dir.high_watermarks["t-0"] = 2
+    assert (await scrape(broker._server._http))["kafka_topic_partition_current_offset"]["0 t"] == 10
 
 
 @pytest.mark.parametrize("broker", [{}, {"odradek.http.metrics.partitions": False}], indirect=True)
-async def test_lag_is_of_the_partitions_led_here_and_never_negative(server, node):
-    commit(node, "g", {0: 4, 1: 12, 9: 99})
+async def test_lag_is_of_partitions_that_exist_and_never_negative(server, node):
+    commit(node, "g", {0: 4, 1: 12, 2: -1, 9: 99})
     commit(node, "g", {0: 1}, topic="elsewhere")
     commit(node, "of a deleted t", {0: 1}, topic_id=b"o" * 16)
     found = await scrape(server)
     assert found["kafka_consumergroup_lag_sum"] == {"g t": 6}
     assert found["kafka_consumergroup_current_offset_sum"] == {"g t": 16}
-    assert "kafka_consumergroup_members" not in found, (
-        "only live groups count, which a follower does not have"
-    )
+    assert found["kafka_consumergroup_members"]["g"] == 0
     if node.node_config.http_metrics_partitions:
         assert found["kafka_consumergroup_lag"] == {"g t 0": 6, "g t 1": 0}
     else:
         assert b'partition="' not in b"".join(await page(server))
+
+
+async def test_a_topic_has_the_offsets_and_lag_of_all_its_partitions_or_of_none(broker, server, node):
+    await broker.create_topic("whole", 1)
+    commit(node, "g", {0: 4, 1: 4})
+    commit(node, "g", {0: 0}, topic="whole")
+    node.replicas.find("t", 1).replica.epoch_start_offset = 11  # a new leader that has not caught up
+    found = await scrape(server)
+    assert found["odradek_cluster_unknown_partitions"] == {"t": 1, "whole": 0}
+    assert found["kafka_topic_partition_current_offset"] == {"0 whole": 0}
+    assert found["kafka_consumergroup_lag"] == {"g whole 0": 0}
+    assert found["kafka_consumergroup_lag_sum"] == {"g whole": 0}
+    assert found["kafka_consumergroup_current_offset_sum"] == {"g t": 8, "g whole": 0}
+
+
+async def test_only_the_present_leaders_are_believed(node):
+    commit(node, "g", {0: 4})
+    (report,) = (await collect_reports(node)).values()
+    written = Page("")
+    finish(write_cluster(written, node, {2: report}))
+    found = parse(finish(written.chunks()))
+    assert found["odradek_cluster_unknown_partitions"] == {"t": 3}
+    assert found["odradek_cluster_unknown_shards"] == {"": node.coordinators.shard_count}
+    assert not [name for name in found if "offset" in name or "consumergroup" in name]
+
+
+async def test_requests_are_counted_by_topic_and_partition(broker, server):
+    await broker.create_topic("small", 1, {"max.message.bytes": 200})
+
+    def use():
+        producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
+        for value in (b"v", b"v", b"v" * 300):
+            producer.produce("small", value)
+            assert producer.flush(20) == 0
+        consumer = Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "g"})
+        consumer.assign([TopicPartition("small", 0, 0)])
+        assert len(consumer.consume(2, 20)) == 2
+        consumer.close()
+
+    await asyncio.to_thread(use)
+    found = await scrape(server)
+    names = "totalproducerequests_total failedproducerequests_total failedfetchrequests_total"
+    assert values(found, TOPICS, names, "small") == [3, 1, 0]
+    assert values(found, TOPICS, names, "t") == [2, 0, 0]
+    fetches = found[TOPICS + "totalfetchrequests_total"]
+    assert fetches["small"] >= 1 and fetches["t"] == 0
+
+
+async def test_the_idle_share_falls_while_the_loop_works():
+    lag = LoopLag(asyncio.get_running_loop())
+    lag.start()
+    await asyncio.sleep(0.05)
+    idle, until = lag.idle_share(), time.thread_time() + 0.05
+    while time.thread_time() < until:
+        pass
+    assert 0 < lag.idle_share() < idle <= 1
+    lag.stop()
 
 
 async def test_rebalances_are_counted_by_type_and_cause(server, node):
@@ -213,12 +309,14 @@ async def test_rebalances_are_counted_by_type_and_cause(server, node):
 
 async def test_scrapers_share_a_scrape_even_if_one_leaves(server):
     scrapes = Scrapes(server._sources)
-    leaving, *staying = (asyncio.create_task(scrapes.scrape(accept)) for accept in ("", "", "", OPENMETRICS))
+    leaving, *staying = (
+        asyncio.create_task(scrapes.scrape(accept, BOTH)) for accept in ("", "", "", OPENMETRICS)
+    )
     await asyncio.sleep(0)
     leaving.cancel()
     first, second, other = await asyncio.gather(*staying)
     assert first is second and other.headers["content-type"] != first.headers["content-type"]
-    assert await scrapes.scrape("") is not first
+    assert await scrapes.scrape("", BOTH) is not first
 
 
 async def test_the_loop_runs_and_groups_change_during_a_scrape(broker, server, node, monkeypatch):

@@ -7,7 +7,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from odradek.client import Admin, Producer, QueueConsumer, TopicPartition
 from odradek.node.api.http import queues
-from odradek.node.api.http.scrapes import Scrapes
+from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionRequest
@@ -34,7 +34,7 @@ def scrape(server):
     scrapes = Scrapes(server._sources)
 
     async def samples():
-        text = b"".join((await scrapes.scrape("")).chunks).decode()
+        text = b"".join((await scrapes.scrape("", Content.NODE)).chunks).decode()
         return {
             " ".join([sample.name.removeprefix("odradek_queue_"), *sample.labels.values()]): sample.value
             for family in text_string_to_metric_families(text)

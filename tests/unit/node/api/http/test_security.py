@@ -101,3 +101,14 @@ async def test_a_stranger_does_not_learn_why_the_node_has_failed(ca):
             503,
             "the node failed and has to be started again\n",
         )
+
+
+async def test_the_parts_of_the_metrics_need_the_same_permission(ca):
+    context = ca.client_context()
+    async with Broker(settings=secured(ca, identity=ca.issue("CN=node")), grpc=False) as broker:
+        for path in "/metrics/node", "/metrics/cluster":
+            answers = [
+                await get(broker, context, path, user) for user in (None, basic("alice"), basic("root"))
+            ]
+            assert [status for status, _, _ in answers] == [401, 403, 200]
+    assert "\nodradek_cluster_unknown_shards 0\n" in answers[-1][1]

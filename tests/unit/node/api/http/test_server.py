@@ -59,11 +59,11 @@ async def connect(server):
 
 @pytest.fixture
 def large_page(monkeypatch):
-    def write_all(page, sources):
+    def write_node(page, sources):
         page.gauge("large", "").chunks += [b"z" * 100_000] * 200
         yield
 
-    monkeypatch.setattr(scrapes, "write_all", write_all)
+    monkeypatch.setattr(scrapes, "write_node", write_node)
 
 
 def served(server):
@@ -143,7 +143,7 @@ async def test_invalid_requests_close_the_connection_and_are_not_logged(connect,
 
 
 async def test_a_bug_costs_one_answer(connect, monkeypatch, caplog):
-    monkeypatch.setattr(scrapes, "write_all", None)
+    monkeypatch.setattr(scrapes, "write_node", None)
     peer = await connect(request("/metrics?secret") + request())
     assert [(await peer.answer())[0] for _ in range(2)] == [500, 200]
     assert caplog.messages == ["bug: HTTP request GET /metrics failed"]
@@ -169,7 +169,7 @@ async def test_a_large_answer_waits_for_a_slow_reader_but_not_for_ever(
     await until(lambda: any(each.flow.write_paused for each in served(server)))
     transport = served(server)[0].transport
     assert transport.get_write_buffer_size() < 500_000 and not transport.is_reading()
-    assert (await peer.answer())[1].endswith("\n" + "z" * 20_000_000)
+    assert "\n" + "z" * 20_000_000 + "# HELP" in (await peer.answer())[1]
     monkeypatch.setattr(connection, "RESPONSE_S", 0.02)
     peer.writer.write(request("/metrics"))
     await until(lambda: not served(server))
@@ -177,7 +177,7 @@ async def test_a_large_answer_waits_for_a_slow_reader_but_not_for_ever(
 
 
 async def test_readers_of_large_pages_share_the_turns_of_the_loop(server, large_page):
-    page, sent = await scrapes.Scrapes(server._sources).scrape(""), []
+    page, sent = await scrapes.Scrapes(server._sources).scrape("", scrapes.Content.NODE), []
 
     async def send(message):
         sent.append(len(message.get("body", b"")))

@@ -23,6 +23,7 @@ from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.codec import decode, decode_steps
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.frames import allocate, keep
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.primitives import uvarint
@@ -34,6 +35,8 @@ _FIRST_WITH_LOG_START = 5
 _FIRST_WITH_SESSIONS = 7
 _FIRST_FLEXIBLE = 12
 _FIRST_WITH_LEADER_HINTS = 16
+_FAILURES = (ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.CORRUPT_MESSAGE, ErrorCode.UNKNOWN_SERVER_ERROR)
+"""The errors that count as failed fetches. As in Kafka, those from which a client recovers by itself do not."""
 
 
 def fetch(
@@ -96,6 +99,9 @@ def _fill(
         if not len(reads) % _PARTITIONS_PER_STEP:
             yield
         read = reads.pop()
+        if (partition := read.asked.partition) is not None:
+            partition.traffic.fetches += 1
+            partition.traffic.failed_fetches += read.error in _FAILURES
         name, topic_id, index = read.asked.topic, read.asked.topic_id, read.asked.index
         if not topics or topics[-1].topic_id != topic_id or topics[-1].topic != name:
             topics.append(FetchResponse.FetchableTopicResponse(topic=name, topic_id=topic_id, partitions=[]))
@@ -179,6 +185,9 @@ class _FetchReply(FetchOperation, Reply):
 
     def encode(self) -> Sequence[Buffer] | None:
         if len(self.reads) <= _PARTITIONS_PER_STEP and not self.plan.error and (packed := self._pack()):
+            for read in self.reads:
+                if (partition := read.asked.partition) is not None:
+                    partition.traffic.fetches += 1
             return packed
         self.outcome = FetchResponse()
         return super().encode()

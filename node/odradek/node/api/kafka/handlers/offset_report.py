@@ -1,0 +1,92 @@
+"""Handles ReportOffsets, with which a node collects the metrics of the whole cluster (`api/http/cluster`).
+
+The response has only what is certain. Kafka's APIs would need a request for each type of group, and ListOffsets loads
+every log that it is asked about.
+"""
+
+from __future__ import annotations
+
+from odradek.common.slices import Steps
+from odradek.node.groups.shard import GroupShard
+from odradek.node.metadata.image import PartitionImage
+from odradek.node.node import Node
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.messages.between_nodes import ReportOffsetsRequest, ReportOffsetsResponse
+from odradek.proto.kafka.schema import ZERO_UUID
+
+
+def report_offsets(
+    node: Node, context: RequestContext, request: ReportOffsetsRequest, version: int
+) -> Steps[ReportOffsetsResponse]:
+    response = ReportOffsetsResponse()
+    # Commits come first, so that none of this node is ahead of its high watermarks.
+    for shard in node.coordinators.state_machines():
+        if shard.is_leading:
+            groups = yield from _groups(node, shard.machine(GroupShard))
+            if shard.is_leading:
+                response.shards.append(response.LedShard(number=shard.index, groups=groups))
+    for topic in node.image.topics_by_id.values() if node.config.is_broker else ():
+        led = response.LedTopic(topic_id=topic.topic_id)
+        for index, partition in enumerate(topic.partitions):
+            is_led = partition.leader == node.node_id and node.lease.is_held()
+            if is_led and (offsets := (yield from _offsets(node, topic.name, index, partition))):
+                led.partitions.append(index)
+                led.log_start_offsets.append(offsets[0])
+                led.high_watermarks.append(offsets[1])
+            yield
+        if led.partitions:
+            response.topics.append(led)
+    return response
+
+
+def _groups(node: Node, machine: GroupShard) -> Steps[list[ReportOffsetsResponse.Group]]:
+    groups = []
+    for group_id in list(machine.stored.groups.keys() | machine.groups):
+        live = machine.groups.get(group_id)
+        group = ReportOffsetsResponse.Group(group_id=group_id, members=0 if live is None else live.size)
+        for name, commits in machine.committed_offsets(group_id).items():
+            if (topic := node.image.topic(name)) is None:
+                continue
+            committed = ReportOffsetsResponse.CommittedTopic(topic_id=topic.topic_id)
+            for index, commit in commits.items():
+                # Another id is that of a deleted topic of the same name. A client commits -1 for "none".
+                is_current = commit.topic_id in (topic.topic_id, ZERO_UUID)
+                if is_current and commit.offset >= 0 and 0 <= index < len(topic.partitions):
+                    committed.partitions.append(index)
+                    committed.offsets.append(commit.offset)
+                yield
+            if committed.partitions:
+                group.topics.append(committed)
+        groups.append(group)
+        yield
+    return groups
+
+
+def _offsets(node: Node, topic: str, index: int, image: PartitionImage) -> Steps[tuple[int, int] | None]:
+    """Return the log start offset and the high watermark of a partition that is led here, or None if not known."""
+    if node.replicas.get(topic, index) is None:
+        if (stored := _checkpointed(node, topic, index, image)) is not None:
+            return stored
+        yield from node.replicas.prepare(topic, index)
+    partition = node.replicas.find(topic, index)
+    if not isinstance(partition, LocalPartition) or partition.log.is_offline:
+        return None
+    replica = partition.replica
+    # A new leader may be below what the last one reported, and `rate` takes a decrease for the reset of a counter.
+    if replica.high_watermark < replica.epoch_start_offset:
+        return None
+    return partition.log.log_start_offset, replica.high_watermark
+
+
+def _checkpointed(node: Node, topic: str, index: int, image: PartitionImage) -> tuple[int, int] | None:
+    """Return the offsets of an unused log if they are known without loading it: it has no files, or it is the only
+    replica and was closed by a clean shutdown."""
+    name, high_watermark = f"{topic}-{index}", node.log_dirs.last_high_watermark(topic, index)
+    log_dir = next((one for one in node.log_dirs.dirs if name in one.names), None)
+    if log_dir is None:
+        return (0, 0) if high_watermark == 0 else None
+    is_exact = len(image.replicas) == 1 and (name in log_dir.clean_names or name in log_dir.synced_names)
+    if not is_exact or high_watermark < 0 or log_dir.error is not None:
+        return None
+    return log_dir.log_start_offsets.get(name, 0), high_watermark
