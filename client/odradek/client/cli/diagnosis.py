@@ -1,7 +1,9 @@
 """The rules of `odradek doctor`: they turn facts about a cluster into findings, without I/O.
 
 A finding is critical where something does not work now, a warning where it works and is at risk, and a note where one
-should only know. Each says what is wrong and what to do."""
+should only know. Each says what is wrong and what to do.
+
+A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one."""
 
 from __future__ import annotations
 
@@ -9,10 +11,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
 from odradek.client.cli.quantities import format_duration_ms, format_size
 from odradek.client.cli.rendering import printable
+
+if TYPE_CHECKING:
+    from odradek.client.queue_descriptions import Queue
 
 Severity = Literal["critical", "warning", "note"]
 SEVERITIES: Final[tuple[Severity, ...]] = ("critical", "warning", "note")
@@ -29,6 +34,11 @@ NO_SPACE: Final = 0.03
 FLAPS: Final = 2
 #: So does one that waits this long for a member. A few heartbeat intervals are normal.
 LONG_WAIT_MS: Final = 30_000
+#: The age of a group's first unread record, and of a queue's oldest ready message, from which they are reported.
+GROUP_BEHIND_MS: Final = 15 * 60_000
+QUEUE_BEHIND_MS: Final = 10 * 60_000
+
+CERTIFICATE_ALERT: Final = "OdradekCertificateExpires"
 
 _LOOPBACK: Final = ("localhost", "127.", "::1", "[::1]")
 _WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
@@ -43,6 +53,12 @@ class DoctorFinding:
     subject: str
     problem: str
     advice: str
+    alert: str = ""
+
+    @property
+    def manual(self) -> str:
+        """The section of the manual about the finding's alert, or "" without one."""
+        return self.alert and f"docs/operate/alerts.md#{self.alert.lower()}"
 
 
 @dataclass(frozen=True)
@@ -108,6 +124,25 @@ class GroupSample:
 
 
 @dataclass(frozen=True)
+class LagFact:
+    """How many records of a topic a group has not committed, and the age of the first of them."""
+
+    group_id: str
+    topic: str
+    records: int
+    behind_ms: int
+
+
+@dataclass(frozen=True)
+class StorageFact:
+    """What a node reports of its logs: why directories take no writes, by path, and whose last compaction failed."""
+
+    node_id: int
+    unwritable: Mapping[str, str]
+    uncompacted: Sequence[str]
+
+
+@dataclass(frozen=True)
 class LogDirFact:
     """The disk space of one log directory, or the error that took it offline."""
 
@@ -142,7 +177,10 @@ class Facts:
     #: The samples of all groups, oldest first.
     groups: tuple[GroupSample, ...] = ()
     watched_ms: int = 0
+    lags: tuple[LagFact, ...] = ()
+    queues: tuple[Queue, ...] = ()
     log_dirs: tuple[LogDirFact, ...] = ()
+    storage: tuple[StorageFact, ...] = ()
     clocks: tuple[ClockFact, ...] = ()
     #: By node id, why the node runs in pure Python and what to do; empty if it has the compiled core.
     why_not_compiled: Mapping[int, str] = field(default_factory=dict)
@@ -163,7 +201,10 @@ def diagnose(facts: Facts) -> list[DoctorFinding]:
         *_partitions(facts),
         *_replication(facts),
         *_groups(facts),
+        *_lags(facts),
+        *_queues(facts),
         *_log_dirs(facts),
+        *_storage(facts),
         *_fsync(facts),
         *_clocks(facts),
         *_cores(facts),
@@ -189,7 +230,8 @@ def tls_failure(subject: str, message: str) -> DoctorFinding:
         if "expired" in message
         else "Check --tls-ca, --tls-cert and --tls-key, the dates of these certificates, and the log of the node."
     )
-    return DoctorFinding("critical", "certificate", subject, f"TLS fails with {message}.", advice)
+    alert = CERTIFICATE_ALERT if "expired" in message else ""
+    return DoctorFinding("critical", "certificate", subject, f"TLS fails with {message}.", advice, alert)
 
 
 def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
@@ -198,6 +240,7 @@ def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
             "critical", "controller", "cluster",
             "No node is the active controller: topics cannot be changed, and partitions get no new leaders.",
             "Start nodes until more than half of the voters run and reach each other at their controller listeners.",
+            "OdradekNoController",
         )  # fmt: skip
     for node in facts.nodes:
         if not node.alive:
@@ -206,6 +249,7 @@ def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
                 f"Node {node.node_id} is registered, but the controller receives no heartbeats from it.",
                 "Start it. If it runs, read its log, and check whether it can reach the other nodes. If it is gone for"
                 f" good: `odradek cluster unregister {node.node_id}`.",
+                "OdradekBrokerDown",
             )  # fmt: skip
 
 
@@ -216,6 +260,7 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
             "critical", "quorum", "metadata quorum",
             "The metadata quorum has no leader.",
             "More than half of the voters have to run and reach each other: start those that are down.",
+            "OdradekNoController",
         )  # fmt: skip
         return
     count, needed = len(voters), len(voters) // 2 + 1
@@ -228,12 +273,14 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
             f"{living} of {count} voters answer and {needed} are needed: if one more fails, nothing can be changed."
             if living == needed else f"Only {living} of {count} voters answer, and {needed} are needed.",
             f"Bring back node {names} before any other node is restarted.",
+            "OdradekVoterDown",
         )  # fmt: skip
     elif lost:
         yield DoctorFinding(
             "warning", "quorum", "metadata quorum",
             f"Of {count} voters {len(lost)} do not answer (node {names}); {living - needed} more may fail.",
             f"Bring back node {names}.",
+            "OdradekVoterDown",
         )  # fmt: skip
     for voter in voters:
         if voter not in lost and not voter.current:
@@ -343,6 +390,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
             f" {missing}.",
             f"Start {missing}. If its data is lost for good: `odradek cluster elect-leaders --unclean`, which loses"
             " the records that only it had.",
+            "OdradekPartitionsOffline",
         )  # fmt: skip
     for missing, some in _by_missing(below):
         yield DoctorFinding(
@@ -350,6 +398,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
             f"{_count(some)} fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
             f" Missing: {missing}.",
             f"Bring {missing} back and let it catch up.",
+            "OdradekPartitionsUnderMinIsr",
         )  # fmt: skip
     for missing, some in _by_missing(under):
         yield DoctorFinding(
@@ -357,6 +406,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
             f"{_count(some)} fewer in-sync replicas than replicas: they are under-replicated. Missing: {missing}.",
             f"Bring {missing} back. If it runs, it is too slow: look at its disk and network"
             " (replica.lag.time.max.ms).",
+            "OdradekPartitionsUnderReplicated",
         )  # fmt: skip
 
 
@@ -446,12 +496,14 @@ def _groups(facts: Facts) -> Iterator[DoctorFinding]:
                 "warning", "group", group_id,
                 f"Group {group_id} has been rebalancing for {watched}: {member} does not rejoin.",
                 "Find the member that is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
+                "OdradekRebalanceStuck",
             )  # fmt: skip
         elif last.waited_ms >= LONG_WAIT_MS:
             yield DoctorFinding(
                 "warning", "group", group_id,
                 f"A rebalance of group {group_id} has waited {format_duration_ms(last.waited_ms)} for {member}.",
                 "See whether that member is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
+                "OdradekRebalanceStuck",
             )  # fmt: skip
         elif len(seen) > 2 and all(sample.state == "not_ready" for sample in seen):
             yield DoctorFinding(
@@ -474,6 +526,69 @@ def _changes(seen: Sequence[GroupSample]) -> int:
     return max(members, began)
 
 
+def _lags(facts: Facts) -> Iterator[DoctorFinding]:
+    """Find groups that are far behind. One without members is only a note: it may be a job that runs once a day."""
+    has_members = {sample.group_id: bool(sample.members) for sample in facts.groups}
+    for one in facts.lags:
+        if one.behind_ms < GROUP_BEHIND_MS:
+            continue
+        name, is_running = printable(one.group_id), has_members.get(one.group_id, False)
+        yield DoctorFinding(
+            "warning" if is_running else "note", "lag", name,
+            f"Group {name} has a lag of {one.records} in {one.topic}, and its first unread record is"
+            f" {format_duration_ms(one.behind_ms)} old.",
+            "`odradek group describe` names the member of each partition: see whether it hangs, fails or is too slow."
+            if is_running else "Start its consumers. If they are gone for good, `odradek group delete` removes it.",
+            "OdradekGroupStalled",
+        )  # fmt: skip
+
+
+def _queues(facts: Facts) -> Iterator[DoctorFinding]:
+    for queue in facts.queues:
+        name, counts = printable(queue.name), queue.counts
+        if counts.oldest_ready_age_ms > QUEUE_BEHIND_MS:
+            yield DoctorFinding(
+                "warning", "queue", name,
+                f"A message of queue {name} has waited {format_duration_ms(counts.oldest_ready_age_ms)} for a worker"
+                f" (ready: {counts.ready}, workers: {len(queue.workers)}).",
+                "Start more workers, or see why they are slow." if queue.workers else "Start its workers.",
+                "OdradekQueueBacklog",
+            )  # fmt: skip
+        if stuck := [one for one in queue.partitions if one.counts.dead_pending and one.dead_letter_error]:
+            yield DoctorFinding(
+                "warning", "queue", name,
+                f"Queue {name} cannot write its dead letters: {printable(stuck[0].dead_letter_error)}"
+                f" (waiting: {counts.dead_pending}).",
+                "Create or repair its dead-letter topic. The letters are then written.",
+                "OdradekDeadLettersStuck",
+            )  # fmt: skip
+        if counts.lost:
+            yield DoctorFinding(
+                "note", "queue", name,
+                f"Messages were deleted before queue {name} had finished them ({counts.lost} since it was created).",
+                "Raise retention.ms and retention.bytes of its topic, or start more workers.",
+                "OdradekQueueLostMessages",
+            )  # fmt: skip
+
+
+def _storage(facts: Facts) -> Iterator[DoctorFinding]:
+    for one in facts.storage:
+        for path, reason in one.unwritable.items():
+            yield DoctorFinding(
+                "critical", "disk", f"node {one.node_id} {path}",
+                f"The log directory {path} of node {one.node_id} takes no writes: {reason}.",
+                "Make room on its disk, or see why that hangs. The node needs no restart.",
+                "OdradekDiskTakesNoWrites",
+            )  # fmt: skip
+        if one.uncompacted:
+            yield DoctorFinding(
+                "warning", "compaction", f"node {one.node_id}",
+                f"Node {one.node_id} could not compact {few(one.uncompacted)}: its disk is full, or a log is damaged.",
+                "The node's log says which. It tries again by itself.",
+                "OdradekCompactionFails",
+            )  # fmt: skip
+
+
 def _log_dirs(facts: Facts) -> Iterator[DoctorFinding]:
     for one in facts.log_dirs:
         subject = f"node {one.node_id} {one.path}"
@@ -482,6 +597,7 @@ def _log_dirs(facts: Facts) -> Iterator[DoctorFinding]:
                 "critical", "disk", subject,
                 f"The log directory {one.path} of node {one.node_id} is offline: {one.error}.",
                 "Replace the disk or repair the file system, then restart the node.",
+                "OdradekDiskFailed",
             )  # fmt: skip
         elif one.total_bytes > 0 and one.usable_bytes < LITTLE_SPACE * one.total_bytes:
             yield DoctorFinding(
@@ -490,6 +606,7 @@ def _log_dirs(facts: Facts) -> Iterator[DoctorFinding]:
                 f" {one.node_id}.",
                 "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions"
                 " away, or add disk space.",
+                "OdradekDiskSpaceLow",
             )  # fmt: skip
 
 

@@ -157,6 +157,8 @@ class LogCleaner:
         if work.has_failed:
             self.failures += 1
             self._logs.schedule.compacted[log] = self._timer.monotonic_ms() + _RETRY_MS
+        elif log in self._logs.schedule.compacted:
+            self._logs.schedule.compacted[log] = 0  # `odradek doctor` reports the logs that wait for a retry
 
     def _count(self, work: Compaction) -> float:
         """Add the compaction's latest I/O to the metrics. Return how many seconds it may take at the throttled rate."""

@@ -9,7 +9,8 @@ import asyncio
 import json
 import os
 import time
-from collections.abc import Awaitable
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
@@ -17,13 +18,16 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from odradek.client.cli import exits
 from odradek.client.cli.diagnosis import (
+    CERTIFICATE_ALERT,
     ClockFact,
     DialedListener,
     DoctorFinding,
     Facts,
     GroupSample,
+    LagFact,
     LogDirFact,
     NodeFact,
+    StorageFact,
     VoterFact,
     diagnose,
     tls_failure,
@@ -43,6 +47,7 @@ from odradek.client.cli.placement import partition_facts
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
     from odradek.client.descriptions import Cluster, Listener
+    from odradek.client.queue_descriptions import Queue
 
 T = TypeVar("T")
 
@@ -50,7 +55,9 @@ DIAL_TIMEOUT_S: Final = 3.0
 SAMPLE_PERIOD_S: Final = 0.5
 _SECURITY_FINDINGS: Final = "odradek.security.findings"
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
+_STORAGE_PROBLEMS: Final = "odradek.storage.problems"
 _MAX_GROUPS: Final = 200
+_CALLS_AT_ONCE: Final = 16
 _FSYNCS: Final = 50
 _FSYNC_BYTES: Final = 4096
 
@@ -120,6 +127,7 @@ def _print(options: argparse.Namespace, facts: Facts, findings: list[DoctorFindi
                     "subject": one.subject,
                     "problem": one.problem,
                     "advice": one.advice,
+                    "alert": one.alert or None,
                 }
                 for one in findings
             ],
@@ -128,7 +136,8 @@ def _print(options: argparse.Namespace, facts: Facts, findings: list[DoctorFindi
         show(options, data, [])
         return
     for one in findings:
-        say(f"{one.severity.upper()}  {one.subject}\n  {one.problem}\n  -> {one.advice}\n")
+        see = one.manual and f"     See {one.manual}\n"
+        say(f"{one.severity.upper()}  {one.subject}\n  {one.problem}\n  -> {one.advice}\n{see}")
     looked_at = [f"{what.replace('_', ' ')} {count}" for what, count in _looked_at(facts).items() if count]
     if facts.fsync_ms:
         looked_at[-1] += f" (median {sorted(facts.fsync_ms)[len(facts.fsync_ms) // 2]:.2f} ms)"
@@ -144,6 +153,7 @@ def _looked_at(facts: Facts) -> dict[str, int]:
         "partitions": len(facts.partitions),
         "voters": len(facts.voters or ()),
         "groups": len({sample.group_id for sample in facts.groups}),
+        "queues": len(facts.queues),
         "log_directories": len(facts.log_dirs),
         "clocks": len(facts.clocks),
         "fsyncs": len(facts.fsync_ms),
@@ -178,7 +188,12 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
     security = await asyncio.gather(
         *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
     )
-    cores = await asyncio.gather(*(_why_not_compiled(admin, one) for one in running))
+    lags, queues, storage = await asyncio.gather(
+        asked("the lag of the groups", _lags(admin, samples), ()),
+        asked("the queues", _queues(admin), ()),
+        asyncio.gather(*(_storage(admin, one) for one in sorted(running))),
+    )
+    cores = await asyncio.gather(*(_report(admin, one, _WHY_NOT_COMPILED) for one in running))
     return Facts(
         server=servers.partition(",")[0],
         controller_id=cluster.controller_id,
@@ -188,7 +203,10 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
         voters=voters,
         groups=samples,
         watched_ms=watch_ms,
+        lags=lags,
+        queues=queues,
         log_dirs=log_dirs,
+        storage=tuple(filter(None, storage)),
         clocks=clocks,
         why_not_compiled={node_id: why for node_id, why in zip(running, cores) if why is not None},
         security=tuple(chain(refusals, *security)),
@@ -257,22 +275,67 @@ async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
 
     return [
         DoctorFinding(
-            one["severity"], one["check"], f"node {node_id} {one['subject']}", one["problem"], one["advice"]
+            one["severity"],
+            one["check"],
+            f"node {node_id} {one['subject']}",
+            one["problem"],
+            one["advice"],
+            CERTIFICATE_ALERT if one["check"] == "certificate" else "",
         )
         async for config in admin.list_configs(ConfigResource.node(node_id), [_SECURITY_FINDINGS])
         for one in json.loads(config.value or "[]")
     ]
 
 
-async def _why_not_compiled(admin: Admin, node_id: int) -> str | None:
-    """Ask a node why it runs in pure Python. None if its release has no compiled core, or it does not answer."""
+async def _report(admin: Admin, node_id: int, name: str) -> str | None:
+    """Read what a node reports as a setting. None if its release has no such report, or it does not answer."""
     from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import OdradekError
 
     with suppress(OdradekError):  # `_security` has met the same error, and the user is told of it
-        async for config in admin.list_configs(ConfigResource.node(node_id), [_WHY_NOT_COMPILED]):
+        async for config in admin.list_configs(ConfigResource.node(node_id), [name]):
             return config.value or ""
     return None
+
+
+async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
+    found = json.loads(await _report(admin, node_id, _STORAGE_PROBLEMS) or "{}")
+    return StorageFact(node_id, found["unwritable"], found["uncompacted"]) if found else None
+
+
+async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, ...]:
+    """Look up how far behind the watched groups are in each of their topics."""
+
+    async def look_up(name: str) -> list[LagFact]:
+        topics = defaultdict(list)
+        async for one in admin.list_group_offsets(name, include_lag_ms=True):
+            topics[one.topic].append(one)
+        return [
+            LagFact(name, topic, sum(one.lag or 0 for one in some), max(one.lag_ms or 0 for one in some))
+            for topic, some in topics.items()
+        ]
+
+    names = sorted({one.group_id for one in samples if one.type != "share"})
+    return tuple(chain(*await _for_each(names, look_up)))
+
+
+async def _queues(admin: Admin) -> tuple[Queue, ...]:
+    return tuple(await _for_each([name async for name in admin.list_queues()], admin.describe_queue))
+
+
+async def _for_each(names: Sequence[str], look_up: Callable[[str], Awaitable[T]]) -> list[T]:
+    """Look up groups, a few at a time, and leave out those that were deleted meanwhile."""
+    from odradek.client.errors import UnknownGroupError
+
+    found = []
+    for first in range(0, len(names), _CALLS_AT_ONCE):
+        some = map(look_up, names[first : first + _CALLS_AT_ONCE])
+        for one in await asyncio.gather(*some, return_exceptions=True):
+            if not isinstance(one, BaseException):
+                found.append(one)
+            elif not isinstance(one, UnknownGroupError):
+                raise one
+    return found
 
 
 async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:

@@ -48,6 +48,8 @@ from odradek.proto.kafka.schema import Message
 SHARED_ENTRIES_MAX: Final = 256
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 """The name by which `odradek doctor` asks why a node runs in pure Python. It is described only if asked for alone."""
+_STORAGE_PROBLEMS: Final = "odradek.storage.problems"
+"""Likewise, it asks which log directories take no writes, and which logs could not be compacted."""
 
 Refusal = tuple[ErrorCode, str]
 
@@ -114,6 +116,8 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
         return _other_broker(node.node_id, name) or [_security_findings(node)]
     if kind == ResourceType.BROKER and name and wanted == {_WHY_NOT_COMPILED}:
         return _other_broker(node.node_id, name) or [_report(_WHY_NOT_COMPILED, native.WHY_NOT_COMPILED)]
+    if kind == ResourceType.BROKER and name and wanted == {_STORAGE_PROBLEMS}:
+        return _other_broker(node.node_id, name) or [_storage_problems(node)]
     if kind == ResourceType.BROKER:
         return (
             (_other_broker(node.node_id, name) or _broker_entries(node)) if name else cluster_entries(config)
@@ -141,6 +145,15 @@ def _broker_entries(node: Node) -> list[ConfigEntry]:
 def _security_findings(node: Node) -> ConfigEntry:
     found = findings.findings(node.node_config, node.certificates.loaded, node.wall_ms())
     return _report(findings.SETTING, json.dumps([one._asdict() for one in found]))
+
+
+def _storage_problems(node: Node) -> ConfigEntry:
+    reasons = {one.path: one.unwritable_reason(node.monotonic_ms()) for one in node.log_dirs.dirs}
+    problems = {
+        "unwritable": {path: reason for path, reason in reasons.items() if reason},
+        "uncompacted": [log.name for log, retry_ms in node.log_dirs.schedule.compacted.items() if retry_ms],
+    }
+    return _report(_STORAGE_PROBLEMS, json.dumps(problems))
 
 
 def _report(name: str, text: str) -> ConfigEntry:

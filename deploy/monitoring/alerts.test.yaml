@@ -1,0 +1,240 @@
+# `promtool test rules alerts.test.yaml`. Each test has series that fire an alert beside similar ones that must not.
+rule_files: [alerts.yaml]
+evaluation_interval: 1m
+
+tests:
+  - name: an election is no alert, a lost majority is
+    interval: 1m
+    input_series:
+      - {series: 'odradek_raft_leader{instance="a",group="0"}', values: 1 -1 2 2 -1x5}
+      - {series: 'odradek_raft_leader{instance="a",group="1"}', values: -1x9}
+      - {series: 'odradek_broker_up{instance="b",node_id="1"}', values: 1x9}
+    alert_rule_test:
+      - {alertname: OdradekNoController, eval_time: 1m, exp_alerts: []}
+      - {alertname: OdradekNoController, eval_time: 3m, exp_alerts: []}
+      - alertname: OdradekNoController
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, group: "0"}
+            exp_annotations:
+              summary: "a knows no active controller."
+              runbook_url: docs/operate/alerts.md#odradeknocontroller
+
+  - name: all nodes are gone
+    interval: 1m
+    input_series:
+      - {series: 'odradek_broker_up{instance="a",node_id="1"}', values: 1 1 stale}
+    alert_rule_test:
+      - {alertname: OdradekNoController, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekNoController
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "Prometheus knows no active controller."
+              runbook_url: docs/operate/alerts.md#odradeknocontroller
+
+  - name: a node stays down while the active controller changes
+    interval: 1m
+    input_series:
+      - {series: 'odradek_broker_up{instance="a",node_id="3"}', values: 1 0 stale}
+      - {series: 'odradek_broker_up{instance="b",node_id="3"}', values: _ _ 0x5}
+      - {series: 'odradek_broker_up{instance="b",node_id="2"}', values: _ _ 0 1x4}
+      - {series: 'odradek_voter_up{instance="a",node_id="3"}', values: 1 0 stale}
+      - {series: 'odradek_voter_up{instance="b",node_id="3"}', values: _ _ 0x5}
+      - {series: 'odradek_voter_up{instance="b",node_id="2"}', values: _ _ 0 1x4}
+    alert_rule_test:
+      - {alertname: OdradekBrokerDown, eval_time: 2m, exp_alerts: []}
+      - alertname: OdradekBrokerDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, node_id: "3"}
+            exp_annotations:
+              summary: "Broker 3 does not serve clients."
+              runbook_url: docs/operate/alerts.md#odradekbrokerdown
+      - {alertname: OdradekVoterDown, eval_time: 2m, exp_alerts: []}
+      - alertname: OdradekVoterDown
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, node_id: "3"}
+            exp_annotations:
+              summary: "Voter 3 does not answer the active controller."
+              runbook_url: docs/operate/alerts.md#odradekvoterdown
+
+  - name: a certificate has 30 days and two minutes left
+    interval: 1m
+    input_series:
+      - {series: 'odradek_tls_certificate_expiry_timestamp_seconds{instance="a",listener="SSL"}', values: 2592120x5}
+    alert_rule_test:
+      - {alertname: OdradekCertificateExpires, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekCertificateExpires
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, listener: SSL}
+            exp_annotations:
+              summary: "The certificate of the listener SSL of a has less than 30 days left."
+              runbook_url: docs/operate/alerts.md#odradekcertificateexpires
+
+  - name: partitions are summed over the nodes, without those of Apache Kafka
+    interval: 1m
+    input_series:
+      - {series: 'odradek_node_info{job="o",instance="a"}', values: 1x20}
+      - {series: 'odradek_node_info{job="o",instance="b"}', values: 1x20}
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="o",instance="a"}', values: 0 2x19}
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="kafka",instance="k"}', values: 9x20}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="o",instance="a"}', values: 0 1x19}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="o",instance="b"}', values: 0 3x19}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="kafka",instance="k"}', values: 9x20}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="o",instance="a"}', values: 0 1x19}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="o",instance="b"}', values: 0 3x19}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="kafka",instance="k"}', values: 9x20}
+    alert_rule_test:
+      - {alertname: OdradekPartitionsOffline, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekPartitionsOffline
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: o}
+            exp_annotations:
+              summary: "Partitions without a leader: 2."
+              runbook_url: docs/operate/alerts.md#odradekpartitionsoffline
+      - {alertname: OdradekPartitionsUnderMinIsr, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekPartitionsUnderMinIsr
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: o}
+            exp_annotations:
+              summary: "Partitions that reject writes with acks=all: 4."
+              runbook_url: docs/operate/alerts.md#odradekpartitionsunderminisr
+      - {alertname: OdradekPartitionsUnderReplicated, eval_time: 10m, exp_alerts: []}
+      - alertname: OdradekPartitionsUnderReplicated
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: o}
+            exp_annotations:
+              summary: "Partitions with a replica that is not in sync: 4."
+              runbook_url: docs/operate/alerts.md#odradekpartitionsunderreplicated
+
+  - name: a failed disk and a full one have one alert each
+    interval: 1m
+    input_series:
+      - {series: 'odradek_log_directory_online{instance="a",directory="/failed"}', values: 1 0x5}
+      - {series: 'odradek_log_directory_writable{instance="a",directory="/failed"}', values: 1 0x5}
+      - {series: 'odradek_log_directory_online{instance="a",directory="/full"}', values: 1x6}
+      - {series: 'odradek_log_directory_writable{instance="a",directory="/full"}', values: 1 0x5}
+    alert_rule_test:
+      - {alertname: OdradekDiskFailed, eval_time: 0m, exp_alerts: []}
+      - alertname: OdradekDiskFailed
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, directory: /failed}
+            exp_annotations:
+              summary: "The log directory /failed of a is offline."
+              runbook_url: docs/operate/alerts.md#odradekdiskfailed
+      - {alertname: OdradekDiskTakesNoWrites, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekDiskTakesNoWrites
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, directory: /full}
+            exp_annotations:
+              summary: "The log directory /full of a is full or hangs."
+              runbook_url: docs/operate/alerts.md#odradekdisktakesnowrites
+
+  - name: a disk fills
+    interval: 1m
+    input_series:
+      - {series: 'odradek_log_directory_size_bytes{instance="a",directory="/data"}', values: 1000x10}
+      - {series: 'odradek_log_directory_free_bytes{instance="a",directory="/data"}', values: 100 100 80x8}
+    alert_rule_test:
+      - {alertname: OdradekDiskSpaceLow, eval_time: 6m, exp_alerts: []}
+      - alertname: OdradekDiskSpaceLow
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, directory: /data}
+            exp_annotations:
+              summary: "8% of /data is free on a."
+              runbook_url: docs/operate/alerts.md#odradekdiskspacelow
+
+  - name: a failed compaction counts for an hour
+    interval: 1m
+    input_series:
+      - {series: 'odradek_compaction_failures_total{instance="a"}', values: 0 0 1x70}
+    alert_rule_test:
+      - {alertname: OdradekCompactionFails, eval_time: 1m, exp_alerts: []}
+      - alertname: OdradekCompactionFails
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a could not compact a log."
+              runbook_url: docs/operate/alerts.md#odradekcompactionfails
+      - {alertname: OdradekCompactionFails, eval_time: 65m, exp_alerts: []}
+
+  - name: a group that is behind and reads, or is only behind a marker, is not stalled
+    interval: 1m
+    input_series:
+      - {series: 'odradek_cluster_unknown_shards{instance="a"}', values: 0x30}
+      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="stalled",topic="t",partition="0"}', values: 0+10x30}
+      - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="stalled",topic="t",partition="0"}', values: 5x30}
+      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="slow",topic="t",partition="0"}', values: 900x30}
+      - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="slow",topic="t",partition="0"}', values: 0+10x30}
+      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="done",topic="t",partition="0"}', values: 1x30}
+      - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="done",topic="t",partition="0"}', values: 5x30}
+      - {series: 'kafka_consumergroup_lag{instance="kafka",consumergroup="other",topic="t",partition="0"}', values: 9x30}
+      - {series: 'kafka_consumergroup_current_offset{instance="kafka",consumergroup="other",topic="t",partition="0"}', values: 5x30}
+    alert_rule_test:
+      - {alertname: OdradekGroupStalled, eval_time: 15m, exp_alerts: []}
+      - alertname: OdradekGroupStalled
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, consumergroup: stalled, topic: t}
+            exp_annotations:
+              summary: "Group stalled has unread records in t, and commits nothing."
+              runbook_url: docs/operate/alerts.md#odradekgroupstalled
+
+  - name: a rebalance does not end
+    interval: 1m
+    input_series:
+      - {series: 'odradek_group_oldest_rebalance_seconds{instance="a",type="classic"}', values: 0+60x5}
+    alert_rule_test:
+      - {alertname: OdradekRebalanceStuck, eval_time: 2m, exp_alerts: []}
+      - alertname: OdradekRebalanceStuck
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, type: classic}
+            exp_annotations:
+              summary: "A classic group has been rebalancing for 3m 0s."
+              runbook_url: docs/operate/alerts.md#odradekrebalancestuck
+
+  - name: a queue has one alert for all its partitions
+    interval: 1m
+    input_series:
+      - {series: 'odradek_queue_oldest_ready_seconds{instance="a",queue="mails",topic="mails",partition="0"}', values: 0+60x20}
+      - {series: 'odradek_queue_oldest_ready_seconds{instance="a",queue="mails",topic="mails",partition="1"}', values: 0+59x20}
+      - {series: 'odradek_queue_messages{instance="a",queue="mails",topic="mails",partition="0",state="dead_pending"}', values: 1 0 2x18}
+      - {series: 'odradek_queue_messages{instance="a",queue="mails",topic="mails",partition="0",state="dead"}', values: 7x20}
+      - {series: 'odradek_queue_lost_total{instance="a",queue="mails",topic="mails",partition="0"}', values: 4 4 4 6x17}
+    alert_rule_test:
+      - {alertname: OdradekQueueBacklog, eval_time: 11m, exp_alerts: []}
+      - alertname: OdradekQueueBacklog
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mails}
+            exp_annotations:
+              summary: "A message of queue mails has waited 12m 0s for a worker."
+              runbook_url: docs/operate/alerts.md#odradekqueuebacklog
+      - {alertname: OdradekDeadLettersStuck, eval_time: 6m, exp_alerts: []}
+      - alertname: OdradekDeadLettersStuck
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mails}
+            exp_annotations:
+              summary: "Queue mails cannot write its dead letters."
+              runbook_url: docs/operate/alerts.md#odradekdeadlettersstuck
+      - {alertname: OdradekQueueLostMessages, eval_time: 2m, exp_alerts: []}
+      - alertname: OdradekQueueLostMessages
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, queue: mails}
+            exp_annotations:
+              summary: "Messages were deleted before queue mails had finished them."
+              runbook_url: docs/operate/alerts.md#odradekqueuelostmessages

@@ -1,0 +1,167 @@
+# Prometheus alert rules for Odradek. `promtool test rules alerts.test.yaml` tests them.
+#
+# Each runbook_url is a path in the repository: put the address of your copy of it in front.
+# Series with Kafka's names are joined with one of Odradek's, so that the rules ignore Apache Kafka in the same Prometheus.
+# Where another node may report a series next, the rule drops the node's labels, so that `for` does not start again.
+groups:
+  - name: odradek-nodes
+    rules:
+      - alert: OdradekNoController
+        expr: odradek_raft_leader{group="0"} == -1 or absent(odradek_broker_up)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ or $labels.instance \"Prometheus\" }} knows no active controller."
+          runbook_url: docs/operate/alerts.md#odradeknocontroller
+
+      - alert: OdradekBrokerDown
+        expr: max without (instance, pod) (odradek_broker_up) == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Broker {{ $labels.node_id }} does not serve clients.
+          runbook_url: docs/operate/alerts.md#odradekbrokerdown
+
+      - alert: OdradekVoterDown
+        expr: max without (instance, pod) (odradek_voter_up) == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Voter {{ $labels.node_id }} does not answer the active controller.
+          runbook_url: docs/operate/alerts.md#odradekvoterdown
+
+      - alert: OdradekCertificateExpires
+        expr: odradek_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: The certificate of the listener {{ $labels.listener }} of {{ $labels.instance }} has less than 30 days left.
+          runbook_url: docs/operate/alerts.md#odradekcertificateexpires
+
+  - name: odradek-partitions
+    rules:
+      - alert: OdradekPartitionsOffline
+        expr: |
+          max without (instance, pod) (
+            kafka_controller_kafkacontroller_offlinepartitionscount and on (job, instance) odradek_node_info
+          ) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Partitions without a leader: {{ $value }}."
+          runbook_url: docs/operate/alerts.md#odradekpartitionsoffline
+
+      - alert: OdradekPartitionsUnderMinIsr
+        expr: |
+          sum without (instance, pod) (
+            kafka_server_replicamanager_underminisrpartitioncount and on (job, instance) odradek_node_info
+          ) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Partitions that reject writes with acks=all: {{ $value }}."
+          runbook_url: docs/operate/alerts.md#odradekpartitionsunderminisr
+
+      - alert: OdradekPartitionsUnderReplicated
+        expr: |
+          sum without (instance, pod) (
+            kafka_server_replicamanager_underreplicatedpartitions and on (job, instance) odradek_node_info
+          ) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partitions with a replica that is not in sync: {{ $value }}."
+          runbook_url: docs/operate/alerts.md#odradekpartitionsunderreplicated
+
+  - name: odradek-disks
+    rules:
+      - alert: OdradekDiskFailed
+        expr: odradek_log_directory_online == 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The log directory {{ $labels.directory }} of {{ $labels.instance }} is offline.
+          runbook_url: docs/operate/alerts.md#odradekdiskfailed
+
+      - alert: OdradekDiskTakesNoWrites
+        expr: odradek_log_directory_writable == 0 and odradek_log_directory_online == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The log directory {{ $labels.directory }} of {{ $labels.instance }} is full or hangs.
+          runbook_url: docs/operate/alerts.md#odradekdisktakesnowrites
+
+      - alert: OdradekDiskSpaceLow
+        expr: odradek_log_directory_free_bytes / odradek_log_directory_size_bytes < 0.1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of {{ $labels.directory }} is free on {{ $labels.instance }}."
+          runbook_url: docs/operate/alerts.md#odradekdiskspacelow
+
+      - alert: OdradekCompactionFails
+        expr: increase(odradek_compaction_failures_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} could not compact a log."
+          runbook_url: docs/operate/alerts.md#odradekcompactionfails
+
+  - name: odradek-consumers
+    rules:
+      # The marker at the end of a transaction leaves a lag of 1.
+      - alert: OdradekGroupStalled
+        expr: |
+          count without (instance, pod, partition) (
+            kafka_consumergroup_lag > 1
+            and changes(kafka_consumergroup_current_offset[5m]) == 0
+            and on (job, instance) odradek_cluster_unknown_shards
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Group {{ $labels.consumergroup }} has unread records in {{ $labels.topic }}, and commits nothing.
+          runbook_url: docs/operate/alerts.md#odradekgroupstalled
+
+      - alert: OdradekRebalanceStuck
+        expr: odradek_group_oldest_rebalance_seconds > 120
+        labels:
+          severity: warning
+        annotations:
+          summary: A {{ $labels.type }} group has been rebalancing for {{ $value | humanizeDuration }}.
+          runbook_url: docs/operate/alerts.md#odradekrebalancestuck
+
+      - alert: OdradekQueueBacklog
+        expr: max without (instance, pod, topic, partition) (odradek_queue_oldest_ready_seconds) > 600
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A message of queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }} for a worker.
+          runbook_url: docs/operate/alerts.md#odradekqueuebacklog
+
+      - alert: OdradekDeadLettersStuck
+        expr: sum without (instance, pod, topic, partition, state) (odradek_queue_messages{state="dead_pending"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Queue {{ $labels.queue }} cannot write its dead letters.
+          runbook_url: docs/operate/alerts.md#odradekdeadlettersstuck
+
+      - alert: OdradekQueueLostMessages
+        expr: sum without (instance, pod, topic, partition) (increase(odradek_queue_lost_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Messages were deleted before queue {{ $labels.queue }} had finished them.
+          runbook_url: docs/operate/alerts.md#odradekqueuelostmessages

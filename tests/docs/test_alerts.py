@@ -1,0 +1,94 @@
+"""Each alert rule has a test, a section of the manual with a command, and a finding of `odradek doctor`."""
+
+import re
+
+import pytest
+import yaml
+from tests.support.places import ROOT
+
+from odradek.client.cli import diagnosis
+from odradek.client.cli.diagnosis import (
+    Facts,
+    GroupSample,
+    LagFact,
+    LogDirFact,
+    NodeFact,
+    PartitionFact,
+    StorageFact,
+    VoterFact,
+    diagnose,
+    tls_failure,
+)
+from odradek.client.queue_descriptions import Queue, QueueCounts, QueuePartition
+
+FOLDER = ROOT / "deploy" / "monitoring"
+GROUPS = yaml.safe_load((FOLDER / "alerts.yaml").read_text())["groups"]
+RULES = {rule["alert"]: rule for group in GROUPS for rule in group["rules"]}
+_, *_PARTS = re.split(r"^## (\w+)\n", (ROOT / "docs/operate/alerts.md").read_text(), flags=re.MULTILINE)
+SECTIONS = dict(zip(_PARTS[::2], _PARTS[1::2], strict=True))
+
+
+def queue(error="", **numbers):
+    counts = QueueCounts(**dict.fromkeys(QueueCounts._fields, 0) | numbers)
+    partition = QueuePartition("mails", 0, 0, counts, error, None)
+    return Facts(queues=(Queue("mails", {}, counts, (partition,), (), 5, 0, 0, 0, "dlq.mails", {}),))
+
+
+def partition(leader, in_sync):
+    return Facts(partitions=(PartitionFact("t", 0, leader, (1, 2, 3), in_sync, 2),))
+
+
+def voters(heard_ms):
+    return Facts(voters=(VoterFact(1, 0, True), VoterFact(2, 0, True), VoterFact(3, heard_ms, True)))
+
+
+#: For each alert: facts with its condition, and similar ones without it.
+CONDITIONS = {
+    "OdradekNoController": (Facts(voters=None), voters(0)),
+    "OdradekBrokerDown": tuple(
+        Facts(controller_id=1, nodes=(NodeFact(2, alive),)) for alive in (False, True)
+    ),
+    "OdradekVoterDown": (voters(60_000), voters(100)),
+    "OdradekCertificateExpires": tuple(
+        Facts(security=(tls_failure("cluster", text),)) for text in ("certificate has expired", "unknown ca")
+    ),
+    "OdradekPartitionsOffline": (partition(-1, (1,)), partition(1, (1, 2, 3))),
+    "OdradekPartitionsUnderMinIsr": (partition(1, (1,)), partition(1, (1, 2, 3))),
+    "OdradekPartitionsUnderReplicated": (partition(1, (1, 2)), partition(1, (1, 2, 3))),
+    "OdradekDiskFailed": tuple(
+        Facts(log_dirs=(LogDirFact(1, "/d", -1, -1, error),)) for error in ("EIO", "")
+    ),
+    "OdradekDiskTakesNoWrites": tuple(
+        Facts(storage=(StorageFact(1, reasons, ()),)) for reasons in ({"/d": "its disk hangs"}, {})
+    ),
+    "OdradekDiskSpaceLow": tuple(Facts(log_dirs=(LogDirFact(1, "/d", 100, free),)) for free in (9, 10)),
+    "OdradekCompactionFails": tuple(Facts(storage=(StorageFact(1, {}, logs),)) for logs in (["t-0"], [])),
+    "OdradekGroupStalled": tuple(Facts(lags=(LagFact("g", "t", 2, ms),)) for ms in (900_000, 899_000)),
+    "OdradekRebalanceStuck": tuple(
+        Facts(groups=(GroupSample("g", "reconciling", frozenset("m"), waited_ms=ms),))
+        for ms in (120_000, 900)
+    ),
+    "OdradekQueueBacklog": (queue(oldest_ready_age_ms=600_001), queue(oldest_ready_age_ms=600_000)),
+    "OdradekDeadLettersStuck": (queue("no such topic", dead_pending=1), queue(dead_pending=1)),
+    "OdradekQueueLostMessages": (queue(lost=1), queue(discarded=1)),
+}
+
+
+def test_rules_tests_sections_and_findings_have_the_same_alerts():
+    tests = yaml.safe_load((FOLDER / "alerts.test.yaml").read_text())["tests"]
+    checks = [check for test in tests for check in test["alert_rule_test"]]
+    for fires in True, False:
+        assert {check["alertname"] for check in checks if bool(check["exp_alerts"]) == fires} == set(RULES)
+    assert list(SECTIONS) == list(RULES) == list(CONDITIONS)
+    with open(diagnosis.__file__, encoding="utf-8") as source:
+        assert set(re.findall(r'"(Odradek\w+)"', source.read())) == set(RULES)
+
+
+@pytest.mark.parametrize("alert", RULES)
+def test_the_alert_and_the_finding_lead_to_the_same_section(alert):
+    rule, (ill, well) = RULES[alert], CONDITIONS[alert]
+    (finding,) = diagnose(ill)
+    assert (finding.alert, finding.manual) == (alert, rule["annotations"]["runbook_url"])
+    assert not [one for one in diagnose(well) if one.alert]
+    assert SECTIONS[alert].startswith(f"\n{rule['labels']['severity'].capitalize()}. ")
+    assert "```sh\nodradek " in SECTIONS[alert]
