@@ -46,7 +46,7 @@ def api_table() -> str:
     """Key, name and versions, three APIs a row."""
     cells: list[tuple[str, str, str]] = []
     for api in sorted(TABLE):
-        if not api.is_inter_broker:
+        if not api.is_inter_broker and api.key < ApiKey.OPEN_RAFT_STREAM:  # higher keys are Odradek's own
             name = request_class(api.key).__name__.removesuffix("Request")
             low, high = api.min_version, api.max_version
             cells.append((str(api.key.value), name, str(high) if low == high else f"{low}-{high}"))
@@ -61,7 +61,9 @@ def unserved_table() -> str:
     served = {
         api.key
         for api in TABLE
-        if not api.is_inter_broker and (api.min_version, api.max_version) == versions(api.key)
+        if not api.is_inter_broker
+        and api.key < ApiKey.OPEN_RAFT_STREAM
+        and (api.min_version, api.max_version) == versions(api.key)
     }
     unserved = {key for key in APIS if key < ApiKey.OPEN_RAFT_STREAM} - served
     wrong = unserved ^ {key for keys in _WHY_NOT_SERVED.values() for key in keys}

@@ -32,6 +32,7 @@ OWN_APIS = {
     10005: "UpdateShareState",
     10006: "ManageSharePartition",
     10007: "ReportOffsets",
+    10010: "RetireNode",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

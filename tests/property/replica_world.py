@@ -32,6 +32,7 @@ class Place:
     partition_epoch: int = 0
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
+    adding_replicas: tuple[int, ...] = ()
 
 
 @dataclass

@@ -26,6 +26,7 @@ from odradek.client.descriptions import (
     Group,
     GroupOffset,
     LogDir,
+    NodeStatus,
     Partition,
     PartitionOutcome,
     Quorum,
@@ -446,6 +447,35 @@ class Admin:
         """Remove the registration of a broker that is gone for good. Reassign its partitions first."""
         await self._call_once(_UNREGISTER_NODE, cluster_pb.UnregisterNodeRequest(node_id=node_id))
 
+    async def list_nodes(self) -> list[NodeStatus]:
+        """Return all brokers and controllers, with their roles and releases. Each of them is asked."""
+        return [
+            value_of(NodeStatus, one)
+            for one in (await self._call(_LIST_NODES, cluster_pb.ListNodesRequest())).nodes
+        ]
+
+    async def discover_nodes(self) -> None:
+        """Let later calls also go to the live nodes that the cluster advertises, if the given ones do not answer."""
+        nodes = (await self.get_cluster()).nodes
+        listeners = [one for node in nodes if node.alive for one in node.listeners if one.name == "GRPC"]
+        self._connection.learn(f"{_bracketed(one.host)}:{one.port}" for one in listeners)
+
+    async def add_voter(self, node_id: int) -> None:
+        """Make a running controller a voter. Needs level 1 of the feature `kraft.version`."""
+        await self._call_once(_ADD_VOTER, cluster_pb.AddVoterRequest(node_id=node_id))
+
+    async def remove_voter(self, node_id: int) -> None:
+        """Make a voter an observer. Needs `kraft.version` too, and a running majority of the other voters."""
+        await self._call_once(_REMOVE_VOTER, cluster_pb.RemoveVoterRequest(node_id=node_id))
+
+    async def retire_node(self, node_id: int) -> None:
+        """Stop a node that has no replicas and is no voter. It starts again only with empty directories."""
+        await self._call_once(_RETIRE_NODE, cluster_pb.RetireNodeRequest(node_id=node_id))
+
+    async def unregister_controller(self, node_id: int) -> None:
+        """Remove the registration of a controller that is no voter, and is gone for good."""
+        await self._call_once(_UNREGISTER_CONTROLLER, cluster_pb.UnregisterControllerRequest(node_id=node_id))
+
     async def list_features(self) -> list[Feature]:
         """Return the features in order of name, with their levels in this cluster."""
         response = await self._call(_LIST_FEATURES, cluster_pb.ListFeaturesRequest())
@@ -674,6 +704,11 @@ _ALTER_REASSIGNMENTS: Final = _method(cluster_pb, "ClusterService", "AlterReassi
 _ELECT_LEADERS: Final = _method(cluster_pb, "ClusterService", "ElectLeaders")
 _LIST_LOG_DIRS: Final = _method(cluster_pb, "ClusterService", "ListLogDirs")
 _UNREGISTER_NODE: Final = _method(cluster_pb, "ClusterService", "UnregisterNode")
+_LIST_NODES: Final = _method(cluster_pb, "ClusterService", "ListNodes")
+_ADD_VOTER: Final = _method(cluster_pb, "ClusterService", "AddVoter")
+_REMOVE_VOTER: Final = _method(cluster_pb, "ClusterService", "RemoveVoter")
+_RETIRE_NODE: Final = _method(cluster_pb, "ClusterService", "RetireNode")
+_UNREGISTER_CONTROLLER: Final = _method(cluster_pb, "ClusterService", "UnregisterController")
 _LIST_FEATURES: Final = _method(cluster_pb, "ClusterService", "ListFeatures")
 _UPGRADE_FEATURES: Final = _method(cluster_pb, "ClusterService", "UpgradeFeatures")
 _METADATA: Final = _method(log_pb, "LogService", "Metadata")

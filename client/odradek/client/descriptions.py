@@ -291,6 +291,25 @@ class Cluster(NamedTuple):
     nodes: tuple[ClusterNode, ...] = ()
 
 
+class NodeStatus(NamedTuple):
+    """A broker or controller, with its roles and what it answered when it was asked."""
+
+    node_id: int
+    is_broker: bool
+    #: A controller is a voter or an observer.
+    is_controller: bool
+    is_voter: bool
+    reachable: bool
+    #: Its release. "" if it is not reachable, or runs a release before 0.3.0.
+    version: str
+    #: Whether it gets no new replicas.
+    cordoned: bool
+    #: host:port of its controller listener, or "".
+    controller_address: str
+    #: The ids in its `controller.quorum.voters`.
+    listed_voters: tuple[int, ...]
+
+
 class QuorumVoter(NamedTuple):
     """A voter of the metadata quorum and its replication progress, as the quorum's leader sees it."""
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
@@ -113,6 +113,8 @@ class Node:
         """The ids of the log directories by path, once they are known."""
         self.lifecycle: BrokerLifecycle | None = None
         """Sends the broker's heartbeats. Set at the registration, in a cluster of several nodes."""
+        self.retire: Callable[[], None] = lambda: None
+        """Stops the node for good. The server sets it."""
         self.described_partitions: dict[bytes, dict[str, Any]] = {}
         """The cache of the Metadata handler, by topic id and listener."""
         self._loop = asyncio.get_running_loop()
@@ -202,7 +204,7 @@ class Node:
             dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
             dialer.prepare()
             voters: dict[int, Address] = {}
-            to_voters = Peers(voters.get, dialer.connect)
+            to_voters = Peers(lambda one: voters.get(one) or self._observer_address(one), dialer.connect)
             self.remote_quorum = RemoteQuorum(
                 config, voters, to_voters, self.controller, self.coordinators, self.heartbeat_now
             )
@@ -305,6 +307,11 @@ class Node:
             node_id, frame, timeout_ms
         )
 
+    def _observer_address(self, node_id: int) -> Address | None:
+        """The registered address of a controller. A broker's polls tell it only those of the voters."""
+        row = self.image.controllers.get(node_id)
+        return row.addresses.get(self.config.controller_listener_names[0]) if row else None
+
     def use_shards(self, count: int) -> None:
         """Take the cluster's number of coordinator shards, before this node opens or serves any."""
         if count != self.coordinators.shard_count:
@@ -392,10 +399,11 @@ class Node:
         """The node's current settings: the static configuration with the dynamic broker configs applied."""
         return self._effective.node(self.controller.image)
 
-    def _throttle_rates(self) -> tuple[int, int]:
-        """The replication throttles as leader and as follower, in bytes a second."""
+    def _throttle_rates(self) -> tuple[int, int, int]:
+        """The replication throttles as leader, as follower and of reassignments, in bytes a second."""
         node = self.node_config
-        return node.leader_replication_throttled_rate, node.follower_replication_throttled_rate
+        moves = cast(int, node.value("odradek.reassignment.throttled.rate"))
+        return node.leader_replication_throttled_rate, node.follower_replication_throttled_rate, moves
 
     def _on_leadership(self) -> None:
         self.feed.wake()

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from random import Random
@@ -88,11 +89,19 @@ class NodePorts:
     elapsed_ms: Callable[[], int] = elapsed_ms
     raft_limits: HostSettings = field(default_factory=HostSettings)
     storage_limits: StorageLimits = DEFAULT_LIMITS
+    terminate: Callable[[bool], None] = lambda is_supervised: None
+    """Has the process stop as at SIGTERM; if it is supervised, all processes of its host."""
 
 
 def system_ports(loop: asyncio.AbstractEventLoop) -> NodePorts:
     """Returns the dependencies of a production node: the real disk and clock, and Raft over TCP."""
-    return NodePorts(OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _tcp_transport)
+    return NodePorts(
+        OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _tcp_transport, terminate=_terminate
+    )
+
+
+def _terminate(is_supervised: bool) -> None:
+    os.kill(os.getppid() if is_supervised else os.getpid(), signal.SIGTERM)
 
 
 def _tcp_transport(

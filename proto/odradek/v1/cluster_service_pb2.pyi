@@ -220,6 +220,78 @@ class UnregisterNodeResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class ListNodesRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListNodesResponse(_message.Message):
+    __slots__ = ("nodes",)
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    nodes: _containers.RepeatedCompositeFieldContainer[NodeStatus]
+    def __init__(self, nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ...) -> None: ...
+
+class NodeStatus(_message.Message):
+    __slots__ = ("node_id", "is_broker", "is_controller", "is_voter", "reachable", "version", "cordoned", "controller_address", "listed_voters")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_BROKER_FIELD_NUMBER: _ClassVar[int]
+    IS_CONTROLLER_FIELD_NUMBER: _ClassVar[int]
+    IS_VOTER_FIELD_NUMBER: _ClassVar[int]
+    REACHABLE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    CORDONED_FIELD_NUMBER: _ClassVar[int]
+    CONTROLLER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    LISTED_VOTERS_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    is_broker: bool
+    is_controller: bool
+    is_voter: bool
+    reachable: bool
+    version: str
+    cordoned: bool
+    controller_address: str
+    listed_voters: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, node_id: _Optional[int] = ..., is_broker: _Optional[bool] = ..., is_controller: _Optional[bool] = ..., is_voter: _Optional[bool] = ..., reachable: _Optional[bool] = ..., version: _Optional[str] = ..., cordoned: _Optional[bool] = ..., controller_address: _Optional[str] = ..., listed_voters: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class AddVoterRequest(_message.Message):
+    __slots__ = ("node_id",)
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    def __init__(self, node_id: _Optional[int] = ...) -> None: ...
+
+class AddVoterResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RemoveVoterRequest(_message.Message):
+    __slots__ = ("node_id",)
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    def __init__(self, node_id: _Optional[int] = ...) -> None: ...
+
+class RemoveVoterResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RetireNodeRequest(_message.Message):
+    __slots__ = ("node_id",)
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    def __init__(self, node_id: _Optional[int] = ...) -> None: ...
+
+class RetireNodeResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class UnregisterControllerRequest(_message.Message):
+    __slots__ = ("node_id",)
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    def __init__(self, node_id: _Optional[int] = ...) -> None: ...
+
+class UnregisterControllerResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class LogDir(_message.Message):
     __slots__ = ("path", "error", "total_bytes", "usable_bytes", "partitions")
     PATH_FIELD_NUMBER: _ClassVar[int]

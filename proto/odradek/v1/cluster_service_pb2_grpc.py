@@ -52,6 +52,31 @@ class ClusterServiceStub:
                 request_serializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeResponse.FromString,
                 _registered_method=True)
+        self.ListNodes = channel.unary_unary(
+                '/odradek.v1.ClusterService/ListNodes',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.ListNodesRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.ListNodesResponse.FromString,
+                _registered_method=True)
+        self.AddVoter = channel.unary_unary(
+                '/odradek.v1.ClusterService/AddVoter',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.AddVoterRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.AddVoterResponse.FromString,
+                _registered_method=True)
+        self.RemoveVoter = channel.unary_unary(
+                '/odradek.v1.ClusterService/RemoveVoter',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.RemoveVoterRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.RemoveVoterResponse.FromString,
+                _registered_method=True)
+        self.RetireNode = channel.unary_unary(
+                '/odradek.v1.ClusterService/RetireNode',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.RetireNodeRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.RetireNodeResponse.FromString,
+                _registered_method=True)
+        self.UnregisterController = channel.unary_unary(
+                '/odradek.v1.ClusterService/UnregisterController',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterControllerRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterControllerResponse.FromString,
+                _registered_method=True)
         self.ListFeatures = channel.unary_unary(
                 '/odradek.v1.ClusterService/ListFeatures',
                 request_serializer=odradek_dot_v1_dot_cluster__service__pb2.ListFeaturesRequest.SerializeToString,
@@ -119,6 +144,45 @@ class ClusterServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListNodes(self, request, context):
+        """All brokers and controllers, by id. The answering node asks each of them, which takes 2 s if one is frozen. It needs
+        no active controller.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AddVoter(self, request, context):
+        """Makes a running controller a voter, once it has the metadata. Needs level 1 of the feature `kraft.version`.
+        ALREADY_EXISTS: it is a voter. DEADLINE_EXCEEDED: the change may be complete, or not.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveVoter(self, request, context):
+        """Makes a voter an observer. Needs `kraft.version` too, and a running majority of the other voters. NOT_FOUND: it is no
+        voter.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RetireNode(self, request, context):
+        """Stops a running node for good: it does not start again until its directories are emptied. INVALID_ARGUMENT: it has
+        replicas, or is a voter.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UnregisterController(self, request, context):
+        """Removes a controller that is no voter and does not come back. NOT_FOUND: no such controller.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListFeatures(self, request, context):
         """The features that the answering node knows, by name, with their levels in this cluster.
         """
@@ -172,6 +236,31 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.UnregisterNode,
                     request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeResponse.SerializeToString,
+            ),
+            'ListNodes': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListNodes,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.ListNodesRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.ListNodesResponse.SerializeToString,
+            ),
+            'AddVoter': grpc.unary_unary_rpc_method_handler(
+                    servicer.AddVoter,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.AddVoterRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.AddVoterResponse.SerializeToString,
+            ),
+            'RemoveVoter': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveVoter,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.RemoveVoterRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.RemoveVoterResponse.SerializeToString,
+            ),
+            'RetireNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.RetireNode,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.RetireNodeRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.RetireNodeResponse.SerializeToString,
+            ),
+            'UnregisterController': grpc.unary_unary_rpc_method_handler(
+                    servicer.UnregisterController,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterControllerRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.UnregisterControllerResponse.SerializeToString,
             ),
             'ListFeatures': grpc.unary_unary_rpc_method_handler(
                     servicer.ListFeatures,
@@ -374,6 +463,141 @@ class ClusterService:
             '/odradek.v1.ClusterService/UnregisterNode',
             odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeRequest.SerializeToString,
             odradek_dot_v1_dot_cluster__service__pb2.UnregisterNodeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListNodes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/ListNodes',
+            odradek_dot_v1_dot_cluster__service__pb2.ListNodesRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.ListNodesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AddVoter(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/AddVoter',
+            odradek_dot_v1_dot_cluster__service__pb2.AddVoterRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.AddVoterResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveVoter(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/RemoveVoter',
+            odradek_dot_v1_dot_cluster__service__pb2.RemoveVoterRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.RemoveVoterResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RetireNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/RetireNode',
+            odradek_dot_v1_dot_cluster__service__pb2.RetireNodeRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.RetireNodeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UnregisterController(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/UnregisterController',
+            odradek_dot_v1_dot_cluster__service__pb2.UnregisterControllerRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.UnregisterControllerResponse.FromString,
             options,
             channel_credentials,
             insecure,

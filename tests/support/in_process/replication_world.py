@@ -49,6 +49,7 @@ class Place:
     partition_epoch: int = 0
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
+    adding_replicas: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, eq=False)
@@ -118,7 +119,7 @@ class Node:
         ports = ReplicationPorts(
             image=lambda: self.image,
             log_config=self.log_config,
-            throttle_rates=lambda: (2**63 - 1, 2**63 - 1),
+            throttle_rates=lambda: (2**63 - 1,) * 3,
             clock=lambda: NOW_MS,
             monotonic=lambda: cluster.now_ms,
             call_soon=loop.call_soon,

@@ -189,6 +189,7 @@ ROWS = [
     Row("UPDATE_FEATURES", "ALTER CLUSTER"),
     Row("UNREGISTER_BROKER", "ALTER CLUSTER", {"broker_id": 9}),
     Row("UNREGISTER_CONTROLLER", "ALTER CLUSTER", {"controller_id": 9}),
+    Row("RETIRE_NODE", "ALTER CLUSTER", {"node_id": 9}),
     Row("ELECT_LEADERS", "ALTER CLUSTER", {"topic_partitions": [{"topic": "t", "partitions": [0]}]}),
     Row("ALTER_PARTITION_REASSIGNMENTS", "ALTER CLUSTER"),
     Row("LIST_PARTITION_REASSIGNMENTS", "DESCRIBE CLUSTER"),

@@ -65,7 +65,9 @@ async def partition_facts(admin: Admin) -> tuple[PartitionFact, ...]:
             one.leader_id,
             one.replicas,
             one.in_sync_replicas,
-            min(needed[one.topic], len(one.replicas)) if one.topic in needed else None,
+            min(needed[one.topic], len(one.replicas) - len(one.adding_replicas))
+            if one.topic in needed
+            else None,
         )
         for one in partitions
     )

@@ -35,10 +35,18 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
-from odradek.node.metadata.image import NO_LEADER, BrokerImage, MetadataImage, PartitionImage
+from odradek.node.metadata.image import (
+    CORDON,
+    NO_LEADER,
+    BrokerImage,
+    MetadataImage,
+    PartitionImage,
+    ResourceType,
+)
 from odradek.node.metadata.records import (
     BrokerChangeRecord,
     ClusterRecord,
+    ConfigRecord,
     ControllerResult,
     FeatureLevelRecord,
     Record,
@@ -188,7 +196,8 @@ def register_broker(
 def unregister_broker(
     image: MetadataImage, broker_id: int, rules_of: RulesOf
 ) -> Steps[ControllerResult[UnregisterOutcome]]:
-    """Remove a broker from the cluster. Its replicas stay assigned to it, and are offline."""
+    """Remove a broker from the cluster. Its replicas stay assigned to it, and are offline. Its cordon goes, because
+    the next broker with this id would inherit it."""
     broker = image.brokers.get(broker_id)
     if broker is None:
         message = f"broker {broker_id} is not registered"
@@ -196,6 +205,8 @@ def unregister_broker(
     records: list[Record] = []
     if not broker.fenced:
         records += yield from _leave_isrs(image, replace(broker, fenced=True), rules_of, image.brokers)
+    if image.is_cordoned(broker_id):
+        records.append(ConfigRecord.of(ResourceType.BROKER, str(broker_id), {CORDON: None}))
     return ControllerResult([*records, UnregisterBrokerRecord(broker_id=broker_id)], UnregisterOutcome())
 
 

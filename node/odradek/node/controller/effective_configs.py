@@ -20,7 +20,7 @@ from odradek.node.controller.elections import TopicRules
 from odradek.node.controller.features import DATA_VERSION, SHARE_LEVEL
 from odradek.node.controller.resource_definitions import check_match, client_metrics_definitions
 from odradek.node.controller.topics import TopicDefaults
-from odradek.node.metadata.image import ConfigResource, Configs, MetadataImage, ResourceType
+from odradek.node.metadata.image import CORDON, ConfigResource, Configs, MetadataImage, ResourceType
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
 from odradek.storage.log_config import LogConfig, topic_definitions
 
@@ -167,6 +167,8 @@ class EffectiveConfigs:
                 self._of_coordinators(image).check_default(config, text)
         if "compact" in split_list(given.get("log.cleanup.policy", "")):
             _check_no_queue_inherits(image)
+        if given.get(CORDON) == "*":  # the one value that has an effect
+            del given[CORDON]
         for note in notes_on_ignored(given):
             if note.is_warning:
                 _log.warning("broker settings changed at runtime: %s", note.text)

@@ -144,6 +144,8 @@ def _check_wanted(
         wrong = f"the list of replicas has a broker twice: {list(wanted)}"
     elif unknown:
         wrong = f"the list of replicas names broker {unknown[0]}, which is not registered"
+    elif cordoned := [one for one in wanted if one not in partition.replicas and image.is_cordoned(one)]:
+        wrong = f"the list of replicas adds broker {cordoned[0]}, which is cordoned"
     elif shared := shared_host(image.brokers, wanted):
         wrong = f"the list of replicas {shared}"
     if wrong is not None:

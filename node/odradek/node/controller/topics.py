@@ -303,10 +303,20 @@ def _placements(
         )
     count = defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
     factor = defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
+    return (yield from _placed(image, count, factor, random, None, load))
+
+
+def _placed(
+    image: MetadataImage, count: int, factor: int, random: Random, own: BrokerLoad | None, load: BrokerLoad
+) -> Steps[list[tuple[int, ...]]]:
+    """Place new partitions on the brokers that are not cordoned."""
+    cordoned = sorted(filter(image.is_cordoned, image.brokers))
+    brokers = [broker for broker in image.brokers.values() if broker.broker_id not in cordoned]
     try:
-        return (yield from place_replicas(image.brokers.values(), count, factor, random, cluster=load))
+        return (yield from place_replicas(brokers, count, factor, random, own, load))
     except PlacementError as error:
-        raise RefusedError(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
+        note = f" (not counting the cordoned brokers {cordoned})" if cordoned else ""
+        raise RefusedError(ErrorCode.INVALID_REPLICATION_FACTOR, f"{error}{note}") from None
 
 
 def _manual(image: MetadataImage, assignments: Assignments) -> Steps[list[tuple[int, ...]]]:
@@ -339,6 +349,8 @@ def _check_replicas(image: MetadataImage, index: int, replicas: Sequence[int], e
         wrong = f"has a broker twice: {list(replicas)}"
     elif unknown:
         wrong = f"names broker {unknown[0]}, which is not registered"
+    elif cordoned := list(filter(image.is_cordoned, replicas)):
+        wrong = f"names broker {cordoned[0]}, which is cordoned"
     elif len(replicas) != expected:
         wrong = f"has {len(replicas)} replicas where the others have {expected}"
     elif not any(image.brokers[broker].is_active for broker in replicas):
@@ -376,10 +388,7 @@ def _grow(
         for partition in existing.partitions:
             own.add(partition.replicas)
             yield
-        try:
-            placements = yield from place_replicas(image.brokers.values(), added, factor, random, own, load)
-        except PlacementError as error:
-            raise RefusedError(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
+        placements = yield from _placed(image, added, factor, random, own, load)
     else:
         if len(topic.assignments) != added:
             raise RefusedError(

@@ -42,6 +42,7 @@ from odradek.storage.disk.port import (
 
 META_PROPERTIES: Final = "meta.properties"
 METADATA_FOLDER: Final = "raft"
+_DECOMMISSIONED: Final = "decommissioned"
 """The folder, in one of the directories, with the logs of all Raft groups, including the cluster's metadata."""
 _CRC_LINE: Final = b"#odradek.crc32="
 LOCK_FILE: Final = ".lock"
@@ -323,6 +324,23 @@ def join_cluster(disk: Disk, identity: NodeIdentity, cluster_id: str) -> None:
                 _write(disk, directory, meta._replace(cluster_id=cluster_id))
         except DiskError as error:
             log.warning("%s does not have the id of its cluster yet: %s", directory, error.reason)
+
+
+def mark_decommissioned(disk: Disk, identity: NodeIdentity) -> None:
+    """Leave a file that keeps a node from starting with these directories. Raises DiskError."""
+    text = b"odradek cluster decommission has removed this node from its cluster.\n"
+    replace_file(disk, f"{identity.metadata_dir}/{_DECOMMISSIONED}", text)
+
+
+def refuse_decommissioned(disk: Disk, directories: Sequence[str]) -> None:
+    """Raise `ConfigError` if the node of these directories was decommissioned."""
+    for directory in directories:
+        with contextlib.suppress(DiskError):  # `identify` reports it
+            if disk.exists(f"{directory}/{_DECOMMISSIONED}"):
+                names = ", ".join(dict.fromkeys(directories))
+                raise ConfigError(
+                    f"this node was decommissioned: to add it to a cluster again, empty {names}"
+                )
 
 
 def _initialise(disk: Disk, directory: str, meta: _Meta) -> None:

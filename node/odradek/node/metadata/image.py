@@ -24,6 +24,7 @@ from odradek.node.metadata.tables import ControllerRecord, QuotaEntity, QuotaRec
 NO_LEADER: Final = -1
 UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
+CORDON: Final = "cordoned.log.dirs"
 PARTITIONS_PER_STEP: Final = 512
 """How many partitions a cheap loop (under a microsecond each) visits before it yields to the event loop."""
 
@@ -192,6 +193,17 @@ class MetadataImage:
         registered = (broker for broker in self.brokers.values() if broker.coordinator_settings)
         last = max(registered, key=lambda broker: broker.epoch, default=None)
         return dict(text.partition("=")[::2] for text in last.coordinator_settings) if last else NO_CONFIGS
+
+    def directory_of(self, node_id: int) -> bytes:
+        """The id of a node's metadata directory, or of its first log directory if no controller has registered."""
+        if (row := self.controllers.get(node_id)) is not None:
+            return row.directory_id
+        broker = self.brokers.get(node_id)
+        return broker.directories[0] if broker is not None and broker.directories else UNASSIGNED_DIRECTORY
+
+    def is_cordoned(self, broker_id: int) -> bool:
+        """Whether a broker is to get no new replicas, because its dynamic `cordoned.log.dirs` is * (KIP-1066)."""
+        return self.config(ResourceType.BROKER, str(broker_id)).get(CORDON, "").strip() == "*"
 
     def host_of(self, broker_id: int) -> int:
         """The `host_id` of a broker. One that is not registered counts as a host of its own."""

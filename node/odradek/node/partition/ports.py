@@ -22,8 +22,8 @@ class ReplicationPorts:
 
     image: Callable[[], MetadataImage]
     log_config: Callable[[str], LogConfig]
-    throttle_rates: Callable[[], tuple[int, int]]
-    """Returns the replication throttle rates in bytes per second, as leader and as follower."""
+    throttle_rates: Callable[[], tuple[int, int, int]]
+    """Returns the replication throttle rates in bytes per second, as leader, as follower, and of reassignments."""
     clock: Callable[[], int]
     """Wall-clock ms."""
     monotonic: Callable[[], int]

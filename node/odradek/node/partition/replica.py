@@ -48,6 +48,7 @@ class Replica:
         "_awaits_image",
         "_counted",
         "_has_eligible_others",
+        "adding",
         "directories",
         "epoch_start_offset",
         "followers",
@@ -83,6 +84,8 @@ class Replica:
         self.leader_epoch = -1
         self.partition_epoch = -1
         self.isr: tuple[int, ...] = ()
+        self.adding: tuple[int, ...] = ()
+        """The replicas that an ongoing reassignment adds."""
         self.is_electable = True
         """On a follower: whether the replica is in the ISR or among the eligible leader replicas."""
         self.use_offsets(offsets, high_watermark)
@@ -150,6 +153,7 @@ class Replica:
         self.is_leader = True
         self.leader = self.node_id
         self.leader_epoch = partition_image.leader_epoch
+        self.adding = partition_image.adding_replicas
         self._has_eligible_others = bool(partition_image.eligible_leader_replicas)
         self._awaits_image = False
         self._set_isr(partition_image.isr, partition_image.partition_epoch)
@@ -170,6 +174,7 @@ class Replica:
         self.leader_epoch = partition_image.leader_epoch
         self.partition_epoch = partition_image.partition_epoch
         self.isr = partition_image.isr
+        self.adding = partition_image.adding_replicas
         self.is_electable = self.node_id in (*partition_image.isr, *partition_image.eligible_leader_replicas)
         self.followers = {}
         self._counted = []
@@ -351,7 +356,8 @@ class Replica:
             for broker_id, follower in self.followers.items()
             if follower.is_joining or self.is_maximal_member(broker_id)
         ]
-        wanted = min(self.min_insync_replicas, len(self.followers) + 1)
+        # Replicas that are being added do not count, or a partition with one replica would stop while it moves.
+        wanted = min(self.min_insync_replicas, len(self.followers) + 1 - len(self.adding))
         # Count hosts too, because a replica that moves between two processes of a host is in the ISR twice for a while.
         wanted_hosts = min(wanted, len({*map(self.host_of, (self.node_id, *self.followers))}))
         self.has_enough_replicas = (

@@ -3,6 +3,7 @@
 The topic configs `leader.replication.throttled.replicas` (sending) and `follower.replication.throttled.replicas`
 (receiving) list the throttled replicas, as partition:broker or *. The broker configs
 `leader.replication.throttled.rate` and `follower.replication.throttled.rate` limit their total bytes per second.
+`odradek.reassignment.throttled.rate` needs no list: it limits the replicas that reassignments add, in both directions.
 In-sync replicas are never throttled, because writes wait for them. Source: KIP-73. Kafka measures over windows; here
 one response may overdraw a token bucket."""
 
@@ -18,17 +19,23 @@ UNLIMITED: Final = 2**63 - 1
 
 
 class ReplicationThrottle:
-    """The token buckets that limit a broker's throttled replication, one as leader and one as follower."""
+    """The token buckets that limit what a broker sends as leader and fetches as follower: for each direction, one for
+    the listed replicas and one for those that reassignments add."""
 
     def __init__(self, node_id: int, monotonic: Callable[[], int]) -> None:
         self._node_id = node_id
         self._monotonic = monotonic
         self._leader: TokenBucket | None = None
         self._follower: TokenBucket | None = None
+        self._moves_out: TokenBucket | None = None
+        self._moves_in: TokenBucket | None = None
 
-    def set_rates(self, leader_bytes_per_second: int, follower_bytes_per_second: int) -> None:
-        self._leader = self._bucket(self._leader, leader_bytes_per_second)
-        self._follower = self._bucket(self._follower, follower_bytes_per_second)
+    def set_rates(self, leader_rate: int, follower_rate: int, reassignment_rate: int = UNLIMITED) -> None:
+        """Set the limits, in bytes per second."""
+        self._leader = self._bucket(self._leader, leader_rate)
+        self._follower = self._bucket(self._follower, follower_rate)
+        self._moves_out = self._bucket(self._moves_out, reassignment_rate)
+        self._moves_in = self._bucket(self._moves_in, reassignment_rate)
 
     def _bucket(self, bucket: TokenBucket | None, rate: int) -> TokenBucket | None:
         if rate >= UNLIMITED:
@@ -38,34 +45,49 @@ class ReplicationThrottle:
         return bucket
 
     def may_send(self, partition: LocalPartition, follower_id: int) -> bool:
-        """Whether the leader's replication throttle allows sending this partition's records to the follower now."""
-        bucket = self._leader
-        if bucket is None or not self._is_leader_throttled(partition, follower_id):
-            return True
-        now_ms = self._monotonic()
-        return bucket.free_at_ms(now_ms) <= now_ms
+        """Whether the leader's replication throttles allow sending this partition's records to the follower now."""
+        for bucket in self._sending(partition, follower_id):
+            now_ms = self._monotonic()
+            if bucket.free_at_ms(now_ms) > now_ms:
+                return False
+        return True
 
     def on_sent(self, partition: LocalPartition, follower_id: int, size: int) -> None:
-        if self._leader is not None and self._is_leader_throttled(partition, follower_id):
-            self._leader.take(size, self._monotonic())
+        for bucket in self._sending(partition, follower_id):
+            bucket.take(size, self._monotonic())
 
     def on_received(self, partition: LocalPartition, size: int) -> None:
-        if self._follower is not None and self._is_follower_throttled(partition):
-            self._follower.take(size, self._monotonic())
+        for bucket in self._fetching(partition):
+            bucket.take(size, self._monotonic())
 
     def ask_at_ms(self, partition: LocalPartition) -> int:
-        """When the follower throttle allows the next fetch of the partition, in monotonic ms; 0 if unthrottled."""
-        if self._follower is None or not self._is_follower_throttled(partition):
-            return 0
-        return self._follower.free_at_ms(self._monotonic())
+        """When the follower throttles allow the next fetch of the partition, in monotonic ms; 0 if unthrottled."""
+        at_ms = 0
+        for bucket in self._fetching(partition):
+            at_ms = max(at_ms, bucket.free_at_ms(self._monotonic()))
+        return at_ms
 
-    def _is_follower_throttled(self, partition: LocalPartition) -> bool:
-        names = partition.log.config.follower_replication_throttled_replicas
-        return self._node_id not in partition.replica.isr and self._is_named(partition, names)
-
-    def _is_leader_throttled(self, partition: LocalPartition, follower_id: int) -> bool:
+    def _sending(self, partition: LocalPartition, follower_id: int) -> tuple[TokenBucket, ...]:
+        if not (self._leader or self._moves_out) or follower_id in partition.replica.isr:
+            return ()
         names = partition.log.config.leader_replication_throttled_replicas
-        return follower_id not in partition.replica.isr and self._is_named(partition, names)
+        return self._applying(partition, follower_id, names, self._leader, self._moves_out)
 
-    def _is_named(self, partition: LocalPartition, names: tuple[str, ...]) -> bool:
-        return bool(names) and ("*" in names or f"{partition.index}:{self._node_id}" in names)
+    def _fetching(self, partition: LocalPartition) -> tuple[TokenBucket, ...]:
+        if not (self._follower or self._moves_in) or self._node_id in partition.replica.isr:
+            return ()
+        names = partition.log.config.follower_replication_throttled_replicas
+        return self._applying(partition, self._node_id, names, self._follower, self._moves_in)
+
+    def _applying(
+        self,
+        partition: LocalPartition,
+        follower_id: int,
+        names: tuple[str, ...],
+        of_named: TokenBucket | None,
+        of_added: TokenBucket | None,
+    ) -> tuple[TokenBucket, ...]:
+        """Return those of the two buckets that limit a follower which is not in sync."""
+        is_named = bool(names) and ("*" in names or f"{partition.index}:{self._node_id}" in names)
+        is_added = follower_id in partition.replica.adding
+        return tuple(filter(None, (of_named if is_named else None, of_added if is_added else None)))

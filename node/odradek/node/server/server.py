@@ -21,7 +21,12 @@ from odradek.node.config import ConfigError, ListenerConfig, NodeConfig
 from odradek.node.config.listeners import cannot_listen
 from odradek.node.controller.features import DATA_VERSION, JOURNAL_LEVEL
 from odradek.node.log_dirs.cleaner import LogCleaner
-from odradek.node.log_dirs.identity import NodeIdentity, claim_directories
+from odradek.node.log_dirs.identity import (
+    NodeIdentity,
+    claim_directories,
+    mark_decommissioned,
+    refuse_decommissioned,
+)
 from odradek.node.log_dirs.maintenance import LogMaintenance
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import SocketListener
@@ -56,6 +61,8 @@ if TYPE_CHECKING:
 
 DRAIN_TIMEOUT_S = 5
 LEAVE_TIMEOUT_MS = 5_000
+_RETIRE_DELAY_S = 0.2
+"""Time for the response to RetireNode to leave."""
 
 log = logging.getLogger(__name__)
 
@@ -125,6 +132,8 @@ class Server:
         self._node = self.node_class(
             config, self._log_dirs, self._ports, self._new_timer, self._quorum, TABLE
         )
+        self._node.retire = self._retire
+        self._is_retired = False
         self._log_dirs.find = self._node.replicas.find_log
         self._cleaner = LogCleaner(
             self._log_dirs,
@@ -203,6 +212,7 @@ class Server:
 
     def _claim_directories(self) -> NodeIdentity:
         config = self._config
+        refuse_decommissioned(self._disk, [config.metadata_log_dir, *config.log_dirs])
         identity = claim_directories(
             self._disk,
             config.log_dirs,
@@ -404,6 +414,14 @@ class Server:
     async def _on_ask(self, frame: bytes) -> bytes:
         """Serve a Kafka request that a controller sent over Raft's connection, or inside a metadata poll response."""
         return await answer_node(self._node, frame)
+
+    def _retire(self) -> None:
+        """Stop for good. The mark keeps a service manager that restarts the node from bringing it back."""
+        if self._identity is not None and not self._is_retired:
+            mark_decommissioned(self._disk, self._identity)
+            self._is_retired = True  # a second signal would end the process at once
+            log.info("this node is decommissioned, and stops")
+            self._loop.call_later(_RETIRE_DELAY_S, self._ports.terminate, self._config.process is not None)
 
     def _cluster_id(self) -> str:
         known = "" if self._identity is None else self._identity.cluster_id

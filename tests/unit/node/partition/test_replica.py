@@ -1,6 +1,6 @@
 """Leadership, fencing and the high watermark of one replica."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -21,6 +21,7 @@ class Place:
     partition_epoch: int = 0
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
+    adding_replicas: tuple[int, ...] = ()
 
 
 def loaded(end, high_watermark=0, min_insync=1):
@@ -140,6 +141,17 @@ def test_min_isr_asks_for_no_more_replicas_than_there_are():
     replica = loaded(0, 0, 3)
     replica.become_leader(Place(isr=(1, 2), replicas=(1, 2)), 0)
     assert replica.has_enough_replicas
+
+
+def test_min_isr_does_not_wait_for_replicas_that_a_reassignment_adds():
+    replica, growing = loaded(0, 0, 2), Place(replicas=(1, 2, 3), adding_replicas=(2, 3))
+    replica.become_leader(growing, 0)
+    assert replica.has_enough_replicas and append(replica, 10, 0, durable=True)
+    # A new replica was in sync for a while, so the controller may elect it.
+    replica.become_leader(replace(growing, partition_epoch=2, eligible_leader_replicas=(2,)), 0)
+    assert not replica.has_enough_replicas and not append(replica, 20, 0, durable=True)
+    replica.become_leader(Place(replicas=(1, 2, 3), adding_replicas=(3,), partition_epoch=3), 0)
+    assert not replica.has_enough_replicas
 
 
 def test_a_follower_joins_when_it_reaches_the_high_watermark_and_counts_from_the_proposal_on():

@@ -62,3 +62,16 @@ def test_a_follower_out_of_sync_asks_later():
     assert throttle.ask_at_ms(isr_tracker) == 0
     throttle.set_rates(UNLIMITED, UNLIMITED)
     assert throttle.ask_at_ms(partition) == 0
+
+
+def test_the_throttle_of_reassignments_limits_only_the_replicas_that_they_add():
+    partition = throttled()
+    leader, follower = ReplicationThrottle(1, lambda: 0), ReplicationThrottle(3, lambda: 0)
+    for adding, isr, is_held in [((), (1, 2), False), ((3,), (1, 2), True), ((3,), (1, 2, 3), False)]:
+        partition.replica.adding, partition.replica.isr = adding, isr
+        for throttle in (leader, follower):
+            throttle.set_rates(UNLIMITED, UNLIMITED, 1_000)
+        leader.on_sent(partition, 3, 3_000)
+        follower.on_received(partition, 3_000)
+        assert leader.may_send(partition, 3) is not is_held
+        assert follower.ask_at_ms(partition) == (2_001 if is_held else 0)

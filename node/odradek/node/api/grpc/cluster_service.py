@@ -15,7 +15,7 @@ from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
 from odradek.node.api.grpc.topic_service import is_allowed
 from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
-from odradek.node.config.listeners import PRIVATE_BROKER_LISTENER
+from odradek.node.config.listeners import PRIVATE_BROKER_LISTENER, format_address
 from odradek.node.controller.features import (
     BOOTSTRAP_LEVELS,
     DATA_VERSION,
@@ -30,14 +30,30 @@ from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages import reassignment
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
-from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
-from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest, UpdateFeaturesRequest
+from odradek.proto.kafka.messages.between_nodes import (
+    FindQuorumRequest,
+    FindQuorumResponse,
+    RetireNodeRequest,
+)
+from odradek.proto.kafka.messages.cluster import (
+    UnregisterBrokerRequest,
+    UnregisterControllerRequest,
+    UpdateFeaturesRequest,
+)
 from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
-from odradek.proto.kafka.messages.raft import DescribeQuorumRequest
+from odradek.proto.kafka.messages.raft import (
+    AddRaftVoterRequest,
+    DescribeQuorumRequest,
+    RemoveRaftVoterRequest,
+)
+from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.raft.core.status import CAUGHT_UP_MS
 from odradek.v1 import cluster_service_pb2 as pb
 
 _VOTER_TIMEOUT_S: Final = 2.0
+_ANSWERS: Final = (ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.INVALID_REQUEST)
+"""What FindQuorum gets from a controller, from one that is starting, and from a node without a controller listener."""
+_ANY_DIRECTORY: Final = b"\xff" * 16
 _NOT_FOR_CLIENTS: Final = (GRPC_NODES_LISTENER, PRIVATE_BROKER_LISTENER)
 _ELECTION_S: Final = 4.0
 """How long a GetQuorum call with `ask_voters` waits for an active controller."""
@@ -65,7 +81,8 @@ def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
             replicas.update(partition_image.replicas)
             under_replicated += len(partition_image.isr) < len(partition_image.replicas)
             # As in Produce, min.insync.replicas asks for no more replicas than the partition has.
-            under_min_in_sync += len(partition_image.isr) < min(min_in_sync, len(partition_image.replicas))
+            factor = len(partition_image.replicas) - len(partition_image.adding_replicas)
+            under_min_in_sync += len(partition_image.isr) < min(min_in_sync, factor)
             yield
     controller_id = node.controller.active_controller_id
     answer = pb.GetClusterResponse(
@@ -125,13 +142,17 @@ async def get_quorum(call: GrpcCall, request: pb.GetQuorumRequest) -> pb.GetQuor
 async def _without_leader(call: GrpcCall) -> pb.GetQuorumResponse:
     """Describe a quorum that has no leader: the voters that this node knows, and which of them answer."""
     node = call.node
-    if not node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER):
-        raise refused(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "the quorum needs Describe on the cluster")
+    _require_describe(call, "the quorum")
     voters = sorted((node.remote_quorum or node.quorum).voters)
     unheard = [pb.QuorumVoter(node_id=voter, log_end_index=-1, last_heard_ms=-1) for voter in voters]
     answer = pb.GetQuorumResponse(leader_id=-1, voters=unheard)
     await _ask_voters(call, voters, answer)
     return answer
+
+
+def _require_describe(call: GrpcCall, what: str) -> None:
+    if not call.node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER):
+        raise refused(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"{what} needs Describe on the cluster")
 
 
 async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumResponse) -> None:
@@ -140,7 +161,7 @@ async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumRes
     Only a shard's leader knows which voters have caught up. The client is already authorized, so the node asks as
     itself.
     """
-    responses = await asyncio.gather(*(_ask_voter(call, voter) for voter in voters))
+    responses = await asyncio.gather(*(_ask_node(call, voter) for voter in voters))
     told = {voter: one for voter, one in zip(voters, responses) if not one.error_code and one.has_log}
     answer.unreachable_voters.extend(voter for voter in voters if voter not in told)
     for number, known_id in enumerate(call.node.coordinators.leaders()):
@@ -154,16 +175,95 @@ async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumRes
             answer.shards.add(shard=number, leader_id=-1)
 
 
-async def _ask_voter(call: GrpcCall, voter: int) -> FindQuorumResponse:
+async def _ask_node(call: GrpcCall, node_id: int) -> FindQuorumResponse:
     router, deadline = call.node.router, after(_VOTER_TIMEOUT_S)
-    response: FindQuorumResponse = await router.send(router.own, FindQuorumRequest(), deadline, to=voter)
-    is_answer = response.error_code in (ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
-    if not is_answer and voter in call.node.image.brokers and after(0) < deadline:
+    response: FindQuorumResponse = await router.send(router.own, FindQuorumRequest(), deadline, to=node_id)
+    if response.error_code not in _ANSWERS and node_id in call.node.image.brokers and after(0) < deadline:
         # A release without separate roles does not know the request, and closes the connection.
-        versions = await router.send(router.own, ApiVersionsRequest(), deadline, to=voter, version=0)
+        versions = await router.send(router.own, ApiVersionsRequest(), deadline, to=node_id, version=0)
         if not versions.error_code:
             return FindQuorumResponse(has_log=True)
     return response
+
+
+async def list_nodes(call: GrpcCall, request: pb.ListNodesRequest) -> pb.ListNodesResponse:
+    _require_describe(call, "the list of nodes")
+    node = call.node
+    await node.router.catch_up()
+    image, voters = node.image, (node.remote_quorum or node.quorum).voters
+    addresses = {one.node_id: (one.host, one.port) for one in node.config.quorum_voters}
+    ids = sorted({*image.brokers, *image.controllers, *voters, *addresses})
+    told = dict(zip(ids, await asyncio.gather(*(_ask_node(call, one) for one in ids))))
+    # A node that is only a broker may count a former voter, which is still in its settings. The leader knows best.
+    for one in sorted(told.values(), key=lambda one: one.leader_id == one.node_id):
+        if one.has_log and one.voters:
+            voters = frozenset(one.voters)
+            addresses |= {other.node_id: (other.host, other.port) for other in one.controllers}
+    answer = pb.ListNodesResponse()
+    for node_id in sorted({*ids, *voters}):
+        one = told.get(node_id) or await _ask_node(call, node_id)
+        is_controller = node_id in voters or node_id in image.controllers or bool(one.controllers)
+        if is_controller or node_id in image.brokers:
+            answer.nodes.add(
+                node_id=node_id,
+                is_broker=node_id in image.brokers,
+                is_controller=is_controller,
+                is_voter=node_id in voters,
+                reachable=one.error_code in _ANSWERS,
+                version=one.release,
+                cordoned=image.is_cordoned(node_id),
+                controller_address=format_address(*addresses[node_id]) if node_id in addresses else "",
+                listed_voters=one.listed_voters,
+            )
+    return answer
+
+
+async def add_voter(call: GrpcCall, request: pb.AddVoterRequest) -> pb.AddVoterResponse:
+    config = call.node.config
+    asked = AddRaftVoterRequest(
+        cluster_id=None,
+        timeout_ms=call.timeout_ms(),
+        voter_id=request.node_id,
+        voter_directory_id=await _directory_id(call, request.node_id),
+    )
+    asked.listeners = [
+        asked.Listener(name=config.controller_listener_names[0], host=one.host, port=one.port)
+        for one in config.quorum_voters
+        if one.node_id == request.node_id
+    ]
+    response = await call.send(asked)
+    check(response.error_code, response.error_message, node_id=str(request.node_id))
+    return pb.AddVoterResponse()
+
+
+async def remove_voter(call: GrpcCall, request: pb.RemoveVoterRequest) -> pb.RemoveVoterResponse:
+    directory_id = await _directory_id(call, request.node_id)
+    response = await call.send(
+        RemoveRaftVoterRequest(cluster_id=None, voter_id=request.node_id, voter_directory_id=directory_id)
+    )
+    check(response.error_code, response.error_message, node_id=str(request.node_id))
+    return pb.RemoveVoterResponse()
+
+
+async def _directory_id(call: GrpcCall, node_id: int) -> bytes:
+    """Return the directory id that Kafka's requests name a voter by. If the metadata has none, any will do."""
+    await call.node.router.catch_up()
+    known = call.node.image.directory_of(node_id)
+    return _ANY_DIRECTORY if known == ZERO_UUID else known
+
+
+async def retire_node(call: GrpcCall, request: pb.RetireNodeRequest) -> pb.RetireNodeResponse:
+    response = await call.send_to(request.node_id, RetireNodeRequest(node_id=request.node_id))
+    check(response.error_code, response.error_message, node_id=str(request.node_id))
+    return pb.RetireNodeResponse()
+
+
+async def unregister_controller(
+    call: GrpcCall, request: pb.UnregisterControllerRequest
+) -> pb.UnregisterControllerResponse:
+    response = await call.send(UnregisterControllerRequest(controller_id=request.node_id))
+    check(response.error_code, response.error_message, node_id=str(request.node_id))
+    return pb.UnregisterControllerResponse()
 
 
 async def list_reassignments(

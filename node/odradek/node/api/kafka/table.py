@@ -132,6 +132,7 @@ TABLE: Final = (
     Api(Key.ADD_RAFT_VOTER, 0, 1, voters.add_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.REMOVE_RAFT_VOTER, 0, 0, voters.remove_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.UNREGISTER_CONTROLLER, 0, 0, voters.unregister_controller, CONTROLLER, CLUSTER, Op.ALTER, once=True),
+    Api(Key.RETIRE_NODE, 0, 0, cluster.retire_node, BROKER, CLUSTER, Op.ALTER),
     # Logins
     Api(Key.SASL_HANDSHAKE, 0, 1, users.reject_sasl, ANY),
     Api(Key.SASL_AUTHENTICATE, 0, 2, users.reject_sasl, ANY),

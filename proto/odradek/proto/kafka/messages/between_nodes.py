@@ -142,6 +142,21 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     """How many it has, or would give a new cluster. 0 from an earlier release."""
     guesses_shards: bool = boolean("0+", tag=5)
     """Whether it has yet to check and store that number."""
+    release: str = string("0+", tag=6)
+    """Empty before 0.3.0. A node that is only a broker sends this and the next field with its error."""
+    listed_voters: list[int] = array(int32, "0+", tag=7)
+    """The ids in its `controller.quorum.voters`."""
+
+
+class RetireNodeRequest(Message, key=10010, versions="0", flexible="0+"):
+    """Makes a node that has neither replicas nor a vote stop for good."""
+
+    node_id: int = int32("0+", default=-1)
+
+
+class RetireNodeResponse(Message, key=10010, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    error_message: str | None = string("0+", nullable="0+", default=None)
 
 
 class ShareRange(Struct):

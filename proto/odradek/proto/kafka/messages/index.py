@@ -108,6 +108,7 @@ class ApiKey(IntEnum):
     UPDATE_SHARE_STATE = 10005
     MANAGE_SHARE_PARTITION = 10006
     REPORT_OFFSETS = 10007
+    RETIRE_NODE = 10010
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -211,4 +212,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10005: ("UpdateShareState", "between_nodes", 0, 0, 0, False),
     10006: ("ManageSharePartition", "between_nodes", 0, 0, 0, False),
     10007: ("ReportOffsets", "between_nodes", 0, 0, 0, False),
+    10010: ("RetireNode", "between_nodes", 0, 0, 0, False),
 }

@@ -1,10 +1,13 @@
-"""GetQuorum with `ask_voters`, on a cluster of its own because voters stop."""
+"""The calls of ClusterService that need a cluster of their own, because voters stop or leave."""
 
 import asyncio
 
+import pytest
 from tests.unit.node.api.grpc.cluster import Cluster
 
+from odradek.common.version import VERSION
 from odradek.node.api.grpc import cluster_service
+from odradek.node.config import ConfigError
 
 
 async def test_the_voters_are_asked(monkeypatch):
@@ -26,3 +29,24 @@ async def test_the_voters_are_asked(monkeypatch):
         await cluster.brokers.pop().stop()
         answer = await until(lambda answer: answer.leader_id < 0)
         assert answer.unreachable_voters == [2, 3]
+
+
+async def test_only_a_node_without_a_vote_and_replicas_retires():
+    async with Cluster() as cluster, asyncio.timeout(60):
+        ask, refusal = cluster.clients[1].ask, cluster.clients[1].refusal
+        node_id = 3 if cluster.clients[1].node.controller.active_controller_id != 3 else 2
+        topic = await cluster.topic([node_id])
+        await refusal("RetireNode", "is a voter", node_id=node_id)
+        await ask("UpgradeFeatures", levels={"kraft.version": 1})
+        await ask("RemoveVoter", node_id=node_id)
+        await refusal("RemoveVoter", "NOT_FOUND", node_id=node_id)
+        await refusal("AddVoter", "ALREADY_EXISTS", node_id=1)
+        nodes = (await ask("ListNodes")).nodes
+        assert [(one.is_controller, one.is_voter, one.version, one.listed_voters) for one in nodes] == [
+            (True, one != node_id, VERSION, [1, 2, 3]) for one in (1, 2, 3)
+        ]
+        await refusal("RetireNode", "has replicas", node_id=node_id)
+        await ask("DeleteTopic", name=topic)
+        await ask("RetireNode", node_id=node_id)
+        with pytest.raises(ConfigError, match="decommissioned"):
+            cluster.brokers[node_id - 1]._claim_directories()

@@ -1,4 +1,4 @@
-"""Handles ApiVersions, DescribeCluster and UpdateFeatures.
+"""Handles ApiVersions, DescribeCluster, UpdateFeatures and RetireNode.
 
 Source: KIP-511, KIP-584, KIP-1022, KIP-1242; Kafka 4.3 FeatureControlManager, compared.
 """
@@ -13,6 +13,7 @@ from typing import Final
 
 from odradek.node.cluster.addresses import BrokerAddress
 from odradek.node.controller.features import (
+    KRAFT_VERSION,
     SUPPORTED,
     FeatureUpdate,
     UpgradeType,
@@ -26,6 +27,7 @@ from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from odradek.proto.kafka.messages.between_nodes import RetireNodeRequest, RetireNodeResponse
 from odradek.proto.kafka.messages.cluster import (
     DescribeClusterRequest,
     DescribeClusterResponse,
@@ -181,6 +183,8 @@ async def update_features(
         for name, level, _ in updates
         if 0 < level != node.image.features.get(name, 0) and is_supported(SUPPORTED.get(name), level)
     }
+    # Every release supports it, and a voter that is lost for good cannot be removed without it.
+    changed.pop(KRAFT_VERSION, None)
     nodes = {*node.image.brokers, *node.image.controllers, *node.quorum.voters}
     others = sorted(nodes - {node.node_id}) if changed else []
     for reason in await asyncio.gather(*(_unsupported(node, other, changed) for other in others)):
@@ -214,3 +218,21 @@ async def _unsupported(node: Node, node_id: int, wanted: Mapping[str, int]) -> s
                 f"Invalid update version {level} for feature {name}. {who} {only}: upgrade all nodes first."
             )
     return None
+
+
+async def retire_node(
+    node: Node, context: RequestContext, request: RetireNodeRequest, version: int
+) -> RetireNodeResponse:
+    """Stop this node for good, with the other processes of its host, if the cluster no longer needs it."""
+    await node.router.catch_up()
+    image, own = node.image, {node.node_id, *node.config.process_ids}
+    if request.node_id != node.node_id or node.config.host_id != node.node_id:
+        reason = f"this is node {node.config.host_id}, not {request.node_id}"
+    elif node.config.is_controller and (not node.quorum.groups or node.node_id in node.quorum.voters):
+        reason = f"node {node.node_id} is a voter"
+    elif not image.cluster_id or any(not own.isdisjoint(replicas) for replicas, _, _ in image.layouts):
+        reason = f"node {node.node_id} has replicas"
+    else:
+        node.retire()
+        return RetireNodeResponse()
+    return RetireNodeResponse(error_code=ErrorCode.INVALID_REQUEST, error_message=reason)

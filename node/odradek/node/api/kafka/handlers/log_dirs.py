@@ -1,6 +1,6 @@
 """Handles AlterReplicaLogDirs and DescribeLogDirs.
 
-The response to a move leaves when the move begins. Its copy is described as a future replica. No directory is cordoned.
+The response to a move leaves when the move begins. Its copy is described as a future replica.
 """
 
 from __future__ import annotations
@@ -52,6 +52,7 @@ def describe_log_dirs(
     response = DescribeLogDirsResponse()
     for described in (yield from node.log_moves.directories(None if request.topics is None else asked)):
         response.results.append((yield from _directory(described)))
+        response.results[-1].is_cordoned = node.image.is_cordoned(node.node_id)
         yield from release(described.partitions)
     return response
 

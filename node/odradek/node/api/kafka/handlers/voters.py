@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.common.version import VERSION
 from odradek.node.config.listeners import format_address, parse_address
 from odradek.node.controller.features import KRAFT_VERSION
 from odradek.node.controller.operations import ControllerError
@@ -67,7 +68,7 @@ async def describe_quorum(
         contact_ms, caught_up_ms = member.last_contact_ms, member.last_caught_up_ms
         state = response.ReplicaState(
             replica_id=member.node_id,
-            replica_directory_id=_directory_id(node, member.node_id),
+            replica_directory_id=node.image.directory_of(member.node_id),
             log_end_offset=member.match_index + 1,
             last_fetch_timestamp=-1 if contact_ms is None else contact_ms + to_wall_ms,
             last_caught_up_timestamp=-1 if caught_up_ms is None else caught_up_ms + to_wall_ms,
@@ -90,7 +91,7 @@ def _brokers_that_observe(node: Node, status: Status) -> list[DescribeQuorumResp
     return [
         DescribeQuorumResponse.ReplicaState(
             replica_id=broker_id,
-            replica_directory_id=_directory_id(node, broker_id),
+            replica_directory_id=node.image.directory_of(broker_id),
             log_end_offset=index + 1,
             last_fetch_timestamp=polled_ms,
             last_caught_up_timestamp=polled_ms if index >= status.commit_index else -1,
@@ -115,7 +116,7 @@ async def add_raft_voter(
             " address to controller.quorum.voters on every node"
         )
         raise ControllerError(ErrorCode.INVALID_REQUEST, message)
-    if _directory_id(node, new) not in (request.voter_directory_id, ZERO_UUID):
+    if node.image.directory_of(new) not in (request.voter_directory_id, ZERO_UUID):
         raise ControllerError(ErrorCode.INVALID_REQUEST, f"node {new} has another directory id")
     await changes.change(voters | {new}, until_committed=request.ack_when_committed)
     return AddRaftVoterResponse(error_message=None)
@@ -126,7 +127,7 @@ async def remove_raft_voter(
 ) -> RemoveRaftVoterResponse:
     changes, voters = _changeable(node, request)
     old = request.voter_id
-    if old not in voters or _directory_id(node, old) not in (request.voter_directory_id, ZERO_UUID):
+    if old not in voters or node.image.directory_of(old) not in (request.voter_directory_id, ZERO_UUID):
         message = f"node {old} with this directory id is not a voter (voters: {', '.join(map(str, sorted(voters)))})"
         raise ControllerError(ErrorCode.VOTER_NOT_FOUND, message)
     if len(voters) == 1:
@@ -138,6 +139,16 @@ async def remove_raft_voter(
 def find_quorum(
     node: Node, context: RequestContext, request: FindQuorumRequest, version: int
 ) -> FindQuorumResponse:
+    response = _quorum_of(node, context)
+    response.release = VERSION
+    listed = {voter.node_id for voter in node.config.quorum_voters}
+    response.listed_voters = sorted(
+        listed & node.quorum.peers.known.named if node.config.is_controller else listed
+    )
+    return response
+
+
+def _quorum_of(node: Node, context: RequestContext) -> FindQuorumResponse:
     if not node.config.controller_listeners:
         return FindQuorumResponse(error_code=ErrorCode.INVALID_REQUEST)
     quorum = node.quorum
@@ -271,11 +282,3 @@ def _listeners(node: Node, voter_id: int) -> list[tuple[str, str, int]]:
     name = next(iter(node.config.controller_listener_names), "CONTROLLER")
     address = node.quorum.peers.addresses.get(voter_id)
     return [] if address is None else [(name, *address)]
-
-
-def _directory_id(node: Node, node_id: int) -> bytes:
-    """Return the id of a node's metadata directory, or of its first log directory if no controller has registered."""
-    if (row := node.image.controllers.get(node_id)) is not None:
-        return row.directory_id
-    broker = node.image.brokers.get(node_id)
-    return broker.directories[0] if broker is not None and broker.directories else ZERO_UUID
