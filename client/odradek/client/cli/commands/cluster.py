@@ -1,5 +1,5 @@
 """`odradek cluster`: info, health, brokers, partitions, reassign, elect-leaders, logdirs, quorum, unregister,
-features."""
+features; and from `cli/tasks` decommission, rebalance and voters."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ from odradek.client.cli.main import (
     CommandParser,
     Verbs,
     argument,
+    complain,
     completes,
+    leaf,
     open_admin,
     report,
     say,
@@ -22,16 +24,19 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.partitions import parse_move, parse_topic_partitions
 from odradek.client.cli.placement import cluster_counts
+from odradek.client.cli.tasks.arguments import add_cluster_verbs
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.descriptions import Cluster, PartitionOutcome
+    from odradek.client.descriptions import Cluster, NodeStatus, PartitionOutcome
     from odradek.client.records import TopicPartition
 
 
 def fill(parser: CommandParser) -> None:
+    leaf(parser, _info, output=True)
     verbs = Verbs(parser)
-    verbs.add("info", _info, "the cluster and its nodes", output=True)
+    verbs._subparsers.required = False
+    verbs.add("info", _info, "the cluster, its nodes and their releases; the default", output=True)
     health = verbs.add(
         "health",
         _health,
@@ -43,7 +48,7 @@ def fill(parser: CommandParser) -> None:
         "--without", type=int, metavar="NODE", help="exit code 0 only if the cluster works without this node"
     )
     completes(without, "node")
-    verbs.add("brokers", _brokers, "the nodes and their addresses", output=True)
+    verbs.add("brokers", _brokers, "the brokers, their releases and addresses", output=True)
     partitions = verbs.add("partitions", _partitions, "partitions, their leaders and replicas", output=True)
     completes(partitions.add_argument("topics", nargs="*", metavar="TOPIC", help="default: all"), "topic")
     partitions.add_argument(
@@ -51,6 +56,7 @@ def fill(parser: CommandParser) -> None:
         action="store_true",
         help="only partitions without a leader, or with replicas that are not in sync",
     )
+    add_cluster_verbs(verbs)
     _fill_reassign(verbs)
     elect = verbs.add(
         "elect-leaders",
@@ -83,7 +89,9 @@ def fill(parser: CommandParser) -> None:
     )
     logdirs.add_argument("--partitions", action="store_true", help="show every partition")
     verbs.add("quorum", _quorum, "the Raft group that holds the metadata", output=True)
-    unregister = verbs.add("unregister", _unregister, "remove a node that is down for good")
+    unregister = verbs.add(
+        "unregister", _unregister, "remove a node that is down for good, and has no replicas"
+    )
     completes(unregister.add_argument("node", type=int, metavar="NODE"), "node")
     verbs.add_filled(
         "features", "list and raise the feature levels, after an upgrade of all nodes", features.fill
@@ -111,9 +119,26 @@ def _fill_reassign(verbs: Verbs) -> None:
     add_yes(reassign)
 
 
-def node_rows(cluster: Cluster) -> list[dict[str, Any]]:
-    """Build one output row for each broker of the cluster."""
-    return [
+async def _statuses(admin: Admin) -> dict[int, NodeStatus]:
+    """Ask all nodes. Empty if the user lacks Describe on the cluster, or the node that answers is too old for that."""
+    from odradek.client.errors import OdradekError
+
+    try:
+        return {one.node_id: one for one in await admin.list_nodes()}
+    except OdradekError as error:
+        if error.status not in ("PERMISSION_DENIED", "UNIMPLEMENTED"):
+            raise
+        return {}
+
+
+async def _node_rows(admin: Admin, cluster: Cluster) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
+    """Build the output rows of the brokers, and of the nodes that are only controllers."""
+    nodes = await _statuses(admin)
+    if not nodes and len(cluster.nodes) > 1:
+        complain(
+            "the releases of all nodes are shown by a node of 0.3.0 or later, to a user with Describe on the cluster"
+        )
+    brokers = [
         {
             "node": node.node_id,
             "alive": node.alive,
@@ -122,12 +147,54 @@ def node_rows(cluster: Cluster) -> list[dict[str, Any]]:
             "leaders": node.leader_count,
             "replicas": node.replica_count,
             "listeners": [f"{one.name}://{one.host}:{one.port}" for one in node.listeners],
+            **_status(nodes.get(node.node_id)),
         }
         for node in cluster.nodes
     ]
+    for row in brokers:
+        if not nodes and row["node"] == cluster.answered_by:
+            row["version"] = _EARLIER if cluster.version == "0.1.0" else cluster.version
+    controllers = [
+        {
+            "node": one.node_id,
+            "alive": one.reachable,
+            "controller": one.node_id == cluster.controller_id,
+            "listeners": [one.controller_address] if one.controller_address else [],
+            **_status(one),
+        }
+        for one in nodes.values()
+        if not one.is_broker
+    ]
+    return brokers, controllers
 
 
-_NODE_COLUMNS = ("node", "alive", "controller", "rack", "leaders", "replicas", "listeners")
+def _status(node: NodeStatus | None) -> dict[str, Any]:
+    if node is None:
+        return {"version": None, "roles": None}
+    roles = {
+        "broker": node.is_broker,
+        "voter": node.is_voter,
+        "observer": node.is_controller and not node.is_voter,
+        "cordoned": node.cordoned,
+    }
+    version = (node.version or _EARLIER) if node.reachable else None
+    return {"version": version, "roles": [name for name, has in roles.items() if has]}
+
+
+#: What is shown for the releases that all call themselves 0.1.0, and do not tell other nodes.
+_EARLIER = "<0.3.0"
+#: New columns go last, for scripts that count them.
+_NODE_COLUMNS = (
+    "node",
+    "alive",
+    "controller",
+    "rack",
+    "leaders",
+    "replicas",
+    "listeners",
+    "roles",
+    "version",
+)
 
 
 async def _info(options: argparse.Namespace) -> int:
@@ -135,15 +202,20 @@ async def _info(options: argparse.Namespace) -> int:
 
     async with open_admin(options) as admin:
         cluster = await admin.get_cluster()
-    counts, nodes = cluster_counts(cluster), node_rows(cluster)
-    show(options, {**counts, "nodes": nodes}, [properties(counts), Table(nodes, _NODE_COLUMNS)])
+        brokers, controllers = await _node_rows(admin, cluster)
+    counts = cluster_counts(cluster)
+    tables = [properties(counts), Table(brokers + controllers, _NODE_COLUMNS)]
+    show(options, {**counts, "nodes": brokers, "controllers": controllers}, tables)
     return exits.OK
 
 
 async def _brokers(options: argparse.Namespace) -> int:
+    from odradek.client.cli.rendering import Table
+
     async with open_admin(options) as admin:
-        cluster = await admin.get_cluster()
-    show_rows(options, node_rows(cluster), _NODE_COLUMNS)
+        brokers, controllers = await _node_rows(admin, await admin.get_cluster())
+    # Scripts take each item of the JSON list for a broker.
+    show(options, brokers, [Table(brokers + controllers, _NODE_COLUMNS)])
     return exits.OK
 
 
@@ -268,9 +340,20 @@ async def _unregister(options: argparse.Namespace) -> int:
             if node.node_id == options.node and node.replica_count:
                 raise exits.CommandError(
                     f"node {node.node_id} has replicas of {node.replica_count} partitions: move them to other nodes"
-                    " first (odradek cluster reassign)"
+                    f" first (odradek cluster decommission {node.node_id})"
                 )
-        await admin.unregister_node(options.node)
+        status = (await _statuses(admin)).get(options.node)
+        is_observer = status is not None and status.is_controller and not status.is_voter
+        if status and is_observer:
+            if status.reachable:
+                raise exits.CommandError(f"node {options.node} is running: stop it first")
+            await admin.unregister_controller(options.node)
+        if status and status.is_voter:
+            complain(
+                f"node {options.node} stays a voter: `odradek cluster decommission {options.node}` removes that too"
+            )
+        if not (status and is_observer) or status.is_broker:
+            await admin.unregister_node(options.node)
     say(f"node {options.node}: removed")
     return exits.OK
 

@@ -1,5 +1,5 @@
-"""`odradek topic`: list, create, describe, delete, alter-config, add-partitions, trim-prefix, produce, consume,
-redrive."""
+"""`odradek topic`: list, create, describe, delete, alter-config, add-partitions, set-replicas, trim-prefix,
+produce, consume, redrive."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ from odradek.client.cli.main import (
 from odradek.client.cli.partitions import parse_numbers
 from odradek.client.cli.quantities import counted
 from odradek.client.cli.setting_values import parse_settings
+from odradek.client.cli.tasks.arguments import add_set_replicas
 from odradek.client.cli.times import ALLOWED as TIMES
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ def fill(parser: CommandParser) -> None:
         "alter-config",
         _alter_config,
         "change settings of topics",
-        examples="  odradek topic alter-config orders --set retention.ms=3600000 --delete cleanup.policy",
+        examples="  odradek topic alter-config orders --set retention.ms=1h --delete cleanup.policy",
     )
     _topics(alter)
     alter.add_argument(
@@ -86,6 +87,7 @@ def fill(parser: CommandParser) -> None:
     _topics(add)
     add.add_argument("-n", "--num", type=int, required=True, metavar="N", help="how many to add")
     add.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
+    add_set_replicas(verbs)
     _fill_trim_prefix(verbs)
     verbs.add_filled("produce", "write records from stdin or files", filler("produce"))
     verbs.add_filled("consume", "read records", filler("consume"))
@@ -123,15 +125,16 @@ def _fill_create(verbs: Verbs) -> None:
         "create",
         _create,
         "create topics",
-        examples="  odradek topic create orders -p 12 -r 3 -c retention.ms=86400000",
+        examples="  odradek topic create orders -p 12 -r 3 -c retention.ms=7d -c retention.bytes=10GiB",
     )
-    create.add_argument("topics", nargs="+", metavar="TOPIC")
+    _topics(create, exist=False)
     create.add_argument(
         "-p", "--partitions", type=int, metavar="N", help="number of partitions; default: num.partitions"
     )
     create.add_argument(
         "-r",
         "--replicas",
+        "--replication-factor",
         type=int,
         metavar="N",
         help="replicas of each partition; default: default.replication.factor",
@@ -147,8 +150,20 @@ def _fill_create(verbs: Verbs) -> None:
     create.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
 
 
-def _topics(parser: CommandParser) -> None:
-    completes(parser.add_argument("topics", nargs="+", metavar="TOPIC"), "topic")
+def _topics(parser: CommandParser, *, exist: bool = True) -> None:
+    """Add the names of topics, which users of Kafka's tools write behind --topic. `_names` returns them."""
+    for action in (
+        parser.add_argument("topics", nargs="*", metavar="TOPIC"),
+        parser.add_argument("--topic", action="append", default=[], help="the same as TOPIC; repeatable"),
+    ):
+        if exist:
+            completes(action, "topic")
+
+
+def _names(options: argparse.Namespace) -> list[str]:
+    if names := [*options.topics, *options.topic]:
+        return names
+    raise exits.usage("name at least one TOPIC")
 
 
 def _nodes(text: str) -> list[int]:
@@ -169,6 +184,7 @@ async def _list(options: argparse.Namespace) -> int:
 
 
 async def _create(options: argparse.Namespace) -> int:
+    names = _names(options)
     configs = parse_settings(options.config)
     if options.assign and (options.partitions is not None or options.replicas is not None):
         raise exits.usage("use either -a for every partition, or -p and -r")
@@ -194,29 +210,31 @@ async def _create(options: argparse.Namespace) -> int:
             partitions = counted(topic.partition_count, "partition")
             return f"{name}: {done} ({partitions}, {counted(topic.replication_factor, 'replica')})"
 
-        return await each(options.topics, create)
+        return await each(names, create)
 
 
 async def _delete(options: argparse.Namespace) -> int:
+    names = _names(options)
     async with open_admin(options) as admin:
         if is_shown(options):
             from odradek.client.cli.deletion_previews import topics_lost
 
-            confirm(options, await topics_lost(admin, options.topics), "Delete this?")
+            confirm(options, await topics_lost(admin, names), "Delete this?")
 
         async def delete(name: str) -> str:
             await admin.delete_topic(name)
             return f"{name}: deleted"
 
-        return await each(options.topics, delete)
+        return await each(names, delete)
 
 
 async def _describe(options: argparse.Namespace) -> int:
     from odradek.client.cli.rendering import Table
 
+    names = _names(options)
     described, codes = [], []
     async with open_admin(options) as admin:
-        for name in options.topics:
+        for name in names:
             try:
                 described.append(await _description(admin, name, with_offsets=not options.no_offsets))
                 codes.append(exits.OK)
@@ -282,6 +300,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
 async def _alter_config(options: argparse.Namespace) -> int:
     from odradek.client.descriptions import ConfigChange, ConfigResource
 
+    names = _names(options)
     changes = [ConfigChange(name, operation="delete") for name in options.delete]
     for operation in ("set", "append", "subtract"):
         settings = parse_settings(getattr(options, operation))
@@ -296,10 +315,11 @@ async def _alter_config(options: argparse.Namespace) -> int:
             await admin.update_configs(ConfigResource.topic(name), changes, validate_only=options.dry_run)
             return f"{name}: {'could be changed' if options.dry_run else 'changed'}"
 
-        return await each(options.topics, alter)
+        return await each(names, alter)
 
 
 async def _add_partitions(options: argparse.Namespace) -> int:
+    names = _names(options)
     if options.num < 1:
         raise exits.usage("-n must be at least 1: partitions can only be added")
     async with open_admin(options) as admin:
@@ -309,7 +329,7 @@ async def _add_partitions(options: argparse.Namespace) -> int:
             await admin.create_partitions(name, count, validate_only=options.dry_run)
             return f"{name}: {'could have' if options.dry_run else 'has'} {count} partitions now"
 
-        return await each(options.topics, add)
+        return await each(names, add)
 
 
 async def _trim_prefix(options: argparse.Namespace) -> int:

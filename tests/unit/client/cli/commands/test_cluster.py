@@ -5,6 +5,7 @@ import yaml
 from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
+from odradek.common.version import VERSION
 
 
 def test_a_cluster_of_one(odradek, server):
@@ -51,6 +52,37 @@ def test_moves_and_elections(odradek, arguments, code):
     assert odradek("cluster", *arguments).code == code
 
 
+def test_the_release_is_shown_also_without_a_verb(odradek):
+    (node,) = json.loads(odradek("cluster", "-o", "json").out)["nodes"]
+    assert (node["version"], node["roles"]) == (VERSION, ["broker", "voter"])
+    assert odradek("cluster", "brokers").out.split()[-1] == VERSION
+
+
+@pytest.mark.parametrize(
+    ("command", "code", "said"),
+    [
+        ("cluster rebalance", exits.OK, "as evenly as they can be"),
+        ("cluster rebalance ghost", exits.NOT_FOUND, "ghost"),
+        ("cluster rebalance --throttle 50", exits.USAGE, "50MiB"),
+        ("cluster decommission 1 --yes", exits.FAILED, "no running broker would be left"),
+        ("cluster decommission 9 --yes", exits.NOT_FOUND, "no node 9"),
+        ("cluster decommission 4,5", exits.USAGE, "with spaces"),
+        ("cluster voters list", exits.OK, "voter"),
+        ("cluster voters add 1", exits.OK, "the voters are 1"),
+        ("cluster voters add 2", exits.NOT_FOUND, "controller.quorum.bootstrap.servers="),
+        ("cluster voters remove 1 --yes", exits.FAILED, "no voter"),
+        ("topic set-replicas c-moves 1", exits.OK, "has 1 replica"),
+        ("topic set-replicas c-moves 2 --yes", exits.FAILED, "room for 1"),
+        ("topic set-replicas c-moves 0", exits.USAGE, "at least 1"),
+        ("topic set-replicas ghost 1", exits.NOT_FOUND, "ghost"),
+    ],
+)
+def test_tasks_on_a_single_node(odradek, command, code, said):
+    odradek("topic", "create", "c-moves", "-p", "2", "--if-not-exists")
+    outcome = odradek(*command.split())
+    assert outcome.code == code and said in outcome.out + outcome.err
+
+
 def test_health_without_permissions_promises_nothing(alone, tmp_path):
     authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     with running_node(tmp_path / "node", authorizer) as address:
@@ -58,3 +90,5 @@ def test_health_without_permissions_promises_nothing(alone, tmp_path):
         assert health.code == exits.OK and "cannot tell whether all controllers run" in health.err
         assert json.loads(health.out)["nodes_that_may_stop"] is None
         assert alone("cluster", "health", "-s", address, "--without", "1").code == exits.DENIED
+        assert alone("cluster", "brokers", "-s", address).out.split()[-1] == VERSION
+        assert alone("cluster", "rebalance", "-s", address).code == exits.DENIED

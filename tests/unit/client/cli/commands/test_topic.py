@@ -48,3 +48,12 @@ def test_trimming(odradek):
         *("PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "OFFLINE", "START", "END")
     ]
     assert table.splitlines()[3].split()[-2:] == ["2", "3"]
+
+
+def test_the_options_of_kafkas_tool(odradek):
+    options = "--topic t-kafka --partitions 3 --replication-factor 1 --config retention.ms=7d"
+    assert odradek("topic", "create", *options.split()).out == "t-kafka: created (3 partitions, 1 replica)\n"
+    odradek("topic", "alter-config", "--topic", "t-kafka", "--set", "retention.bytes=10GiB")
+    described = odradek("topic", "describe", "--topic", "t-kafka").out
+    assert "retention.bytes=10737418240, retention.ms=604800000" in described
+    assert odradek("topic", "delete").code == exits.USAGE

@@ -1,0 +1,5 @@
+"""The commands that change the shape of a cluster: `cluster decommission`, `cluster rebalance`, `topic set-replicas`
+and `cluster voters`.
+
+Start with `planner`, which decides where replicas go, and `moves`, which carries that out. The commands keep no state:
+each plans from what the cluster shows, so running one again continues it."""

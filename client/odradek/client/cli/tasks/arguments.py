@@ -1,0 +1,125 @@
+"""The arguments of the cluster tasks. The code of a task is imported only when it runs, so that `--help` is quick."""
+
+from __future__ import annotations
+
+import argparse
+
+from odradek.client.cli.confirming import add_yes
+from odradek.client.cli.main import CommandParser, Verbs, argument, completes
+from odradek.client.cli.quantities import parse_size_bytes
+
+
+def add_cluster_verbs(verbs: Verbs) -> None:
+    decommission = verbs.add(
+        "decommission",
+        _decommission,
+        "move the replicas of nodes away, remove them from the voters, stop and unregister them",
+        output=True,
+        examples="  odradek cluster decommission 4 --dry-run\n  odradek cluster decommission 4 5 --throttle 200MiB",
+    )
+    _add_nodes(decommission)
+    _add_move_options(decommission)
+    rebalance = verbs.add(
+        "rebalance",
+        _rebalance,
+        "spread replicas and leaders evenly over the brokers, as after adding one",
+        output=True,
+        examples="  odradek cluster rebalance --dry-run\n  odradek cluster rebalance orders",
+    )
+    completes(rebalance.add_argument("topics", nargs="*", metavar="TOPIC", help="default: all"), "topic")
+    _add_move_options(rebalance)
+    verbs.add_filled("voters", "list, add and remove the controllers that vote", _fill_voters)
+
+
+def add_set_replicas(verbs: Verbs) -> None:
+    parser = verbs.add(
+        "set-replicas",
+        _set_replicas,
+        "change the number of replicas of a topic",
+        output=True,
+        examples="  odradek topic set-replicas orders 3",
+    )
+    completes(parser.add_argument("topic", metavar="TOPIC"), "topic")
+    parser.add_argument("count", type=int, metavar="N", help="replicas of each partition")
+    _add_move_options(parser)
+
+
+def _fill_voters(parser: CommandParser) -> None:
+    verbs = Verbs(parser)
+    verbs.add("list", _list_voters, "the controllers: voters and observers", output=True)
+    for name, run, text in (
+        ("add", _add_voters, "make running controllers voters"),
+        ("remove", _remove_voters, "make voters observers; `cluster decommission` removes a node altogether"),
+    ):
+        change = verbs.add(name, run, text, examples=f"  odradek cluster voters {name} 4 5")
+        _add_nodes(change)
+        _add_confirmation(change)
+
+
+def _add_nodes(parser: CommandParser) -> None:
+    completes(parser.add_argument("nodes", nargs="+", type=argument(_parse_node), metavar="NODE"), "node")
+
+
+def _add_move_options(parser: CommandParser) -> None:
+    parser.add_argument(
+        "--throttle", metavar="RATE", type=argument(_parse_rate),
+        help="bytes a second that each node sends or fetches for the moves, such as 200MiB, or off; default: 50MiB",
+    )  # fmt: skip
+    _add_confirmation(parser)
+
+
+def _add_confirmation(parser: CommandParser) -> None:
+    parser.add_argument("--dry-run", action="store_true", help="show the plan, but change nothing")
+    add_yes(parser)
+
+
+def _parse_node(text: str) -> int:
+    if not (text.isascii() and text.isdecimal() and len(text) <= 10 and int(text) < 2**31):
+        raise ValueError(f"{text!r} is not a node id: write numbers with spaces between, such as 4 5")
+    return int(text)
+
+
+def _parse_rate(text: str) -> int:
+    """Parse bytes a second, such as `200MiB` or `10MB/s`. `off` and 0 give 0."""
+    if text.lower() in ("off", "none"):
+        return 0
+    rate = parse_size_bytes(text.removesuffix("/s"))
+    if 0 < rate < 1024:
+        raise ValueError(f"{text!r} is only {rate} bytes a second: write a unit, such as {rate}MiB")
+    return min(rate, 2**62)
+
+
+async def _decommission(options: argparse.Namespace) -> int:
+    from odradek.client.cli.tasks.decommission import decommission
+
+    return await decommission(options)
+
+
+async def _rebalance(options: argparse.Namespace) -> int:
+    from odradek.client.cli.tasks.spreading import rebalance
+
+    return await rebalance(options)
+
+
+async def _set_replicas(options: argparse.Namespace) -> int:
+    from odradek.client.cli.tasks.spreading import set_replicas
+
+    return await set_replicas(options)
+
+
+async def _list_voters(options: argparse.Namespace) -> int:
+    from odradek.client.cli.tasks.voters import list_voters
+
+    return await list_voters(options)
+
+
+async def _add_voters(options: argparse.Namespace) -> int:
+    from odradek.client.cli.tasks.voters import add_voters
+
+    return await add_voters(options)
+
+
+async def _remove_voters(options: argparse.Namespace) -> int:
+    from odradek.client.cli.tasks.voters import remove_voters
+
+    return await remove_voters(options)

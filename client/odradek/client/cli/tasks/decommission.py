@@ -1,0 +1,168 @@
+"""`odradek cluster decommission`: cordons nodes, moves their replicas away, removes them from the voters, stops and
+unregisters them. Each step is skipped if the cluster shows that it is done."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import logging
+from contextlib import suppress
+from functools import partial
+from itertools import count
+
+from odradek.client import connection
+from odradek.client.admin import Admin
+from odradek.client.cli import exits
+from odradek.client.cli.diagnosis import few
+from odradek.client.cli.main import complain, open_admin
+from odradek.client.cli.tasks.moves import (
+    PASSING,
+    ClusterTask,
+    Survey,
+    agree,
+    carry_out,
+    is_moving,
+    look_at,
+    patiently,
+    tell,
+)
+from odradek.client.cli.tasks.planner import PlanningError, plan_decommission
+from odradek.client.cli.tasks.voters import (
+    await_shards,
+    change_voters,
+    check_voters,
+    listed,
+    nodes_of,
+    refuse_unknown,
+    voters_of,
+)
+from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.client.errors import InvalidRequestError, OdradekError
+
+_POLL_S = 0.5
+_REMINDER_POLLS = 60
+
+
+async def decommission(options: argparse.Namespace) -> int:
+    async with open_admin(options) as admin:
+        await admin.discover_nodes()
+        survey = await look_at(admin)
+        leaving = _leaving(survey, set(options.nodes))
+        task = _moves(survey, leaving)
+        voters = voters_of(survey.nodes)
+        warnings = [*check_voters(survey.nodes, voters - leaving), *await _too_few(admin, survey, leaving)]
+        task = task._replace(steps=_steps(survey, leaving), warnings=warnings)
+        if not await agree(options, admin, task):
+            return exits.OK
+        for node in sorted(leaving.intersection(one.node_id for one in survey.brokers)):
+            cordon = [ConfigChange("cordoned.log.dirs", "*")]
+            await patiently(partial(admin.update_configs, ConfigResource.node(node), cordon))
+        await carry_out(options, admin, task)
+        # Topics may have been created between the plan and the cordon.
+        while (task := _moves(await patiently(partial(look_at, admin)), leaving)).moves:
+            await carry_out(options, admin, task)
+        if removed := voters_of(task.survey.nodes) & leaving:
+            await change_voters(admin, (), removed)
+            tell(options, f"the voters are {listed(voters_of(task.survey.nodes) - leaving)}")
+        else:
+            await await_shards(admin)
+        await admin.discover_nodes()
+        connection.log.setLevel(logging.ERROR)  # it is no news that the nodes stop answering
+        for node in sorted(set(options.nodes)):
+            await _stop(admin, node)
+        for node in sorted(
+            leaving, reverse=True
+        ):  # the first process of a host last, to name it in another run
+            await patiently(partial(_unregister, admin, node))
+            tell(options, f"node {node}: decommissioned")
+    return exits.OK
+
+
+def _leaving(survey: Survey, named: set[int]) -> set[int]:
+    """Return the nodes that are named, and the other processes of their hosts."""
+    holders = {node for one in survey.partitions for node in one.holders}
+    refuse_unknown(survey.nodes, named - holders)  # one that was unregistered too early still has replicas
+    for one in survey.brokers:
+        if one.node_id in named and one.host != one.node_id:
+            raise exits.CommandError(
+                f"node {one.node_id} is a process of node {one.host}: decommission that, with all its processes"
+            )
+    return named | {one.node_id for one in survey.brokers if one.host in named}
+
+
+def _moves(survey: Survey, leaving: set[int]) -> ClusterTask:
+    """Plan the moves. Raises CommandError if they could not be completed."""
+    if survey.brokers and not any(one.is_alive and one.node_id not in leaving for one in survey.brokers):
+        raise exits.CommandError("no running broker would be left: add one first")
+    try:
+        plan = plan_decommission(survey.brokers, survey.partitions, leaving)
+    except PlanningError as error:
+        raise exits.CommandError(
+            f"without node {listed(leaving)}, {error}: add or start a broker first, or keep fewer replicas (odradek"
+            " topic set-replicas)"
+        ) from None
+    alive = {one.node_id for one in survey.brokers if one.is_alive}
+    if blocked := {one.name: down for one, new in plan.items() if (down := set(new) - alive)}:
+        nodes = set().union(*blocked.values())
+        raise exits.CommandError(
+            f"{few(list(blocked))} cannot move while node {listed(nodes)} is down: start it, or if it is lost, run"
+            f" `odradek cluster decommission {' '.join(map(str, sorted(leaving | nodes)))}`"
+        )
+    return ClusterTask(
+        survey,
+        plan,
+        [one for one in survey.partitions if not leaving.isdisjoint(one.holders) and is_moving(one)],
+    )
+
+
+def _steps(survey: Survey, leaving: set[int]) -> list[str]:
+    voters = voters_of(survey.nodes)
+    running = {one.node_id for one in survey.nodes.values() if one.reachable} & leaving
+    steps = [
+        (voters & leaving, f"change the voters from {listed(voters)} to {listed(voters - leaving)}"),
+        (running, f"stop node {listed(running)} for good"),
+        (leaving, f"unregister node {listed(leaving)}"),
+    ]
+    return [text for nodes, text in steps if nodes]
+
+
+async def _too_few(admin: Admin, survey: Survey, leaving: set[int]) -> list[str]:
+    """Warn if too few brokers are left for a new topic with the default number of replicas."""
+    left = [one for one in survey.brokers if one.node_id not in leaving]
+    asked = ConfigResource.node(next(one.node_id for one in left if one.is_alive))
+    return [
+        f"default.replication.factor={one.value} is more than the {len(left)} brokers that are left: lower it, or new"
+        " topics need --replicas"
+        async for one in admin.list_configs(asked, ["default.replication.factor"])
+        if int(one.value or 1) > len(left)
+    ]
+
+
+async def _stop(admin: Admin, node: int) -> None:
+    """Have a node stop, and wait until it is down: a running one would register again."""
+    for poll in count():
+        status = (await patiently(partial(nodes_of, admin))).get(node)
+        brokers = (await patiently(admin.get_cluster)).nodes
+        is_unfenced = any(one.alive and node in (one.node_id, *one.same_host_ids) for one in brokers)
+        if status is None or not (status.reachable or is_unfenced):
+            return
+        reason = "it runs a release before 0.3.0"
+        if status.version or not status.reachable:
+            reason = "it has not stopped yet"
+            try:
+                with suppress(*PASSING):
+                    await admin.retire_node(node)
+            except InvalidRequestError as error:  # it may not have the latest metadata yet
+                reason = error.message
+        if poll % _REMINDER_POLLS == (0 if status.reachable and not status.version else _REMINDER_POLLS - 1):
+            complain(f"stop node {node} now, which is safe: this command waits for that ({reason})")
+        await asyncio.sleep(_POLL_S)
+
+
+async def _unregister(admin: Admin, node: int) -> None:
+    for remove in (admin.unregister_controller, admin.unregister_node):
+        try:
+            await remove(node)
+        except OdradekError as error:
+            if error.status != "NOT_FOUND":
+                raise

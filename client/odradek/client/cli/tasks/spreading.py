@@ -1,0 +1,83 @@
+"""`odradek cluster rebalance` and `odradek topic set-replicas`."""
+
+from __future__ import annotations
+
+import argparse
+from functools import partial
+
+from odradek.client.admin import PAGE_SIZE, Admin
+from odradek.client.cli import exits
+from odradek.client.cli.main import open_admin
+from odradek.client.cli.placement import min_in_sync_of
+from odradek.client.cli.quantities import counted
+from odradek.client.cli.tasks.moves import ClusterTask, agree, carry_out, is_moving, look_at, patiently, tell
+from odradek.client.cli.tasks.planner import PlanningError, plan_rebalance, plan_replica_count
+from odradek.client.records import TopicPartition
+
+
+async def rebalance(options: argparse.Namespace) -> int:
+    async with open_admin(options) as admin:
+        await admin.discover_nodes()
+        for topic in options.topics:
+            await admin.get_topic(topic)
+        survey = await look_at(admin)
+        plan = plan_rebalance(survey.brokers, survey.partitions, options.topics)
+        scope = [one for one in survey.partitions if not options.topics or one.topic in options.topics]
+        alive = {one.node_id for one in survey.brokers if one.is_alive}
+        warnings = [
+            f"node {one.node_id} is cordoned: it keeps its replicas, and gets none"
+            if one.is_alive
+            else f"node {one.node_id} is down: its partitions stay where they are"
+            for one in survey.brokers
+            if one.is_cordoned or not one.is_alive
+        ]
+        needs_election = plan or any(survey.leaders[one] != one.replicas[0] in alive for one in scope)
+        steps = ["elect the preferred leaders"] if needs_election else []
+        task = ClusterTask(survey, plan, list(filter(is_moving, scope)), steps, warnings)
+        if await agree(options, admin, task):
+            await carry_out(options, admin, task)
+            await _elect(admin, options.topics)
+        if not (options.dry_run and (task.moves or steps)):
+            tell(options, "replicas and leaders are spread as evenly as they can be")
+    return exits.OK
+
+
+async def _elect(admin: Admin, topics: list[str]) -> None:
+    """Have the preferred replicas lead where they are in sync."""
+    await patiently(admin.list_nodes)  # the node answers when it has the latest metadata
+    partitions = [
+        TopicPartition(one.topic, one.partition)
+        async for one in admin.list_partitions()
+        if (not topics or one.topic in topics) and one.leader_id != one.replicas[0] in one.in_sync_replicas
+    ]
+    for first in range(0, len(partitions), PAGE_SIZE):
+        await patiently(partial(admin.elect_leaders, partitions[first : first + PAGE_SIZE]))
+
+
+async def set_replicas(options: argparse.Namespace) -> int:
+    topic, count = options.topic, options.count
+    if count < 1:
+        raise exits.usage("a topic needs at least 1 replica")
+    async with open_admin(options) as admin:
+        await admin.discover_nodes()
+        await admin.get_topic(topic)
+        survey = await look_at(admin)
+        try:
+            plan = plan_replica_count(survey.brokers, survey.partitions, topic, count)
+        except PlanningError as error:
+            raise exits.CommandError(f"{error}: add or start a broker first") from None
+        warnings = []
+        if plan and count < (needed := (await min_in_sync_of(admin, [topic])).get(topic, 1)):
+            warnings.append(
+                f"{topic} will have fewer replicas than min.insync.replicas={needed}: acks=all then waits only for"
+                " those"
+            )
+        if any(len(one.holders) > count for one in plan):
+            warnings.append(f"{topic} will have fewer replicas than now: the others are deleted")
+        awaited = [one for one in survey.partitions if one.topic == topic and is_moving(one)]
+        task = ClusterTask(survey, plan, awaited, (), warnings)
+        if await agree(options, admin, task):
+            await carry_out(options, admin, task)
+        if not (options.dry_run and task.moves):
+            tell(options, f"{topic}: has {counted(count, 'replica')}")
+    return exits.OK
