@@ -166,8 +166,8 @@ def _check_column(text: bytes, before: bytes, after: bytes) -> None:
     if (before or after) in (b",", b";") and text.startswith(b'"') and text.count(b'"') % 2:
         if after != b"\n":
             raise ValueError(
-                f"the quoted column {shown(text)} continues after {shown(after)}, and quotes of CSV are not"
-                " interpreted: convert the input to lines of JSON, and use -f json"
+                f"the quoted column {shown(text)} continues after {shown(after)}, and only -f csv reads"
+                " quotes"
             )
         _warn_of_open_quote()
     if b"\r" in text and before:
@@ -183,8 +183,7 @@ def _check_column(text: bytes, before: bytes, after: bytes) -> None:
 def _warn_of_open_quote() -> None:
     """Warn once of an unclosed quote. It is no error: in text that is not CSV, such a line is a whole record."""
     complain(
-        "a quoted column does not end in its line, and quotes of CSV are not interpreted: every line is a record;"
-        " if a column has several lines, convert the input to lines of JSON, and use -f json"
+        "a quoted column does not end in its line, and each line is a record: if a column has several lines, use -f csv"
     )
 
 

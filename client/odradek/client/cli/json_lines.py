@@ -4,13 +4,15 @@
      "headers":[{"name":"source","value":"import"}]}
 
 Bytes that are no UTF-8 are in `key_base64` and `value_base64` instead of `key` and `value`. `produce` also reads what
-`kcat -J` writes, which has `payload` and `ts` instead of `value` and `timestamp_ms`.
+`kcat -J` writes, which has `payload` and `ts` instead of `value` and `timestamp_ms`. A key or value that is
+no string, such as an object, is written as its JSON text.
 
 A line with an `offset` is a copied record, whose timestamp is kept exactly. Other timestamps go through `cli/times`."""
 
 from __future__ import annotations
 
 import json
+import re
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from decimal import Decimal
@@ -27,6 +29,9 @@ _NAMES: Final = frozenset(
     {"topic", "partition", "offset", "timestamp_ms", "key", "key_base64", "value", "value_base64", "headers"}
 )
 _HEADER_NAMES: Final = frozenset({"name", "value", "value_base64"})
+_DATA_NAMES: Final = ("key", "value", "payload")
+_NAME: Final = re.compile(r'\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*')
+_DECODER: Final = json.JSONDecoder()
 
 
 def as_json_line(record: ConsumerRecord) -> bytes:
@@ -69,13 +74,27 @@ def read_json_lines(read: Read) -> Iterator[InputRecord]:
 
 def _parsed(text: bytes) -> Any:
     try:
-        return json.loads(text.decode().lstrip(text_files.MARK))
+        line = text.decode().lstrip(text_files.MARK)
+        found = json.loads(line)
+        if isinstance(found, dict):
+            nested = [name for name in _DATA_NAMES if not isinstance(found.get(name), str | None)]
+            found |= {name: _members(line)[name] for name in nested}
+        return found
     except json.JSONDecodeError as error:
         raise ValueError(
             f"not a JSON object on one line: {error.msg} at column {error.colno} (`jq -c .` puts each on a line)"
         ) from None
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
+
+
+def _members(line: str) -> dict[str, str]:
+    """Return the text of each member of a valid JSON object. Formatting it again would round numbers such as prices."""
+    members, at = {}, line.index("{")
+    while found := _NAME.match(line, at):
+        at = _DECODER.raw_decode(line, found.end())[1]
+        members[json.loads(found[1])] = line[found.end() : at]
+    return members
 
 
 def _of_kcat(line: dict[str, Any]) -> dict[str, Any]:
@@ -151,7 +170,8 @@ def _header(header: Any) -> tuple[str, bytes | None]:
 
 def _check_names(found: Any, names: frozenset[str], what: str) -> None:
     if not isinstance(found, dict):
-        raise ValueError(f"{what} must be a JSON object")
+        hint = " (`jq -c '.[]'` puts each of a list on a line)" if what == "a record" else ""
+        raise ValueError(f"{what} must be a JSON object{hint}")
     if unknown := sorted(found.keys() - names):
         raise ValueError(
             f"{what} cannot have the field {unknown[0]!r}: allowed are {', '.join(sorted(names))}"
@@ -168,10 +188,10 @@ def _bytes_of(found: dict[str, Any], name: str) -> bytes | None:
     text = found.get(used)
     if text is None:
         return None
+    if used == name:
+        return _encoded(text if isinstance(text, str) else json.dumps(text, ensure_ascii=False), name)
     if not isinstance(text, str):
         raise ValueError(f"{used} must be a string or null")
-    if used == name:
-        return _encoded(text, name)
     try:
         return b64decode(text, validate=True)
     except ValueError as error:

@@ -45,6 +45,15 @@ def test_lines_that_a_person_wrote():
     assert _read(text) == [InputRecord(b"1"), InputRecord(None, b"a")]
 
 
+@pytest.mark.parametrize(
+    "text",
+    [b'{"price":19.90,"value":"}\\"\xc3\xa9"}', b"[1, null]", b"0.12345678901234567890", b"false", b"{}"],
+)
+def test_a_value_that_is_no_string_keeps_its_text(text):
+    line = b' {"headers":[{"name":"value","value":2}], "key" : 7,"v\\u0061lue": ' + text + b" }"
+    assert _read(line) == [InputRecord(text, b"7", headers=(("value", b"2"),))]
+
+
 def test_lines_of_kcat():
     text = (
         b'{"topic":"t","partition":1,"offset":5,"tstype":"create","ts":17,"broker":0,"headers":["a","1","b",null],'
@@ -65,7 +74,7 @@ def test_lines_of_kcat():
         (b"[1]", "a record must be a JSON object"),
         (b'{"key":"a"}', "the value is missing"),
         (b'{"vaule":"1"}', "a record cannot have the field 'vaule': allowed are"),
-        (b'{"value":{"a":1}}', "value must be a string or null"),
+        (b'{"value_base64":1}', "value_base64 must be a string or null"),
         (b'{"value":"1","value_base64":"MQ=="}', "value and value_base64 cannot be used together"),
         (b'{"value_base64":"M"}', "value_base64 is not Base64"),
         (b'{"value":"\\ud83d"}', "value holds half of a surrogate pair"),

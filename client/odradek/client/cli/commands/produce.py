@@ -7,9 +7,8 @@ import os
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
 from odradek.client.cli.input_format import (
@@ -25,7 +24,6 @@ from odradek.client.cli.main import (
     complain,
     completes,
     leaf,
-    open_admin,
     period_ms,
     report,
     target_of,
@@ -37,6 +35,7 @@ from odradek.client.cli.times import parse_time_ms
 
 if TYPE_CHECKING:
     from odradek.client.cli.input_reader import Splitter
+    from odradek.client.cli.named_partitions import PartitionChecker
     from odradek.client.producer import Producer
     from odradek.client.queue_options import QueueOptions
 
@@ -46,12 +45,14 @@ _EXAMPLES = r"""  echo hello | odradek produce greetings
   odradek produce orders -K: -z zstd < orders.txt           lines such as KEY:VALUE
   odradek produce orders -H source=import -k 42 --whole-files order.json
   odradek produce orders -f '%k\t%h\t%s\n' dump.tsv
+  odradek produce orders -f csv --key-column id orders.csv
   odradek consume orders -e -f json | odradek produce copy -f json
   odradek produce users -k 42 --tombstone
   echo remind | odradek produce mails --delay 1h --priority 7
 format (-f): %t topic %p partition %k key %s value %T timestamp, as for -T %h headers name=value,...
   %K %S length of the key or value that follows, %R that of the value as 4 bytes; \n \t \xHH
-  json: lines as `odradek consume -f json` writes them; their topics are used if TOPIC is -"""
+  json: lines as `odradek consume -f json` writes them; their topics are used if TOPIC is -
+  csv: a header row, and then a record for each row"""
 
 
 def fill(parser: CommandParser) -> None:
@@ -114,7 +115,33 @@ def fill(parser: CommandParser) -> None:
         default=30_000,
         help="give up on a record after this time; default: 30s",
     )
+    _add_csv_flags(parser)
     _add_queue_flags(parser)
+
+
+def _add_csv_flags(parser: CommandParser) -> None:
+    add = parser.add_argument_group(
+        "with -f csv (a COLUMN is a name of the header row, or a number from 1)"
+    ).add_argument
+    add("--key-column", metavar="COLUMN", help="default: no key")
+    add("--value-column", metavar="COLUMN", help="default: the whole row as a JSON object")
+    add(
+        "--header-column",
+        metavar="COLUMN",
+        action="append",
+        default=[],
+        help="add it as a header; repeatable",
+    )
+    add("--timestamp-column", metavar="COLUMN", help="a time as for -T; default: now")
+    add("--no-header", action="store_true", help="the first row is a record too, and rows become JSON arrays")
+    add(
+        "--delimiter", metavar="CHARACTER", type=argument(_delimiter),
+        help="default: the comma, semicolon, tab or | that the first rows have",
+    )  # fmt: skip
+    add(
+        "--encoding", metavar="NAME", type=argument(_encoding),
+        help="such as cp1252; default: UTF-8, or what a byte-order mark says",
+    )  # fmt: skip
 
 
 def _add_queue_flags(parser: CommandParser) -> None:
@@ -165,9 +192,41 @@ def _queue_options(options: argparse.Namespace) -> QueueOptions:
         raise exits.usage(str(error)) from None
 
 
-def input_format(template: str) -> InputFormat | Literal["json"]:
+def input_format(template: str) -> InputFormat | str:
     """Parse the argument of -f. Raises ValueError."""
-    return "json" if template == "json" else InputFormat(template)
+    return template if template in ("json", "csv") else InputFormat(template)
+
+
+def _delimiter(text: str) -> str:
+    delimiter = "\t" if text == "tab" else unescape(text).decode()
+    if len(delimiter) != 1 or delimiter in '"\r\n':
+        raise ValueError(f"{text!r} is not a delimiter: give one character, such as ';' or '\\t'")
+    return delimiter
+
+
+def _encoding(name: str) -> str:
+    try:
+        "a".encode(name)
+    except LookupError:
+        raise ValueError(f"{name!r} is not an encoding: examples are cp1252, latin-1 and utf-16-le") from None
+    return name
+
+
+def _csv_cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Splitter | None:
+    """Return the function that reads CSV; None for another format. Raises CommandError."""
+    from odradek.client.cli.csv_rows import CsvOptions, read_csv
+
+    chosen = CsvOptions(
+        options.delimiter, options.encoding, not options.no_header, options.key_column, options.value_column,
+        options.timestamp_column, tuple(options.header_column),
+    )  # fmt: skip
+    if options.format != "csv":
+        if chosen != CsvOptions():
+            raise exits.usage("--delimiter, --encoding, --no-header and the options for columns need -f csv")
+        return None
+    if None not in (options.key, chosen.key) or None not in (options.timestamp, chosen.timestamp):
+        raise exits.usage("give either -k or --key-column, and either -T or --timestamp-column")
+    return partial(read_csv, chosen, on_bad if options.skip_bad else None)
 
 
 def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Splitter:
@@ -183,14 +242,18 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
         )
     if options.key_delimiter == b"":
         raise exits.usage("the key delimiter (-K) is empty")
+    if csv := _csv_cut(options, on_bad):
+        return csv
+    if not any(chosen) and any(name.lower().endswith(".csv") for name in options.files):
+        complain("each line is written as it is, also a header row: -f csv reads the columns")
     if options.format == "json":
         from odradek.client.cli.json_lines import read_json_lines
 
         if options.skip_bad:
-            raise exits.usage("--skip-bad needs a template in -f, not json")
+            raise exits.usage("--skip-bad needs a template or csv in -f, not json")
         return read_json_lines
     if options.skip_bad and options.format is None:
-        raise exits.usage("--skip-bad needs a template in -f: without one, every line is a record")
+        raise exits.usage("--skip-bad needs a template or csv in -f: without one, every line is a record")
     if options.format is not None:
         return lambda read: options.format.records(read, on_bad if options.skip_bad else None)
     return whole if options.whole_files else lambda read: lines_with_keys(read, options.key_delimiter)
@@ -198,6 +261,7 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
 
 async def _produce(options: argparse.Namespace) -> int:
     from odradek.client.cli.input_reader import feed, only
+    from odradek.client.cli.named_partitions import PartitionChecker, check_topic
     from odradek.client.cli.progress import ProgressBar
 
     written = _Written(options.verbose)
@@ -209,15 +273,17 @@ async def _produce(options: argparse.Namespace) -> int:
     options.for_queue = _queue_options(options)
     servers, client_id, security = target_of(options)
     if options.topic != "-":
-        is_compacted = await _check_topic(options, options.topic, options.partition)
+        is_compacted = await check_topic(options, options.topic, options.partition)
         if is_compacted and options.key_delimiter is not None:
             cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
+    if options.format == "csv":
+        await _check_csv(options)
     from odradek.client.producer import Producer
 
     is_typed = not options.tombstone and not options.files and os.isatty(0)
     if is_typed:
         sys.stderr.write("Reading records from the terminal: Ctrl-D ends the input.\n")
-    done_bytes = 0
+    done_bytes, checker = 0, PartitionChecker(options)
     with ProgressBar("writing", _size_of(options.files), hidden=is_typed) as progress:
 
         def on_read(count: int) -> None:
@@ -234,7 +300,8 @@ async def _produce(options: argparse.Namespace) -> int:
             compression=options.compression,
             delivery_timeout_ms=options.delivery_timeout,
         ) as producer:
-            await _send_all(options, producer, batches, _PartitionChecker(options), written)
+            await _send_all(options, producer, batches, checker, written)
+    checker.tell_of_created()
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
     if written.error is None:
@@ -244,80 +311,17 @@ async def _produce(options: argparse.Namespace) -> int:
     return exits.PARTLY if written.count else code
 
 
-async def _check_topic(options: argparse.Namespace, topic: str, partition: int | None) -> bool:
-    """Check that the topic and partition exist or will be auto-created, and return whether the topic is compacted.
-    Raises CommandError otherwise, because the producer would keep waiting for them."""
-    from odradek.client.cli.resolving import partitions_of
-    from odradek.client.descriptions import ConfigResource
-    from odradek.client.errors import AccessDeniedError, UnknownTopicError
+async def _check_csv(options: argparse.Namespace) -> None:
+    """Read CSV files once without writing, so that one with a fault can be mended and written again without duplicates.
+    Raises CommandError."""
+    from odradek.client.cli.input_reader import feed
 
-    setting = "auto.create.topics.enable"
-    async with open_admin(options) as admin:
+    if files := [name for name in filter(os.path.isfile, options.files) if name != "-"]:
         try:
-            await partitions_of(admin, topic, [] if partition is None else [partition])
-            return "compact" in (await admin.get_topic(topic)).configs.get("cleanup.policy", "")
-        except UnknownTopicError:
-            values = []
-            with suppress(AccessDeniedError):  # a producer may lack permission to read broker configs
-                resource = ConfigResource.node((await admin.get_cluster()).answered_by)
-                values = [config.value async for config in admin.list_configs(resource, [setting])]
-            if "false" in values:
-                raise exits.CommandError(
-                    f"there is no topic {topic!r}, and the cluster does not create topics automatically"
-                    f" ({setting}=false): `odradek topic create {topic}`",
-                    exits.NOT_FOUND,
-                ) from None
-            return False
-
-
-class _PartitionChecker:
-    """Checks that the partitions which the input names exist, because the producer would wait for missing ones."""
-
-    def __init__(self, options: argparse.Namespace) -> None:
-        self._options = options
-        self._counts: dict[str, int] = {}
-        self._moved: set[str] = set()
-
-    async def checked(self, record: InputRecord) -> InputRecord:
-        """Return the record with the topic and partition to send it to. A partition that does not exist raises
-        CommandError if it came from %p. If it came from a JSON line, the record is partitioned by its key instead."""
-        options = self._options
-        is_json = options.format == "json"
-        if is_json:
-            # Every JSON line has these fields, so the command's own arguments override them.
-            record = record._replace(
-                topic=record.topic if options.topic == "-" else None,
-                partition=record.partition if options.partition is None else None,
-                timestamp_ms=record.timestamp_ms if options.timestamp is None else None,
-            )
-        topic = record.topic or options.topic
-        if record.partition is None or topic == "-":
-            return record
-        if topic not in self._counts:
-            self._counts[topic] = await _partition_count(options, topic)
-        if record.partition < self._counts[topic]:
-            return record
-        missing = f"topic {topic} has no partition {record.partition}"
-        if not is_json:
-            raise exits.CommandError(f"{missing}: it has 0 to {self._counts[topic] - 1}", exits.NOT_FOUND)
-        if topic not in self._moved:
-            self._moved.add(topic)
-            complain(f"{missing}: the keys of its records choose other partitions")
-        return record._replace(partition=None)
-
-
-async def _partition_count(options: argparse.Namespace, topic: str) -> int:
-    """Return the partition count of a topic, after creating the topic if a write would create it."""
-    from odradek.client.errors import TopicExistsError, UnknownTopicError
-
-    await _check_topic(options, topic, None)
-    async with open_admin(options) as admin:
-        with suppress(UnknownTopicError):
-            return (await admin.get_topic(topic)).partition_count
-        with suppress(TopicExistsError):
-            return (await admin.create_topic(topic)).partition_count
-        # Another client created the topic first.
-        return (await admin.get_topic(topic)).partition_count
+            async for _ in feed(files, _cut(options, lambda _: None), lambda _: None):
+                pass
+        except ValueError as error:
+            raise exits.CommandError(f"nothing was written: {error}") from None
 
 
 class _Written:
@@ -349,7 +353,7 @@ async def _send_all(
     options: argparse.Namespace,
     producer: Producer,
     batches: AsyncIterator[list[InputRecord]],
-    checker: _PartitionChecker,
+    checker: PartitionChecker,
     written: _Written,
 ) -> None:
     """Send the input records until the input ends or a record is rejected."""

@@ -40,6 +40,7 @@ async def _redrive(options: argparse.Namespace) -> int:
                 cluster, options.topic, to=options.to, limit=options.limit, on_progress=progress.update
             )
         except ValueError as error:
-            raise exits.CommandError(f"{error} (--to TOPIC)", exits.FAILED) from None
+            hint = "" if "is not the name of a topic" in str(error) else " (--to TOPIC)"
+            raise exits.CommandError(f"{error}{hint}", exits.FAILED) from None
     say(f"{options.topic}: {count} sent back")
     return exits.OK

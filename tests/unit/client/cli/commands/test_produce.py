@@ -75,12 +75,29 @@ def test_a_topic_is_copied_as_json(odradek, tmp_path):
     assert fewer.code == exits.OK and "p-json-small has no partition" in fewer.err
     assert sorted(_all(odradek, "p-json-small", "%p %T;").split(";")) == ["", "0 17", "0 18", "0 19"]
 
+    odradek("topic", "add-partitions", "p-json", "-n", "2")
+    created = odradek("produce", "p-json-new", "-f", "json", str(tmp_path / "json"))
+    assert "p-json-new was created with 5 partitions" in created.err and "cleanup.policy" in created.err
+
     odradek("topic", "delete", "p-json")
     assert odradek("produce", "-", "-f", "json", str(tmp_path / "json")).code == exits.OK
-    assert sorted(_all(odradek, "p-json", "%T;").split(";")) == ["", "17", "18", "19"]
+    assert sorted(_all(odradek, "p-json", template).split(";")) == records
 
     odradek("produce", "p-json-copy", "-f", "json", "-p", "1", "-T", "5", str(tmp_path / "json"))
     assert _all(odradek, "p-json-copy", "%p %T;").count("1 5;") == 3
+
+
+def test_a_csv_file_is_written_whole_or_not_at_all(odradek, tmp_path):
+    odradek("topic", "create", "p-csv", "-p", "1")
+    (tmp_path / "in").write_bytes(b'id;note\r\na;"x;y"\r\nb;caf\xe9\r\nc\r\n')
+    command = ("produce", "p-csv", "-f", "csv", "--key-column", "id", str(tmp_path / "in"))
+    refused = odradek(*command)
+    assert refused.code == exits.FAILED and "nothing was written" in refused.err and "line 3" in refused.err
+    written = odradek(*command, "--encoding", "cp1252", "--skip-bad")
+    assert written.code == exits.OK and "records skipped: 1; the first: line 4" in written.err
+    assert _all(odradek, "p-csv") == 'a={"id":"a","note":"x;y"};b={"id":"b","note":"café"};'
+    for wrong in (("-k", "k"), ("--encoding", "klingon"), ("--delimiter", ";;"), ("-f", "json")):
+        assert odradek(*command, *wrong).code == exits.USAGE
 
 
 def test_tombstones(odradek):
