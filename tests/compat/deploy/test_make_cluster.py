@@ -14,6 +14,8 @@ from tests.support.places import ROOT
 from tests.support.processes.clusters import Cluster, make_topic, until
 from tests.support.processes.presets import cluster_flavour, on_kafka
 
+from odradek.client.cli.local_cluster import next_addresses
+from odradek.client.cli.profiles import DEFAULT_SERVER
 from odradek.node.config import NodeConfig, load_config
 
 FILES = sorted((ROOT / "deploy" / "cluster").glob("*.properties"))
@@ -36,6 +38,13 @@ def test_the_files_name_each_other() -> None:
         assert voters[node.node_id] == (own.host, own.port)
     assert len({tuple(node.log_dirs) for node in nodes.values()}) == 3
     assert len({listener.port for node in nodes.values() for listener in node.listeners}) == 6
+
+
+def test_the_command_knows_the_grpc_port_of_each_node() -> None:
+    tried = [DEFAULT_SERVER, *next_addresses(DEFAULT_SERVER)]
+    assert [config(file).grpc_listener for file in FILES] == [
+        ("127.0.0.1", int(address.removeprefix("localhost:"))) for address in tried
+    ]
 
 
 def test_three_nodes_live_and_end_together(tmp_path: Path) -> None:

@@ -132,7 +132,7 @@ class FrameReader:
                 raise FrameError(
                     "this listener does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT in the client"
                 )
-            if window[start : start + 4] == b"OPTI":
+            if bytes(window[start : start + 4]) == b"OPTI":
                 raise HttpOptionsError("this is the Kafka listener, and the client uses HTTP or gRPC")
             if bytes(window[start : start + 4]) in _HTTP:
                 raise FrameError("this is the Kafka listener, and the client uses HTTP or gRPC")
