@@ -48,10 +48,15 @@ def topic_entries(overrides: Mapping[str, str], config: NodeConfig) -> list[Conf
 def broker_entries(config: NodeConfig) -> list[ConfigEntry]:
     """Returns the DescribeConfigs entries of all broker settings of a node, in alphabetical order."""
     public = {name for name in broker_names() if not _known(name).is_internal}
-    return [
-        _broker_entry(name, config, _with_defaults(name, config))
+    entries = {
+        name: _broker_entry(name, config, _with_defaults(name, config))
         for name in sorted(public | config.set_names())
-    ]
+    }
+    # As in Kafka, the two names of the node's id have the same value and source, whichever was set.
+    source = min(entries[name].source for name in synonyms_of("node.id"))
+    for name in synonyms_of("node.id"):
+        entries[name] = entries[name]._replace(value=str(config.node_id), source=source)
+    return list(entries.values())
 
 
 def cluster_entries(config: NodeConfig) -> list[ConfigEntry]:

@@ -69,7 +69,7 @@ def test_a_broker_lists_no_internal_setting_and_no_password():
 def test_a_node_without_settings_lists_the_values_that_it_uses():
     config = NodeConfig()
     listed = {entry.name: entry.value for entry in broker_entries(config)}
-    assert listed == {name: format_value(config.value(name)) for name in listed}
+    assert listed == {name: format_value(config.value(name)) for name in listed} | {"broker.id": "1"}
     assert listed["listeners"] == "PLAINTEXT://127.0.0.1:9092"
     assert _broker("listeners", config).synonyms == (("listeners", "PLAINTEXT://127.0.0.1:9092", _DEFAULT),)
 
@@ -131,3 +131,13 @@ def test_a_listeners_own_setting():
     entry = _broker(name, NodeConfig().with_dynamic({}, {name: "100"}))
     assert (entry.name, entry.value, entry.is_sensitive) == (name, "100", False)
     assert entry.synonyms[-1] == ("max.connections", "2147483647", _DEFAULT)
+
+
+def test_the_id_is_described_under_both_its_names():
+    for settings, expected in (
+        ({"node.id": "4"}, ("4", _STATIC)),
+        ({"broker.id": "4"}, ("4", _STATIC)),
+        ({}, ("1", _DEFAULT)),
+    ):
+        for name in "node.id", "broker.id":
+            assert _broker(name, NodeConfig(settings))[1:3] == expected

@@ -134,10 +134,12 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
 
 
 def _broker_entries(node: Node) -> list[ConfigEntry]:
-    """Describe the node's settings, with the number of shards that is in effect, whatever they say."""
-    shards = str(node.coordinators.shard_count)
+    """Describe the node's settings. Those that count only for a new cluster get the value that is in effect."""
+    of_shards = SHARDS, OFFSETS_PARTITIONS, "transaction.state.log.num.partitions"
+    actual = dict.fromkeys(of_shards, str(node.coordinators.shard_count))
+    actual["odradek.cluster.id"] = node.image.cluster_id
     return [
-        one._replace(value=shards) if one.name in (SHARDS, OFFSETS_PARTITIONS) else one
+        one._replace(value=actual[one.name]) if one.name in actual else one
         for one in broker_entries(node.node_config)
     ]
 

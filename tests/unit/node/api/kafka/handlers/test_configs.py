@@ -217,3 +217,13 @@ async def test_the_controller_validates_with_the_bounds_that_brokers_registered(
     assert (settings.session_timeout_ms, settings.assignment_interval_ms) == (6000, 20000)
     of_one = resource(BROKER, "2", interval, "20001")
     assert error(await alter(kafka, of_one, context={"received_by": 2})) == ["INVALID_REQUEST"]
+
+
+async def test_settings_of_a_new_cluster_are_described_with_the_values_in_effect(kafka):
+    names = "odradek.cluster.id", "transaction.state.log.num.partitions"
+    described = await describe(kafka, BROKER, str(kafka.node.node_id), *names)
+    transactions = kafka.node.internal_topics.topic("__transaction_state")
+    assert [one.value for one in described.configs] == [
+        kafka.node.image.cluster_id,
+        str(len(transactions.partitions)),
+    ]
