@@ -105,7 +105,7 @@ class Node:
         self.incarnation_id = random_uuid(ports.random.randbytes)
         self.memory = memory_limit(config)
         self.connections = NodeConnections()
-        self.client_metrics = ClientMetrics()
+        self.client_metrics = ClientMetrics(config.elements("odradek.http.metrics.clients"))
         self.unclean_elections = 0
         """Those that this node has made as the active controller."""
         self.warnings = RateLimitedLog(logging.getLogger(__name__))

@@ -9,7 +9,7 @@ import math
 import re
 import zlib
 from collections import OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps
@@ -19,6 +19,7 @@ from odradek.node.runtime.regex import compile_pattern
 from odradek.proto.kafka.config_types import split_list
 
 DEFAULT_INTERVAL_MS: Final = 300_000
+OWN_INTERVAL_MS: Final = 30_000
 KEPT_MS_MIN: Final = 60_000
 CLIENTS_MAX: Final = 16_384
 PUSH_BYTES_MAX: Final = 4 << 20
@@ -55,7 +56,10 @@ class _Push(NamedTuple):
 class ClientMetrics:
     """Matches clients to metrics subscriptions, and keeps their latest samples for `/metrics`."""
 
-    def __init__(self) -> None:
+    def __init__(self, prefixes: Sequence[str]) -> None:
+        """With `prefixes`, from `odradek.http.metrics.clients`, this node subscribes to these of all clients."""
+        own = {"metrics": ",".join(prefixes), "interval.ms": str(OWN_INTERVAL_MS)}
+        self._own: list[Configs] = [own] if prefixes else []
         self._software: OrderedDict[str, tuple[str, str]] = OrderedDict()
         self._pushes: OrderedDict[str, _Push] = OrderedDict()
         self._size = 0
@@ -69,15 +73,18 @@ class ClientMetrics:
         if len(self._software) > CLIENTS_MAX:
             self._software.popitem(last=False)
 
+    def subscriptions(self, image: MetadataImage) -> list[Configs]:
+        if image.configs is not self._configs:
+            self._configs = image.configs
+            self._subscriptions = self._own + [
+                one for (kind, _), one in image.configs.items() if kind == ResourceType.CLIENT_METRICS
+            ]
+        return self._subscriptions
+
     def subscription(
         self, image: MetadataImage, context: RequestContext, instance: str
     ) -> MetricsSubscription:
         """The metrics of all subscriptions that match the client, at the shortest of their intervals."""
-        if image.configs is not self._configs:
-            self._configs = image.configs
-            self._subscriptions = [
-                one for (kind, _), one in image.configs.items() if kind == ResourceType.CLIENT_METRICS
-            ]
         name, version = self._software.get(context.connection_id, ("unknown", "unknown"))
         self.note_software(context, name, version)  # the connection is still in use
         client = {
@@ -88,7 +95,7 @@ class ClientMetrics:
             "client_source_address": context.client_host,
             "client_source_port": context.connection_id.rpartition(":")[2],
         }
-        matching = [one for one in self._subscriptions if _matches(one.get("match", ""), client)]
+        matching = [one for one in self.subscriptions(image) if _matches(one.get("match", ""), client)]
         wanted = {prefix for one in matching for prefix in split_list(one.get("metrics", ""))}
         prefixes = ["*"] if "*" in wanted else sorted(wanted)
         intervals = (int(one.get("interval.ms", DEFAULT_INTERVAL_MS)) for one in matching)

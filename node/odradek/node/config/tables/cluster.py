@@ -99,6 +99,8 @@ ROWS = (
         " gRPC."),
     Row("odradek.http.listener", "STRING", "", "", SUPPORTED,
         doc="Address for metrics and health checks over HTTP, as host:port. Empty means none."),
+    Row("odradek.http.metrics.clients", "LIST", "", "", SUPPORTED,
+        doc="Metrics that all clients should push to this node every 30 s: prefixes of their names, or * for all."),
     Row("odradek.http.metrics.partitions", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether /metrics has series for every partition. Without them the response stays small."),
     Row("odradek.processes", "STRING", "1", "", SUPPORTED,

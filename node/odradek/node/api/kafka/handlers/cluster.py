@@ -41,7 +41,8 @@ _CONTROLLERS: Final = 2
 _ENDPOINT_TYPES: Final = {_BROKERS: "brokers", _CONTROLLERS: "controllers"}
 _ASK_TIMEOUT_S: Final = 2
 _TELEMETRY: Final = (ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY)
-"""These APIs are advertised only if the node can show the metrics, as each librdkafka client logs a line about them."""
+"""These APIs are advertised only if somebody wants metrics and the node can show them, as each librdkafka client
+logs a line about them."""
 _ALSO_ON_CONTROLLERS: Final = (
     ApiKey.API_VERSIONS,
     ApiKey.SASL_HANDSHAKE,
@@ -74,7 +75,8 @@ def api_versions(
     response = ApiVersionsResponse(finalized_features_epoch=node.image.applied_index)
     is_controller = context.listener in node.config.controller_listener_names
     table = tuple(node.router.apis.values())
-    response.api_keys = _advertised(table, is_controller, bool(node.config.http_listener))
+    has_telemetry = bool(node.config.http_listener and node.client_metrics.subscriptions(node.image))
+    response.api_keys = _advertised(table, is_controller, has_telemetry)
     response.supported_features = [
         response.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
         for name, levels in sorted(SUPPORTED.items())

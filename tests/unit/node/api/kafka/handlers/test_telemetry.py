@@ -130,9 +130,22 @@ async def test_clients_are_dropped_for_memory_and_for_silence(node, monkeypatch)
     assert [len(node.client_metrics.current(now_ms + later)) for later in (120_000, 181_000)] == [2, 0]
 
 
-async def test_a_node_without_http_does_not_advertise_telemetry():
-    async with Broker(grpc=False) as broker:
-        router = broker._server._node.router
-        assert not {71, 72} & {
-            api.api_key for api in router.handle_locally(router.own, ApiVersionsRequest(), 0).api_keys
-        }
+def advertises_telemetry(node):
+    response = node.router.handle_locally(node.router.own, ApiVersionsRequest(), 0)
+    return bool({71, 72} & {api.api_key for api in response.api_keys})
+
+
+async def test_telemetry_is_advertised_only_with_a_subscription(node):
+    assert not advertises_telemetry(node)
+    await subscribe(node)
+    assert advertises_telemetry(node)
+
+
+@pytest.mark.parametrize("listener", ["", "127.0.0.1:0"])
+async def test_a_setting_subscribes_to_all_clients_if_the_node_can_show_their_metrics(listener):
+    settings = {"odradek.http.listener": listener, "odradek.http.metrics.clients": "b., a."}
+    async with Broker(settings=settings, grpc=False) as broker:
+        node = broker._server._node
+        assert advertises_telemetry(node) == bool(listener)
+        told = Client(node).told
+        assert (told.requested_metrics, told.push_interval_ms) == (["a.", "b."], 30_000)
