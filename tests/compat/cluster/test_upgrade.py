@@ -13,6 +13,7 @@ from tests.support.processes.servers import HOST, free_port
 
 from odradek.client import sync
 from odradek.client.errors import OdradekError
+from odradek.common.version import VERSION
 from odradek.proto.kafka.api import ApiKey
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -38,6 +39,9 @@ def test_a_rolling_upgrade_keeps_records_and_offsets_and_then_allows_share_group
                     pytest.raises(OdradekError, match="INVALID_UPDATE_VERSION"),
                 ):
                     own.upgrade_features()
+                with sync.Admin(first) as own:
+                    releases = [(one.reachable, one.version) for one in own.list_nodes()]
+                assert releases == [(True, VERSION if other < node else "") for other in cluster.nodes]
             cluster.stop(node)
             server.flavour = OdradekFromFile()
             cluster.start([node])
