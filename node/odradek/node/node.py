@@ -84,6 +84,8 @@ class Node:
     """All parts of a running node. Kafka handlers and gRPC methods get it as `node`."""
 
     controller_class = Controller
+    retire: Callable[[], None]
+    """Stops the node for good. The server sets it."""
 
     def __init__(
         self,
@@ -113,8 +115,6 @@ class Node:
         """The ids of the log directories by path, once they are known."""
         self.lifecycle: BrokerLifecycle | None = None
         """Sends the broker's heartbeats. Set at the registration, in a cluster of several nodes."""
-        self.retire: Callable[[], None] = lambda: None
-        """Stops the node for good. The server sets it."""
         self.described_partitions: dict[bytes, dict[str, Any]] = {}
         """The cache of the Metadata handler, by topic id and listener."""
         self._loop = asyncio.get_running_loop()

@@ -56,7 +56,6 @@ class Operator:
             out, errors = process.communicate(timeout=180)
         finally:
             process.kill()
-        print("$", *process.args[1:], f"\n{out}{errors}")  # noqa: T201
         assert process.returncode == code, out + errors + self.cluster.log_tails()
         return out, errors
 
