@@ -21,6 +21,7 @@ from odradek.client.descriptions import (
     Config,
     ConfigChange,
     ConfigResource,
+    DelegationToken,
     Feature,
     FeatureUpgrade,
     Group,
@@ -583,6 +584,30 @@ class Admin:
         """Delete a user's SCRAM credentials. The user's ACLs and quotas stay."""
         await self._call_once(_DELETE_USER, security_pb.DeleteUserRequest(name=name))
 
+    async def create_token(
+        self, *, owner: str = "", renewers: Iterable[str] = (), max_lifetime_ms: int = 0
+    ) -> tuple[DelegationToken, str]:
+        """Create a delegation token, by default for the caller. Returns it with its password."""
+        request = security_pb.CreateTokenRequest(
+            owner=owner, renewers=renewers, max_lifetime_ms=max_lifetime_ms
+        )
+        response = await self._call_once(_CREATE_TOKEN, request)
+        return value_of(DelegationToken, response.token), response.password
+
+    async def list_tokens(self) -> AsyncIterator[DelegationToken]:
+        """Yield the delegation tokens that the caller may see."""
+        async for page in self._pages(_LIST_TOKENS, security_pb.ListTokensRequest()):
+            for message in page.tokens:
+                yield value_of(DelegationToken, message)
+
+    async def renew_token(self, token_id: str, period_ms: int = 0) -> int:
+        """Prolong a delegation token, by default for as long as the cluster allows. Returns its new expiry time."""
+        request = security_pb.RenewTokenRequest(token_id=token_id, period_ms=period_ms)
+        return int((await self._call(_RENEW_TOKEN, request)).expiry_time_ms)
+
+    async def delete_token(self, token_id: str) -> None:
+        await self._call_once(_DELETE_TOKEN, security_pb.DeleteTokenRequest(token_id=token_id))
+
     async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
         """Yield all ACLs, or only those of `principal`."""
         async for page in self._pages(_LIST_ACLS, security_pb.ListAclsRequest(principal=principal)):
@@ -716,6 +741,10 @@ _LIST_OFFSETS: Final = _method(log_pb, "LogService", "ListOffsets")
 _LIST_USERS: Final = _method(security_pb, "SecurityService", "ListUsers")
 _SET_USER: Final = _method(security_pb, "SecurityService", "SetUser")
 _DELETE_USER: Final = _method(security_pb, "SecurityService", "DeleteUser")
+_CREATE_TOKEN: Final = _method(security_pb, "SecurityService", "CreateToken")
+_LIST_TOKENS: Final = _method(security_pb, "SecurityService", "ListTokens")
+_RENEW_TOKEN: Final = _method(security_pb, "SecurityService", "RenewToken")
+_DELETE_TOKEN: Final = _method(security_pb, "SecurityService", "DeleteToken")
 _LIST_ACLS: Final = _method(security_pb, "SecurityService", "ListAcls")
 _CREATE_ACLS: Final = _method(security_pb, "SecurityService", "CreateAcls")
 _DELETE_ACLS: Final = _method(security_pb, "SecurityService", "DeleteAcls")

@@ -74,6 +74,11 @@ class ConfigResource(NamedTuple):
         """Return the resource for the log levels of a node. A change lasts until the node stops."""
         return cls("loggers", str(node_id))
 
+    @classmethod
+    def client_metrics(cls, name: str) -> ConfigResource:
+        """Return the resource for a subscription to the metrics of clients (KIP-714)."""
+        return cls("client_metrics", name)
+
 
 class Config(NamedTuple):
     """One config of a resource, with its value and the source of that value."""
@@ -81,7 +86,7 @@ class Config(NamedTuple):
     name: str
     #: None if the config has no value or is sensitive.
     value: str | None
-    #: "topic", "group", "logger", "node", "cluster", "static" or "default".
+    #: "topic", "group", "logger", "client_metrics", "node", "cluster", "static" or "default".
     source: str
     read_only: bool
     sensitive: bool
@@ -411,6 +416,18 @@ class User(NamedTuple):
 
     name: str
     mechanisms: tuple[str, ...]
+
+
+class DelegationToken(NamedTuple):
+    """A delegation token. A client logs in as its owner with `token_id` as the user name."""
+
+    token_id: str
+    owner: str
+    renewers: tuple[str, ...]
+    #: When it ends unless it is renewed.
+    expiry_time_ms: int
+    #: When it ends at the latest.
+    max_time_ms: int
 
 
 class Acl(NamedTuple):

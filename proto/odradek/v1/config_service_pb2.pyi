@@ -14,6 +14,7 @@ class ConfigResourceType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CONFIG_RESOURCE_TYPE_NODE: _ClassVar[ConfigResourceType]
     CONFIG_RESOURCE_TYPE_GROUP: _ClassVar[ConfigResourceType]
     CONFIG_RESOURCE_TYPE_LOGGERS: _ClassVar[ConfigResourceType]
+    CONFIG_RESOURCE_TYPE_CLIENT_METRICS: _ClassVar[ConfigResourceType]
 
 class ConfigSource(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -25,6 +26,7 @@ class ConfigSource(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CONFIG_SOURCE_DEFAULT: _ClassVar[ConfigSource]
     CONFIG_SOURCE_GROUP: _ClassVar[ConfigSource]
     CONFIG_SOURCE_LOGGER: _ClassVar[ConfigSource]
+    CONFIG_SOURCE_CLIENT_METRICS: _ClassVar[ConfigSource]
 
 class ConfigOperation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -38,6 +40,7 @@ CONFIG_RESOURCE_TYPE_TOPIC: ConfigResourceType
 CONFIG_RESOURCE_TYPE_NODE: ConfigResourceType
 CONFIG_RESOURCE_TYPE_GROUP: ConfigResourceType
 CONFIG_RESOURCE_TYPE_LOGGERS: ConfigResourceType
+CONFIG_RESOURCE_TYPE_CLIENT_METRICS: ConfigResourceType
 CONFIG_SOURCE_UNSPECIFIED: ConfigSource
 CONFIG_SOURCE_TOPIC: ConfigSource
 CONFIG_SOURCE_NODE: ConfigSource
@@ -46,6 +49,7 @@ CONFIG_SOURCE_STATIC: ConfigSource
 CONFIG_SOURCE_DEFAULT: ConfigSource
 CONFIG_SOURCE_GROUP: ConfigSource
 CONFIG_SOURCE_LOGGER: ConfigSource
+CONFIG_SOURCE_CLIENT_METRICS: ConfigSource
 CONFIG_OPERATION_UNSPECIFIED: ConfigOperation
 CONFIG_OPERATION_SET: ConfigOperation
 CONFIG_OPERATION_DELETE: ConfigOperation

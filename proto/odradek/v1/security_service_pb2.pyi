@@ -103,6 +103,78 @@ class DeleteUserResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class DelegationToken(_message.Message):
+    __slots__ = ("token_id", "owner", "renewers", "expiry_time_ms", "max_time_ms")
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    RENEWERS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRY_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    MAX_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    token_id: str
+    owner: str
+    renewers: _containers.RepeatedScalarFieldContainer[str]
+    expiry_time_ms: int
+    max_time_ms: int
+    def __init__(self, token_id: _Optional[str] = ..., owner: _Optional[str] = ..., renewers: _Optional[_Iterable[str]] = ..., expiry_time_ms: _Optional[int] = ..., max_time_ms: _Optional[int] = ...) -> None: ...
+
+class CreateTokenRequest(_message.Message):
+    __slots__ = ("owner", "renewers", "max_lifetime_ms")
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    RENEWERS_FIELD_NUMBER: _ClassVar[int]
+    MAX_LIFETIME_MS_FIELD_NUMBER: _ClassVar[int]
+    owner: str
+    renewers: _containers.RepeatedScalarFieldContainer[str]
+    max_lifetime_ms: int
+    def __init__(self, owner: _Optional[str] = ..., renewers: _Optional[_Iterable[str]] = ..., max_lifetime_ms: _Optional[int] = ...) -> None: ...
+
+class CreateTokenResponse(_message.Message):
+    __slots__ = ("token", "password")
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    token: DelegationToken
+    password: str
+    def __init__(self, token: _Optional[_Union[DelegationToken, _Mapping]] = ..., password: _Optional[str] = ...) -> None: ...
+
+class ListTokensRequest(_message.Message):
+    __slots__ = ("page_size", "page_token")
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    page_size: int
+    page_token: str
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListTokensResponse(_message.Message):
+    __slots__ = ("tokens", "next_page_token")
+    TOKENS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    tokens: _containers.RepeatedCompositeFieldContainer[DelegationToken]
+    next_page_token: str
+    def __init__(self, tokens: _Optional[_Iterable[_Union[DelegationToken, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class RenewTokenRequest(_message.Message):
+    __slots__ = ("token_id", "period_ms")
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
+    token_id: str
+    period_ms: int
+    def __init__(self, token_id: _Optional[str] = ..., period_ms: _Optional[int] = ...) -> None: ...
+
+class RenewTokenResponse(_message.Message):
+    __slots__ = ("expiry_time_ms",)
+    EXPIRY_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    expiry_time_ms: int
+    def __init__(self, expiry_time_ms: _Optional[int] = ...) -> None: ...
+
+class DeleteTokenRequest(_message.Message):
+    __slots__ = ("token_id",)
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    token_id: str
+    def __init__(self, token_id: _Optional[str] = ...) -> None: ...
+
+class DeleteTokenResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class Acl(_message.Message):
     __slots__ = ("principal", "operation", "resource_type", "resource_name", "prefixed", "deny", "host")
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]

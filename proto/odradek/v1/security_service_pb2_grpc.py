@@ -8,7 +8,8 @@ from odradek.v1 import security_service_pb2 as odradek_dot_v1_dot_security__serv
 
 
 class SecurityServiceStub:
-    """Users, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in TopicService.
+    """Users, tokens, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in
+    TopicService.
     """
 
     def __init__(self, channel):
@@ -31,6 +32,26 @@ class SecurityServiceStub:
                 '/odradek.v1.SecurityService/DeleteUser',
                 request_serializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserResponse.FromString,
+                _registered_method=True)
+        self.CreateToken = channel.unary_unary(
+                '/odradek.v1.SecurityService/CreateToken',
+                request_serializer=odradek_dot_v1_dot_security__service__pb2.CreateTokenRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_security__service__pb2.CreateTokenResponse.FromString,
+                _registered_method=True)
+        self.ListTokens = channel.unary_unary(
+                '/odradek.v1.SecurityService/ListTokens',
+                request_serializer=odradek_dot_v1_dot_security__service__pb2.ListTokensRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_security__service__pb2.ListTokensResponse.FromString,
+                _registered_method=True)
+        self.RenewToken = channel.unary_unary(
+                '/odradek.v1.SecurityService/RenewToken',
+                request_serializer=odradek_dot_v1_dot_security__service__pb2.RenewTokenRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_security__service__pb2.RenewTokenResponse.FromString,
+                _registered_method=True)
+        self.DeleteToken = channel.unary_unary(
+                '/odradek.v1.SecurityService/DeleteToken',
+                request_serializer=odradek_dot_v1_dot_security__service__pb2.DeleteTokenRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_security__service__pb2.DeleteTokenResponse.FromString,
                 _registered_method=True)
         self.ListAcls = channel.unary_unary(
                 '/odradek.v1.SecurityService/ListAcls',
@@ -60,7 +81,8 @@ class SecurityServiceStub:
 
 
 class SecurityServiceServicer:
-    """Users, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in TopicService.
+    """Users, tokens, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in
+    TopicService.
     """
 
     def ListUsers(self, request, context):
@@ -79,6 +101,35 @@ class SecurityServiceServicer:
 
     def DeleteUser(self, request, context):
         """Deletes the credentials of a user. Its ACLs and quotas stay. NOT_FOUND.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CreateToken(self, request, context):
+        """Creates a delegation token, which logs in as its owner. All calls of tokens give FAILED_PRECONDITION without
+        `delegation.token.secret.key`, and to a caller without a login or with that of a token.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListTokens(self, request, context):
+        """The tokens that the caller owns, has requested, may renew or may describe, by id.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RenewToken(self, request, context):
+        """Prolongs a token, at most to its `max_time_ms`. Only its owner and its renewers may. NOT_FOUND.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteToken(self, request, context):
+        """Deletes a token. Only its owner and its renewers may. NOT_FOUND.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -136,6 +187,26 @@ def add_SecurityServiceServicer_to_server(servicer, server):
                     request_deserializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_security__service__pb2.DeleteUserResponse.SerializeToString,
             ),
+            'CreateToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateToken,
+                    request_deserializer=odradek_dot_v1_dot_security__service__pb2.CreateTokenRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_security__service__pb2.CreateTokenResponse.SerializeToString,
+            ),
+            'ListTokens': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListTokens,
+                    request_deserializer=odradek_dot_v1_dot_security__service__pb2.ListTokensRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_security__service__pb2.ListTokensResponse.SerializeToString,
+            ),
+            'RenewToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.RenewToken,
+                    request_deserializer=odradek_dot_v1_dot_security__service__pb2.RenewTokenRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_security__service__pb2.RenewTokenResponse.SerializeToString,
+            ),
+            'DeleteToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteToken,
+                    request_deserializer=odradek_dot_v1_dot_security__service__pb2.DeleteTokenRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_security__service__pb2.DeleteTokenResponse.SerializeToString,
+            ),
             'ListAcls': grpc.unary_unary_rpc_method_handler(
                     servicer.ListAcls,
                     request_deserializer=odradek_dot_v1_dot_security__service__pb2.ListAclsRequest.FromString,
@@ -170,7 +241,8 @@ def add_SecurityServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SecurityService:
-    """Users, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in TopicService.
+    """Users, tokens, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in
+    TopicService.
     """
 
     @staticmethod
@@ -244,6 +316,114 @@ class SecurityService:
             '/odradek.v1.SecurityService/DeleteUser',
             odradek_dot_v1_dot_security__service__pb2.DeleteUserRequest.SerializeToString,
             odradek_dot_v1_dot_security__service__pb2.DeleteUserResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.SecurityService/CreateToken',
+            odradek_dot_v1_dot_security__service__pb2.CreateTokenRequest.SerializeToString,
+            odradek_dot_v1_dot_security__service__pb2.CreateTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTokens(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.SecurityService/ListTokens',
+            odradek_dot_v1_dot_security__service__pb2.ListTokensRequest.SerializeToString,
+            odradek_dot_v1_dot_security__service__pb2.ListTokensResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RenewToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.SecurityService/RenewToken',
+            odradek_dot_v1_dot_security__service__pb2.RenewTokenRequest.SerializeToString,
+            odradek_dot_v1_dot_security__service__pb2.RenewTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.SecurityService/DeleteToken',
+            odradek_dot_v1_dot_security__service__pb2.DeleteTokenRequest.SerializeToString,
+            odradek_dot_v1_dot_security__service__pb2.DeleteTokenResponse.FromString,
             options,
             channel_credentials,
             insecure,

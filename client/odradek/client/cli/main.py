@@ -35,6 +35,7 @@ COMMANDS: Final = (
     ("cluster", "nodes, health, partitions, reassignments, elections, disks, quorum"),
     ("config", "read and change settings of topics, nodes and the cluster"),
     ("user", "list, set and delete users and their passwords"),
+    ("token", "create, list, renew and delete delegation tokens"),
     ("acl", "list, add and delete permissions"),
     ("quota", "list, set and delete quotas"),
     ("bench", "measure throughput and latency"),

@@ -1,4 +1,4 @@
-"""Implements gRPC's ConfigService: the configs of topics, groups and nodes, and log levels."""
+"""Implements gRPC's ConfigService: the configs of topics, groups, nodes and metrics subscriptions, and log levels."""
 
 from __future__ import annotations
 
@@ -27,12 +27,14 @@ _SOURCES: Final = {
     ConfigSource.DEFAULT_CONFIG: pb.CONFIG_SOURCE_DEFAULT,
     ConfigSource.DYNAMIC_GROUP_CONFIG: pb.CONFIG_SOURCE_GROUP,
     ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG: pb.CONFIG_SOURCE_LOGGER,
+    ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG: pb.CONFIG_SOURCE_CLIENT_METRICS,
 }
 _TYPES: Final = {
     pb.CONFIG_RESOURCE_TYPE_TOPIC: ResourceType.TOPIC,
     pb.CONFIG_RESOURCE_TYPE_NODE: ResourceType.BROKER,
     pb.CONFIG_RESOURCE_TYPE_GROUP: ResourceType.GROUP,
     pb.CONFIG_RESOURCE_TYPE_LOGGERS: ResourceType.BROKER_LOGGER,
+    pb.CONFIG_RESOURCE_TYPE_CLIENT_METRICS: ResourceType.CLIENT_METRICS,
 }
 _OPERATIONS: Final = {
     pb.CONFIG_OPERATION_UNSPECIFIED: ConfigOperation.SET,
@@ -96,7 +98,7 @@ def _resource(call: GrpcCall, resource: pb.ConfigResource) -> tuple[ResourceType
     if kind is None:
         allowed = [word for word, number in pb.ConfigResourceType.items() if number]
         raise invalid(f"resource.type {resource.type}: allowed are {', '.join(allowed)}")
-    if kind in (ResourceType.TOPIC, ResourceType.GROUP):
+    if kind in (ResourceType.TOPIC, ResourceType.GROUP, ResourceType.CLIENT_METRICS):
         return kind, required(name, "resource.name"), None
     if not name and kind is ResourceType.BROKER:
         return kind, "", None

@@ -1,9 +1,10 @@
-"""Implements gRPC's SecurityService: SCRAM users, ACLs and client quotas."""
+"""Implements gRPC's SecurityService: SCRAM users, delegation tokens, ACLs and client quotas."""
 
 from __future__ import annotations
 
 import asyncio
 import os
+from base64 import b64encode
 from typing import Any, Final
 
 from odradek.common.slices import run
@@ -14,6 +15,12 @@ from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.security.authentication.scram import ITERATIONS_MIN, MECHANISMS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
+from odradek.proto.kafka.messages.delegation_tokens import (
+    CreateDelegationTokenRequest,
+    DescribeDelegationTokenRequest,
+    ExpireDelegationTokenRequest,
+    RenewDelegationTokenRequest,
+)
 from odradek.proto.kafka.messages.quotas import AlterClientQuotasRequest, DescribeClientQuotasRequest
 from odradek.proto.kafka.messages.scram import (
     AlterUserScramCredentialsRequest,
@@ -75,6 +82,72 @@ async def delete_user(call: GrpcCall, request: pb.DeleteUserRequest) -> pb.Delet
     if not has_existed:
         raise refused(ErrorCode.RESOURCE_NOT_FOUND, f"there is no user {name}", name=name)
     return pb.DeleteUserResponse()
+
+
+async def create_token(call: GrpcCall, request: pb.CreateTokenRequest) -> pb.CreateTokenResponse:
+    kind, name = _principal(request.owner, "owner") if request.owner else (None, None)
+    asked = CreateDelegationTokenRequest(
+        owner_principal_type=kind, owner_principal_name=name, max_lifetime_ms=request.max_lifetime_ms
+    )
+    for kind, name in (_principal(one, "renewer") for one in request.renewers):
+        asked.renewers.append(asked.CreatableRenewers(principal_type=kind, principal_name=name))
+    response = await call.send(asked)
+    check(response.error_code)
+    token = pb.DelegationToken(
+        token_id=response.token_id,
+        owner=_principal_of(response),
+        renewers=request.renewers,
+        expiry_time_ms=response.expiry_timestamp_ms,
+        max_time_ms=response.max_timestamp_ms,
+    )
+    return pb.CreateTokenResponse(token=token, password=b64encode(response.hmac).decode())
+
+
+async def list_tokens(call: GrpcCall, request: pb.ListTokensRequest) -> pb.ListTokensResponse:
+    paging = Paging("tokens", [], request.page_size, request.page_token)
+    response = await call.handle_locally(DescribeDelegationTokenRequest(owners=None))
+    check(response.error_code)
+    page, next_page = await run(paging.take(response.tokens, lambda one: (one.token_id,)))
+    tokens = [
+        pb.DelegationToken(
+            token_id=one.token_id,
+            owner=_principal_of(one),
+            renewers=map(_principal_of, one.renewers),
+            expiry_time_ms=one.expiry_timestamp,
+            max_time_ms=one.max_timestamp,
+        )
+        for one in page
+    ]
+    return pb.ListTokensResponse(tokens=tokens, next_page_token=next_page)
+
+
+async def renew_token(call: GrpcCall, request: pb.RenewTokenRequest) -> pb.RenewTokenResponse:
+    asked = RenewDelegationTokenRequest(hmac=_hmac(call, request.token_id), renew_period_ms=request.period_ms)
+    response = await call.send(asked)
+    check(response.error_code)
+    return pb.RenewTokenResponse(expiry_time_ms=response.expiry_timestamp_ms)
+
+
+async def delete_token(call: GrpcCall, request: pb.DeleteTokenRequest) -> pb.DeleteTokenResponse:
+    asked = ExpireDelegationTokenRequest(hmac=_hmac(call, request.token_id), expiry_time_period_ms=-1)
+    check((await call.send(asked)).error_code)
+    return pb.DeleteTokenResponse()
+
+
+def _hmac(call: GrpcCall, token_id: str) -> bytes:
+    """Return the HMAC by which Kafka's requests name a token. Those who may change a token could look it up anyway."""
+    return call.node.authenticator.tokens.hmac_of(short_id(required(token_id, "token_id"), "token_id"))
+
+
+def _principal(text: str, field: str) -> tuple[str, str]:
+    kind, _, name = short_id(text, field).partition(":")
+    if kind != "User" or not name:
+        raise invalid(f"the {field} '{text}' is not a principal: write User:NAME")
+    return kind, name
+
+
+def _principal_of(message: Any) -> str:
+    return f"{message.principal_type}:{message.principal_name}"
 
 
 async def list_acls(call: GrpcCall, request: pb.ListAclsRequest) -> pb.ListAclsResponse:

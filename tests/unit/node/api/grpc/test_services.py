@@ -224,6 +224,13 @@ async def test_operations_and_sources_of_a_setting(cluster, client):
         await client.refusal("ListConfigs", "page_token does not belong", page_token=token, **other)
 
 
+async def test_a_subscription_to_client_metrics_is_a_resource(client):
+    resource = {"type": "CONFIG_RESOURCE_TYPE_CLIENT_METRICS", "name": "all"}
+    await client.ask("UpdateConfigs", **update(resource, "interval.ms", "30000"))
+    (one,) = (await client.ask("ListConfigs", resource=resource, names=["interval.ms"])).configs
+    assert (one.value, one.source) == ("30000", config_service_pb2.CONFIG_SOURCE_CLIENT_METRICS)
+
+
 async def test_settings_of_any_node_are_read_and_changed_through_one(client):
     for name in "123":
         await client.ask("UpdateConfigs", **update(node(name), "log.retention.bytes", "-1"))
@@ -237,8 +244,8 @@ async def test_settings_of_any_node_are_read_and_changed_through_one(client):
 async def test_the_health_of_a_cluster(client, unhealthy):
     answer = await client.ask("GetCluster")
     assert (answer.topic_count, answer.partition_count, answer.leaderless_partition_count) == (3, 5, 1)
-    # tt-0 and u-1 have one replica, so min.insync.replicas asks for no more.
-    assert (answer.under_replicated_partition_count, answer.under_min_in_sync_partition_count) == (3, 2)
+    # tt-0, u-1, and t-1 without the replica that it adds have one, so min.insync.replicas asks for no more.
+    assert (answer.under_replicated_partition_count, answer.under_min_in_sync_partition_count) == (3, 1)
     assert fields(answer.nodes, "alive leader_count replica_count") == [
         (True, 2, 2),
         (True, 2, 3),
