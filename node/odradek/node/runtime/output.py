@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import select
 import sys
+from collections.abc import Callable
 from typing import Final
 
 STDOUT: Final = 1
@@ -25,16 +26,23 @@ class NonBlockingOutput:
         self._ready = select.poll()
         self._ready.register(descriptor, select.POLLOUT)
         self._lost = 0
+        self._is_in_line = False
+        self.format_note: Callable[[str], str] = str
+        """Formats the line that says how many lines were lost."""
 
     def write(self, text: str) -> None:
         """Write as much of the text as is possible without blocking, and drop the rest."""
-        note = f"\n({self._lost} lines are missing here: they could not be written)\n" if self._lost else ""
+        note = ""
+        if self._lost:
+            note = self.format_note(f"({self._lost} lines are missing here: they could not be written)\n")
+            note = f"\n{note}" if self._is_in_line else note
         data = (note + text).encode(errors="backslashreplace")
         try:
             for at in range(0, len(data), _ATOMIC_BYTES):
                 if not self._ready.poll(0):
                     raise BlockingIOError
-                os.write(self._descriptor, data[at : at + _ATOMIC_BYTES])
+                end = at + os.write(self._descriptor, data[at : at + _ATOMIC_BYTES])
+                self._is_in_line = data[end - 1 : end] != b"\n"
             self._lost = 0
         except OSError:
             self._lost += text.count("\n")

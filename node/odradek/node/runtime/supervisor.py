@@ -15,7 +15,6 @@ import signal
 import sys
 import threading
 import time
-import traceback
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
@@ -105,8 +104,8 @@ class Supervisor:
             threading.Thread(target=end_with_supervisor, name="supervisor", daemon=True).start()
             signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS)
             status = run()
-        except BaseException:
-            traceback.print_exc()
+        except BaseException as error:
+            sys.excepthook(type(error), error, error.__traceback__)
         finally:
             os._exit(status)  # the rest of the stack, and the exit handlers, are the supervisor's
 
