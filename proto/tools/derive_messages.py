@@ -32,7 +32,10 @@ OWN_APIS = {
     10005: "UpdateShareState",
     10006: "ManageSharePartition",
     10007: "ReportOffsets",
+    10008: "RestoreShareGroup",
+    10009: "RestoreMetadata",
     10010: "RetireNode",
+    10011: "ExportShard",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

@@ -25,6 +25,7 @@ _SERVICES: Final = (
     "group_service",
     "cluster_service",
     "security_service",
+    "backup_service",
 )
 _PACKAGE: Final = "odradek.v1."
 

@@ -52,6 +52,8 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      "Replicas whose replication is throttled on the follower's side, as partition:broker pairs, or *."),
     ("index.interval.bytes", "INT", "4096", ">=0", "log.index.interval.bytes",
      "Bytes of log between two entries of the offset index."),
+    ("internal.restore.id", "STRING", "", "", "",
+     "Names the restore of a backup that is filling the topic, which accepts no other records meanwhile."),
     ("internal.segment.bytes", "INT", None, "", "",
      "Segment size without the lower bound of segment.bytes, for tests."),
     ("leader.replication.throttled.replicas", "LIST", "", "replicas", "",
@@ -115,6 +117,7 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
 #: The fields of `LogConfig` that are not simply their topic config in snake case.
 FIELD_NAMES: Final = {
     "errors.deadletterqueue.group.enable": "dead_letter_group_enable",
+    "internal.restore.id": "restore_id",
     "odradek.queue.enable": "queue_enable",
     "odradek.queue.max.delay.ms": "queue_max_delay_ms",
 }
@@ -162,6 +165,7 @@ class LogConfig:
     remote_log_copy_disable: bool = False
     remote_log_delete_on_disable: bool = False
     remote_storage_enable: bool = False
+    restore_id: str = ""
     retention_bytes: int = -1
     retention_ms: int = 604_800_000
     segment_bytes: int = 1_073_741_824

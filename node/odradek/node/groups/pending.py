@@ -61,6 +61,10 @@ class PendingOffsets:
     def groups(self, producer_id: int) -> list[str]:
         return list(self._by_producer.get(producer_id, (0, ()))[1])
 
+    def last_markers(self) -> dict[int, int]:
+        """Return the number of each producer's last marker."""
+        return self._ended.copy()
+
     def has_ended(self, producer_id: int, number: int) -> bool:
         is_followed = producer_id in self._by_producer and number < self._by_producer[producer_id][0]
         return is_followed or number <= self._ended.get(producer_id, -1)

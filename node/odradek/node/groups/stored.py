@@ -88,6 +88,8 @@ class StoredGroups:
     def __init__(self) -> None:
         self.groups: dict[str, StoredGroup] = {}
         self.pending = PendingOffsets()
+        self.is_ending_transaction = False
+        """Whether a marker is half applied, so that its offsets may be committed while `pending` does not know it."""
         self._snapshots = 0
 
     def apply(self, record: Record) -> Steps[None] | None:
@@ -142,10 +144,14 @@ class StoredGroups:
             group.snapshots = _FROZEN
         return self.offsets_of(group_id)
 
+    def frozen_groups(self) -> dict[str, StoredGroup]:
+        """Return all groups as a view that later records do not change."""
+        self._snapshots += 1
+        return self.groups.copy()
+
     def snapshot(self) -> Iterator[bytes]:
         """Encode the state as it is at this call. Pending offsets come last, because a later commit would drop them."""
-        self._snapshots += 1
-        groups = chain.from_iterable(starmap(_records, self.groups.copy().items()))
+        groups = chain.from_iterable(starmap(_records, self.frozen_groups().items()))
         return encode_pieces(chain(groups, self.pending.records()))
 
     def discard(self) -> Steps[None]:
@@ -181,12 +187,14 @@ class StoredGroups:
 
     def _end_transaction(self, marker: OffsetMarkerRecord) -> Steps[None]:
         """Apply a transaction marker. A group's offsets are committed atomically, and only then stop pending."""
+        self.is_ending_transaction = True
         for group_id in self.pending.groups(marker.producer_id) if marker.is_commit else ():
             if offsets := (yield from self.pending.offsets(marker.producer_id, group_id)):
                 group = self.groups[group_id] = self._to_change(group_id)
                 for topic, partitions in offsets.items():
                     group.to_change(topic).update(partitions)
         yield from self.pending.end(marker)
+        self.is_ending_transaction = False
 
 
 def _change_member(

@@ -23,7 +23,7 @@ from odradek.node.partition.waiters import APPENDED, HW_ADVANCED, INVALIDATED, S
 from odradek.node.runtime.metrics import Traffic
 from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import EndTxnMarker
+from odradek.proto.kafka.record_batch import EndTxnMarker, iter_headers, stamp
 from odradek.storage.log.partition_log import AppendResult, PartitionLog, Produced
 from odradek.storage.manager.log_dirs import LogDirs
 from odradek.storage.validation.batch_validator import Rejected, Validated
@@ -306,6 +306,8 @@ class Replicas:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         if not replica.has_enough_replicas:
             return ErrorCode.NOT_ENOUGH_REPLICAS
+        if partition.log.config.restore_id:
+            return _NONE  # the producer has no records here, and its marker would take a restored record's offset
         result = partition.log.append_marker(
             producer_id, epoch, marker, version, replica.leader_epoch, now_ms
         )
@@ -313,6 +315,20 @@ class Replicas:
             partition.appended_bytes += _MARKER_BYTES
             self._after_append(partition, result.base_offset)
         return result.error
+
+    def append_restored(self, partition: LocalPartition, batches: memoryview, now_ms: int) -> AppendResult:
+        """Append a backup's batches with the offsets that they have, and with the checks of acks=all."""
+        if not self._ports.is_lease_held():
+            return _NOT_LEADER
+        if not partition.replica.has_enough_replicas:
+            return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS)
+        for position, header in iter_headers(batches):
+            stamp(batches, position, header.base_offset, partition.replica.leader_epoch)
+        result = partition.log.append_as_follower(batches, now_ms)
+        if result.error is _NONE:
+            partition.appended_bytes += len(batches)
+            self._after_append(partition, result.base_offset)
+        return result
 
     def _after_append(self, partition: LocalPartition, base_offset: int) -> None:
         """Notify followers of an append, and advance the high watermark if the topic does not wait for fsync."""

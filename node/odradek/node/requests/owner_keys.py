@@ -69,3 +69,8 @@ def marked_partition(request: Any) -> tuple[str, int]:
 
 def managed_partition(request: Any) -> tuple[str, int]:
     return request.topic, request.partition
+
+
+def shard(request: Any) -> int:
+    """Return the number of a coordinator shard, which the router takes in the place of a key."""
+    return int(request.shard)

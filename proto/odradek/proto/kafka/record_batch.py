@@ -405,3 +405,10 @@ def build_end_txn_marker(
         producer_epoch=producer_epoch,
         attributes=TRANSACTIONAL | CONTROL,
     )
+
+
+def gap_batch(start: int, end: int, leader_epoch: int) -> bytearray:
+    """Build the empty batch, without timestamp or producer, that covers the missing offsets [start, end)."""
+    return assemble(
+        BatchHeader(start, 0, leader_epoch, MAGIC, 0, 0, end - start - 1, -1, -1, -1, -1, -1, 0), b""
+    )

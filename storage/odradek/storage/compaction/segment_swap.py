@@ -17,7 +17,7 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.proto.kafka.record_batch import BatchHeader, parse_header
+from odradek.proto.kafka.record_batch import BatchHeader, gap_batch, parse_header
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.maintenance_steps import MaintenanceSteps, in_worker
@@ -27,7 +27,6 @@ from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint
 from odradek.storage.log.recovery import SEGMENT_FILES, SWAP_MARK
-from odradek.storage.segment.gaps import gap_batch
 from odradek.storage.segment.segment import Segment, segment_name
 
 _CLEANED: Final = ".cleaned"

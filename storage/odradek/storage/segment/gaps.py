@@ -12,22 +12,15 @@ from __future__ import annotations
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
-    MAGIC,
     MIN_BATCH_LENGTH,
     NO_TIMESTAMP,
     TRANSACTIONAL,
     BatchHeader,
     assemble,
+    gap_batch,
     parse_header,
 )
 from odradek.proto.kafka.schema import Buffer
-
-
-def gap_batch(start: int, end: int, leader_epoch: int) -> bytearray:
-    """Build the empty batch, without timestamp or producer, that covers the compacted-away offsets [start, end)."""
-    return assemble(
-        BatchHeader(start, 0, leader_epoch, MAGIC, 0, 0, end - start - 1, -1, -1, -1, -1, -1, 0), b""
-    )
 
 
 def emptied(header: BatchHeader) -> bytearray:

@@ -248,6 +248,8 @@ def _check_frame(records: Buffer, pos: int) -> Rejected | None:
 def _check_header(records: Buffer, header: BatchHeader, config: LogConfig, version: int) -> Rejected | None:
     """Apply the rules that Kafka checks before the CRC."""
     size = len(records)
+    if config.restore_id:  # all producers retry after this error
+        return Rejected(ErrorCode.NOT_ENOUGH_REPLICAS, "The topic is being restored from a backup")
     if header.batch_length != size - LOG_OVERHEAD or header.magic != MAGIC:
         return _misframed(records)
     codec = header.attributes & CODEC_MASK

@@ -28,7 +28,7 @@ PlainLimits = tuple[int, int, int, bool]
 def plain_limits(config: LogConfig) -> PlainLimits:
     """Return the limits for the plain batches of a topic. No batch fits those of a topic that rewrites batches."""
     is_kept = config.compression_type in ("producer", "uncompressed")
-    is_kept &= config.message_timestamp_type == "CreateTime"
+    is_kept &= config.message_timestamp_type == "CreateTime" and not config.restore_id
     return (
         min(PLAIN_BYTES_MAX, config.max_message_bytes, config.segment_bytes) if is_kept else 0,
         config.message_timestamp_before_max_ms,

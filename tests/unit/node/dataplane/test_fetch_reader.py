@@ -4,9 +4,8 @@ import pytest
 from tests.support.in_process.data_path import NOW_MS, World, at
 from tests.support.in_process.storage_kit import batch
 
-from odradek.proto.kafka.record_batch import iter_headers
+from odradek.proto.kafka.record_batch import gap_batch, iter_headers
 from odradek.storage.log_config import LogConfig
-from odradek.storage.segment.gaps import gap_batch
 
 
 def _world(shape, value=b"v", policy="compact", segment_bytes=1 << 20):

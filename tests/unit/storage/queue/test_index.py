@@ -7,7 +7,7 @@ from tests.support.in_process.storage_kit import NOW_MS, TOPIC_ID, Storage, queu
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import Record, build_batch
+from odradek.proto.kafka.record_batch import Record, build_batch, gap_batch
 from odradek.proto.routes import Bindings
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError, write_file
@@ -15,7 +15,6 @@ from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue import index, runs
 from odradek.storage.queue.lanes import Cursor
-from odradek.storage.segment.gaps import gap_batch
 
 QUEUE = LogConfig(queue_enable=True, retention_ms=1000, queue_max_delay_ms=10_000_000, file_delete_delay_ms=0)
 URGENT = {"priority": 7}

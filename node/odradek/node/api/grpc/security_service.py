@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 from base64 import b64encode
+from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any, Final
 
 from odradek.common.slices import run
@@ -12,6 +14,8 @@ from odradek.node.api.grpc.arguments import non_empty, one_of, required, short_i
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.tables import AclsRecord
 from odradek.node.security.authentication.scram import ITERATIONS_MIN, MECHANISMS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
@@ -168,6 +172,18 @@ async def list_acls(call: GrpcCall, request: pb.ListAclsRequest) -> pb.ListAclsR
     return pb.ListAclsResponse(acls=page, next_page_token=token)
 
 
+def all_acls(image: MetadataImage) -> Iterator[pb.Acl]:
+    """Yield the ACLs of the metadata, also of a cluster that has no authorizer at the moment."""
+    for (resource_type, pattern_type, name), by_principal in image.acls.items():
+        resource = SimpleNamespace(resource_type=resource_type, pattern_type=pattern_type, resource_name=name)
+        for principal, rules in by_principal.items():
+            for host, operation, permission in rules:
+                entry = AclsRecord.Entry(
+                    principal=principal, host=host, operation=operation, permission_type=permission
+                )
+                yield _acl(resource, entry)
+
+
 async def create_acls(call: GrpcCall, request: pb.CreateAclsRequest) -> pb.CreateAclsResponse:
     non_empty(request.acls, "acls")
     creations = [
@@ -253,6 +269,12 @@ async def list_quotas(call: GrpcCall, request: pb.ListQuotasRequest) -> pb.ListQ
         for one in page
     ]
     return pb.ListQuotasResponse(quotas=quotas, next_page_token=token)
+
+
+def all_quotas(image: MetadataImage) -> Iterator[pb.Quota]:
+    for entity, row in image.quotas.items():
+        names = {kind.replace("-", "_"): name or "" for kind, name in entity}
+        yield pb.Quota(entity=pb.QuotaEntity(**names), values={one.name: one.value for one in row.limits})
 
 
 def _names(entry: Any) -> dict[str, str]:

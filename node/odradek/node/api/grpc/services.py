@@ -7,6 +7,7 @@ from functools import partial
 from types import ModuleType
 
 from odradek.node.api.grpc import (
+    backup_service,
     cluster_service,
     config_service,
     group_service,
@@ -27,6 +28,7 @@ def servicers() -> list[Servicer]:
         _servicer(record_service, record_service.MESSAGE_BYTES_MAX),
         _servicer(queue_service, queue_service.MESSAGE_BYTES_MAX),
         _servicer(security_service, security_service.MESSAGE_BYTES_MAX),
+        _servicer(backup_service),
         *map(
             _servicer,
             (log_service, transaction_service, topic_service, config_service, group_service, cluster_service),

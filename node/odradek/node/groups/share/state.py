@@ -22,6 +22,7 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import TopicImage
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
+    RestoreShareGroupRequest,
     SharePartitionUpdate,
     ShareRange,
     ShareUpdateKind,
@@ -157,6 +158,14 @@ class ShareStates(Machine):
             for topic, partition, offset in command.offsets
         ]
         return _stored(ShareStateRecord(group_id=command.group_id, updates=updates), token)
+
+    def restore(self, request: RestoreShareGroupRequest, token: Token) -> Result[ErrorCode]:
+        """Replace the state in some topics by a backup's. The caller has checked the same as for `reset`."""
+        out = _stored(ShareStateRecord(group_id=request.group_id, updates=request.states), token)
+        topic_ids = list(dict.fromkeys(one.topic_id for one in request.states))
+        # Without it, a PUT counts as a reset of the state that is there.
+        out.records.insert(0, ShareStateTombstone(group_id=request.group_id, topic_ids=topic_ids))
+        return out
 
     def delete(self, tombstone: ShareStateTombstone, token: Token, now: MachineContext) -> Result[ErrorCode]:
         """Serve DeleteShareGroupOffsets. The caller has checked that the group is a share group without members."""

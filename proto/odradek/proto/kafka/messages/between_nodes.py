@@ -348,3 +348,75 @@ class ReportOffsetsResponse(Message, key=10007, versions="0", flexible="0+"):
     error_code: int = int16("0+")
     topics: list[LedTopic] = array("LedTopic", "0+")
     shards: list[LedShard] = array("LedShard", "0+")
+
+
+class ShardExport(IntEnum):
+    """What an `ExportShardRequest` asks for."""
+
+    TRANSACTIONS = 0
+    """Fills `numbers` with each producer's last decided transaction, and waits until the markers of all are written."""
+    PRODUCERS = 1
+    """The same without waiting."""
+    GROUPS = 2
+    """Fills `groups`, and `numbers` with each producer's last transaction whose offsets they show."""
+
+
+class ExportShardRequest(Message, key=10011, versions="0", flexible="0+"):
+    """Asks the leader of a coordinator shard for its part of a backup."""
+
+    shard: int = int32("0+")
+    part: int = int8("0+")
+
+
+class ExportShardResponse(Message, key=10011, versions="0", flexible="0+"):
+    class Number(Struct):
+        producer_id: int = int64("0+")
+        number: int = int32("0+")
+
+    class Offset(Struct):
+        topic: str = string("0+")
+        topic_id: bytes = uuid("0+")
+        partition: int = int32("0+")
+        offset: int = int64("0+")
+        metadata: str = string("0+")
+
+    class Group(Struct):
+        group_id: str = string("0+")
+        is_share_group: bool = boolean("0+")
+        has_members: bool = boolean("0+")
+        offsets: list[ExportShardResponse.Offset] = array("Offset", "0+")
+        states: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
+
+    error_code: int = int16("0+")
+    error_message: str | None = string("0+", nullable="0+", default=None)
+    numbers: list[Number] = array("Number", "0+")
+    groups: list[Group] = array("Group", "0+")
+
+
+class RestoreShareGroupRequest(Message, key=10008, versions="0", flexible="0+"):
+    """Creates a share group if there is none, and replaces all its state in the topics of `states`."""
+
+    group_id: str = string("0+")
+    states: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
+
+
+class RestoreShareGroupResponse(Message, key=10008, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    error_message: str | None = string("0+", nullable="0+", default=None)
+
+
+class RestoreMetadataRequest(Message, key=10009, versions="0", flexible="0+"):
+    """Asks the active controller to set producer ids aside, and to add the users that it lacks."""
+
+    class User(Struct):
+        record: bytes = octets("0+")
+        """A `ScramRecord` of the metadata."""
+
+    producer_id_count: int = int64("0+")
+    users: list[User] = array("User", "0+")
+
+
+class RestoreMetadataResponse(Message, key=10009, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    error_message: str | None = string("0+", nullable="0+", default=None)
+    first_producer_id: int = int64("0+")

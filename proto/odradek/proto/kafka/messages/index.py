@@ -108,7 +108,10 @@ class ApiKey(IntEnum):
     UPDATE_SHARE_STATE = 10005
     MANAGE_SHARE_PARTITION = 10006
     REPORT_OFFSETS = 10007
+    RESTORE_SHARE_GROUP = 10008
+    RESTORE_METADATA = 10009
     RETIRE_NODE = 10010
+    EXPORT_SHARD = 10011
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -212,5 +215,8 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10005: ("UpdateShareState", "between_nodes", 0, 0, 0, False),
     10006: ("ManageSharePartition", "between_nodes", 0, 0, 0, False),
     10007: ("ReportOffsets", "between_nodes", 0, 0, 0, False),
+    10008: ("RestoreShareGroup", "between_nodes", 0, 0, 0, False),
+    10009: ("RestoreMetadata", "between_nodes", 0, 0, 0, False),
     10010: ("RetireNode", "between_nodes", 0, 0, 0, False),
+    10011: ("ExportShard", "between_nodes", 0, 0, 0, False),
 }

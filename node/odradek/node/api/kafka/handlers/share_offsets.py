@@ -25,7 +25,12 @@ from odradek.node.requests.router import after
 from odradek.proto.kafka.codec import encode_to_bytes
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionRequest, ShareAction
+from odradek.proto.kafka.messages.between_nodes import (
+    ManageSharePartitionRequest,
+    RestoreShareGroupRequest,
+    RestoreShareGroupResponse,
+    ShareAction,
+)
 from odradek.proto.kafka.messages.share import (
     AlterShareGroupOffsetsRequest,
     AlterShareGroupOffsetsResponse,
@@ -233,6 +238,24 @@ async def delete(
     tombstone = ShareStateTombstone(group_id=group_id, topic_ids=list(known))
     error = await node.coordinators.write(ShareStates, group_id, ShareStates.delete, tombstone).wait()
     return DeleteShareGroupOffsetsResponse(error_code=error) if error else response
+
+
+async def restore(
+    node: Node, context: RequestContext, request: RestoreShareGroupRequest, version: int
+) -> RestoreShareGroupResponse:
+    """Store a backup's state of a share group, and create the group if there is none."""
+    try:
+        states = await _states(node, context, request, version)
+    except GroupError as refusal:
+        return RestoreShareGroupResponse(error_code=refusal.error, error_message=refusal.message)
+
+    def put(shard: GroupShard, group_id: str, token: Token, now: MachineContext) -> Result[ErrorCode]:
+        out = states.restore(request, token)
+        shard.create_share_group(group_id, now, out)
+        return out
+
+    error = await node.coordinators.write(GroupShard, request.group_id, put, request.group_id).wait()
+    return RestoreShareGroupResponse(error_code=error)
 
 
 async def _why_off(node: Node) -> str | None:

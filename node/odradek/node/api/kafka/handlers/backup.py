@@ -1,0 +1,134 @@
+"""Handles the requests that a node sends to coordinators and to the controller for gRPC's BackupService."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from odradek.common.slices import Steps, collect, run
+from odradek.node.controller.operations import ControllerError
+from odradek.node.controller.producer_ids import allocate_block
+from odradek.node.coordinator.runtime import Shard
+from odradek.node.groups.group import SHARE
+from odradek.node.groups.shard import GroupShard
+from odradek.node.groups.share.state import ShareStates
+from odradek.node.groups.stored import StoredGroup
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.records import ControllerResult, Record
+from odradek.node.metadata.tables import ScramRecord
+from odradek.node.node import Node
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import after
+from odradek.node.transactions.shard import TransactionShard
+from odradek.node.transactions.states import TxnState
+from odradek.proto.kafka.codec import DecodeError, decode_exactly
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    ExportShardRequest,
+    ExportShardResponse,
+    RestoreMetadataRequest,
+    RestoreMetadataResponse,
+    ShardExport,
+    SharePartitionUpdate,
+)
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
+
+_MARKERS_S: Final = 10.0
+_POLL_S: Final = 0.005
+
+
+async def export_shard(
+    node: Node, context: RequestContext, request: ExportShardRequest, version: int
+) -> ExportShardResponse:
+    shards = node.coordinators.state_machines()
+    if not 0 <= request.shard < len(shards):
+        return ExportShardResponse(error_code=ErrorCode.INVALID_REQUEST)
+    shard = shards[request.shard]
+    if error := await shard.confirm() or shard.error:
+        return ExportShardResponse(error_code=error)
+    if request.part == ShardExport.GROUPS:
+        return await _groups(shard)
+    return await _transactions(shard, waits=request.part == ShardExport.TRANSACTIONS)
+
+
+async def _transactions(shard: Shard, *, waits: bool) -> ExportShardResponse:
+    found, deadline = shard.machine(TransactionShard).stored.copy(), after(_MARKERS_S)
+    prepared = [name for name, one in found.items() if waits and one.is_prepared]
+    for name in prepared:
+        while (now := shard.machine(TransactionShard).stored.get(name)) and now.has_markers_of(found[name]):
+            if shard.error or after(0) > deadline:
+                message = f"the markers of transaction {name!r} are not written: are its partitions online?"
+                error = shard.error or ErrorCode.CONCURRENT_TRANSACTIONS
+                return ExportShardResponse(error_code=error, error_message=message)
+            await asyncio.sleep(_POLL_S)
+    decided = (
+        (one.producer.producer_id, one.number - (one.state is TxnState.ONGOING)) for one in found.values()
+    )
+    return ExportShardResponse(numbers=await run(_numbers(decided)))
+
+
+async def _groups(shard: Shard) -> ExportShardResponse:
+    machine = shard.machine(GroupShard)
+    if machine.stored.is_ending_transaction:
+        return ExportShardResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)  # the router asks again
+    # Without a pause, so that the offsets are those of the markers.
+    groups, markers = machine.stored.frozen_groups(), machine.stored.pending.last_markers()
+    states = {
+        group_id: [state for partitions in topics.values() for state in partitions.values()]
+        for group_id, topics in shard.machine(ShareStates).groups.items()
+    }
+    response = ExportShardResponse()
+    await run(_add_groups(response, machine, groups, states))
+    response.numbers = await run(_numbers(markers.items()))
+    return ExportShardResponse(error_code=shard.error) if shard.error else response
+
+
+def _add_groups(
+    response: ExportShardResponse,
+    machine: GroupShard,
+    groups: Mapping[str, StoredGroup],
+    states: Mapping[str, list[SharePartitionUpdate]],
+) -> Steps[None]:
+    for group_id, stored in groups.items():
+        offsets = yield from collect(
+            response.Offset(
+                topic=topic, topic_id=one.topic_id, partition=index, offset=one.offset, metadata=one.metadata
+            )
+            for topic, partitions in stored.offsets.items()
+            for index, one in partitions.items()
+        )
+        group = response.Group(group_id=group_id, offsets=offsets, states=states.get(group_id, []))
+        if (live := machine.groups.get(group_id)) is not None:
+            group.is_share_group, group.has_members = live.TYPE == SHARE, live.size > 0
+        response.groups.append(group)
+        yield
+
+
+def _numbers(pairs: Iterable[tuple[int, int]]) -> Steps[list[ExportShardResponse.Number]]:
+    return collect(ExportShardResponse.Number(producer_id=one, number=number) for one, number in pairs)
+
+
+async def restore_metadata(
+    node: Node, context: RequestContext, request: RestoreMetadataRequest, version: int
+) -> RestoreMetadataResponse:
+    try:
+        users = await run(collect(decode_exactly(ScramRecord, 0, one.record) for one in request.users))
+    except DecodeError as error:
+        raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
+    if users:
+        await node.data_format.require_tables()
+        await node.authenticator.users.write_initial_users()
+
+    def restore(image: MetadataImage) -> ControllerResult[RestoreMetadataResponse]:
+        first, count = image.next_producer_id, request.producer_id_count
+        if not 0 <= count < FIRST_SPARSE_PRODUCER_ID // 2 - first:
+            message = f"there is no room for {count} producer ids"
+            return ControllerResult(
+                [], RestoreMetadataResponse(error_code=ErrorCode.INVALID_REQUEST, error_message=message)
+            )
+        records: list[Record] = [one for one in users if one.user not in image.scram]
+        records += allocate_block(image, -1, count).records if count else ()
+        return ControllerResult(records, RestoreMetadataResponse(first_producer_id=first))
+
+    return await node.controller.run(restore)

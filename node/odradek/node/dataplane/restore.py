@@ -1,0 +1,94 @@
+"""Appends the batches of a backup on a partition's leader, with the offsets that they had.
+
+Only a topic with `internal.restore.id` takes them, and it takes nothing else. So its log is always a prefix of what the
+restore sends, and a batch below the log end is a repetition. Followers fetch the batches like any others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from odradek.common.slices import Steps
+from odradek.node.dataplane.produce import ProduceService
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.partition.replicas import Replicas
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import InvalidBatchError, iter_headers
+from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
+from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET
+
+_OTHER_RESTORE: Final = AppendResult(
+    ErrorCode.POLICY_VIOLATION, error_message="the topic is not being filled by this restore"
+)
+
+
+class RestoredAppend(Deferred[AppendResult]):
+    """One RestoreRecords call. It resolves to an error, or when the high watermark has passed its `last_offset`."""
+
+    def __init__(self, produce: ProduceService, replicas: Replicas) -> None:
+        super().__init__()
+        self._produce = produce
+        self._replicas = replicas
+        self._last_offset = -1
+
+    def run(self, topic: str, index: int, restore_id: str, batches: bytearray) -> Steps[None]:
+        try:
+            for piece in (*_pieces(memoryview(batches)), None):
+                found = yield from self._produce.find(topic, index)
+                if not isinstance(found, LocalPartition):
+                    self.resolve(AppendResult(found))
+                elif not restore_id or found.log.config.restore_id != restore_id:
+                    self.resolve(_OTHER_RESTORE)
+                elif piece is None:
+                    self._wait(found)
+                else:
+                    self._append(found, piece)
+                if self.done:
+                    return
+                yield
+        except InvalidBatchError as error:
+            self.resolve(AppendResult(ErrorCode.CORRUPT_MESSAGE, error_message=str(error)))
+
+    def _append(self, partition: LocalPartition, piece: memoryview) -> None:
+        end = partition.log.log_end_offset
+        for position, header in iter_headers(piece):
+            if header.last_offset >= end:
+                result = self._replicas.append_restored(partition, piece[position:], self._produce.clock())
+                if result.error:
+                    self.resolve(result)
+                return
+
+    def _wait(self, partition: LocalPartition) -> None:
+        end = partition.log.log_end_offset
+        self._last_offset = end - 1
+        if partition.log.is_offline:
+            self.on_failed(partition, ErrorCode.KAFKA_STORAGE_ERROR)
+        elif partition.replica.high_watermark >= end:
+            self.on_passed(partition)
+        else:
+            partition.produce_waiters.add(end, self)
+
+    def on_passed(self, partition: LocalPartition) -> None:
+        self.resolve(AppendResult(ErrorCode.NONE, last_offset=self._last_offset))
+
+    def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
+        self.resolve(AppendResult(error))
+
+
+def _pieces(batches: memoryview) -> Iterator[memoryview]:
+    """Split batches into pieces that one append can write to one segment. Raises InvalidBatchError."""
+    start = end = count = base_offset = 0
+    for position, header in iter_headers(batches):
+        end = position + header.size
+        is_full = count == EXAMINED_BATCHES_MAX or end - start > EXAMINED_BYTES_MAX
+        if count and (is_full or header.last_offset - base_offset > MAX_RELATIVE_OFFSET):
+            yield batches[start:position]
+            start, count = position, 0
+        base_offset, count = base_offset if count else header.base_offset, count + 1
+    if end != len(batches):
+        raise InvalidBatchError("the last batch is cut off")
+    if count:
+        yield batches[start:]

@@ -1,0 +1,61 @@
+"""Fits a share partition's state from a backup to the logs of the cluster that it is restored to. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
+from random import Random
+
+from odradek.node.metadata.image import TopicImage
+from odradek.node.share.progress import ShareProgress
+from odradek.node.share.queue import ShareQueue
+from odradek.node.share.settings import ShareSettings
+from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareUpdateKind
+
+
+def progress_of(state: SharePartitionUpdate) -> ShareProgress:
+    """Decode a state's progress. Raises DecodeError."""
+    return decode(ShareProgress, 0, state.progress) if state.progress else ShareProgress()
+
+
+def restored_state(
+    state: SharePartitionUpdate,
+    topic: TopicImage,
+    end_offset: int,
+    letter_topics: Sequence[TopicImage | None],
+    omitted_letters: Mapping[int, Iterable[int]],
+    settings: ShareSettings,
+) -> SharePartitionUpdate:
+    """Return the PUT for a state, whose topics have new ids and whose log may end earlier. Raises DecodeError.
+
+    `letter_topics` has the topic of each place of dead letters, and `omitted_letters` the offsets of the letters that
+    are not restored, by series."""
+    new = SharePartitionUpdate(
+        kind=ShareUpdateKind.PUT,
+        topic_id=topic.topic_id,
+        partition=state.partition,
+        partition_count=state.partition_count,
+        start_offset=min(state.start_offset, end_offset),
+        is_reset=state.is_reset,
+    )
+    if not state.progress:
+        return new
+    progress = progress_of(state)
+    # The log may have letters that the state does not count yet, and the next ones must not share their series.
+    progress.leader_epoch, progress.series = -1, 0
+    for place, letter_topic in zip(progress.letters, letter_topics):
+        place.count -= sum(place.first <= one < place.end for one in omitted_letters.get(place.series, ()))
+        if letter_topic is not None:  # else the partition's leader counts the letters as lost
+            place.topic_id = letter_topic.topic_id
+    progress.letters = [place for place in progress.letters if place.count > 0]
+    queue = ShareQueue(topic.name, progress, settings, Random(0))
+    queue.truncate(end_offset)
+    written = SharePartitionUpdate()
+    queue.take_update(written)
+    new.progress = written.progress
+    for stored in state.ranges:
+        if stored.first < end_offset:
+            new.ranges.append(kept := copy(stored))
+            kept.end = min(kept.end, end_offset)
+    return new

@@ -1,0 +1,258 @@
+from odradek.v1 import security_service_pb2 as _security_service_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class ClusterSnapshot(_message.Message):
+    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer")
+    class TopicDefaultsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class LastTransactionsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: int
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[int] = ...) -> None: ...
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_DEFAULTS_FIELD_NUMBER: _ClassVar[int]
+    SETTINGS_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    USERS_FIELD_NUMBER: _ClassVar[int]
+    ACLS_FIELD_NUMBER: _ClassVar[int]
+    QUOTAS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    LAST_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    HOST_COUNT_FIELD_NUMBER: _ClassVar[int]
+    HAS_AUTHORIZER_FIELD_NUMBER: _ClassVar[int]
+    cluster_id: str
+    time_ms: int
+    topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
+    topic_defaults: _containers.ScalarMap[str, str]
+    settings: _containers.RepeatedCompositeFieldContainer[ResourceSettings]
+    groups: _containers.RepeatedCompositeFieldContainer[GroupSnapshot]
+    users: _containers.RepeatedCompositeFieldContainer[UserSnapshot]
+    acls: _containers.RepeatedCompositeFieldContainer[_security_service_pb2.Acl]
+    quotas: _containers.RepeatedCompositeFieldContainer[_security_service_pb2.Quota]
+    next_producer_id: int
+    last_transactions: _containers.ScalarMap[int, int]
+    host_count: int
+    has_authorizer: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ...) -> None: ...
+
+class TopicSnapshot(_message.Message):
+    __slots__ = ("name", "topic_id", "replication_factor", "configs", "partitions")
+    class ConfigsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    CONFIGS_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    topic_id: bytes
+    replication_factor: int
+    configs: _containers.ScalarMap[str, str]
+    partitions: _containers.RepeatedCompositeFieldContainer[PartitionSnapshot]
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., partitions: _Optional[_Iterable[_Union[PartitionSnapshot, _Mapping]]] = ...) -> None: ...
+
+class PartitionSnapshot(_message.Message):
+    __slots__ = ("log_start_offset", "high_watermark", "leader_epoch")
+    LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
+    LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    log_start_offset: int
+    high_watermark: int
+    leader_epoch: int
+    def __init__(self, log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., leader_epoch: _Optional[int] = ...) -> None: ...
+
+class ResourceSettings(_message.Message):
+    __slots__ = ("resource_type", "name", "values")
+    class ValuesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    RESOURCE_TYPE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    resource_type: int
+    name: str
+    values: _containers.ScalarMap[str, str]
+    def __init__(self, resource_type: _Optional[int] = ..., name: _Optional[str] = ..., values: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class GroupSnapshot(_message.Message):
+    __slots__ = ("group_id", "is_share_group", "partitions", "has_members")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_SHARE_GROUP_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    HAS_MEMBERS_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    is_share_group: bool
+    partitions: _containers.RepeatedCompositeFieldContainer[GroupPartitionSnapshot]
+    has_members: bool
+    def __init__(self, group_id: _Optional[str] = ..., is_share_group: _Optional[bool] = ..., partitions: _Optional[_Iterable[_Union[GroupPartitionSnapshot, _Mapping]]] = ..., has_members: _Optional[bool] = ...) -> None: ...
+
+class GroupPartitionSnapshot(_message.Message):
+    __slots__ = ("topic", "partition", "offset", "metadata", "share_state", "dead_letter_topics")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SHARE_STATE_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_TOPICS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    offset: int
+    metadata: str
+    share_state: bytes
+    dead_letter_topics: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., metadata: _Optional[str] = ..., share_state: _Optional[bytes] = ..., dead_letter_topics: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class UserSnapshot(_message.Message):
+    __slots__ = ("name", "credentials")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CREDENTIALS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    credentials: _containers.RepeatedCompositeFieldContainer[ScramCredential]
+    def __init__(self, name: _Optional[str] = ..., credentials: _Optional[_Iterable[_Union[ScramCredential, _Mapping]]] = ...) -> None: ...
+
+class ScramCredential(_message.Message):
+    __slots__ = ("mechanism", "iterations", "salt", "stored_key", "server_key")
+    MECHANISM_FIELD_NUMBER: _ClassVar[int]
+    ITERATIONS_FIELD_NUMBER: _ClassVar[int]
+    SALT_FIELD_NUMBER: _ClassVar[int]
+    STORED_KEY_FIELD_NUMBER: _ClassVar[int]
+    SERVER_KEY_FIELD_NUMBER: _ClassVar[int]
+    mechanism: str
+    iterations: int
+    salt: bytes
+    stored_key: bytes
+    server_key: bytes
+    def __init__(self, mechanism: _Optional[str] = ..., iterations: _Optional[int] = ..., salt: _Optional[bytes] = ..., stored_key: _Optional[bytes] = ..., server_key: _Optional[bytes] = ...) -> None: ...
+
+class GetSnapshotRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetSnapshotResponse(_message.Message):
+    __slots__ = ("snapshot",)
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    snapshot: ClusterSnapshot
+    def __init__(self, snapshot: _Optional[_Union[ClusterSnapshot, _Mapping]] = ...) -> None: ...
+
+class ReserveProducerIdsRequest(_message.Message):
+    __slots__ = ("count",)
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    count: int
+    def __init__(self, count: _Optional[int] = ...) -> None: ...
+
+class ReserveProducerIdsResponse(_message.Message):
+    __slots__ = ("first_producer_id",)
+    FIRST_PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    first_producer_id: int
+    def __init__(self, first_producer_id: _Optional[int] = ...) -> None: ...
+
+class RestoreRecordsRequest(_message.Message):
+    __slots__ = ("topic", "partition", "restore_id", "record_batches")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_ID_FIELD_NUMBER: _ClassVar[int]
+    RECORD_BATCHES_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    restore_id: str
+    record_batches: bytes
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., restore_id: _Optional[str] = ..., record_batches: _Optional[bytes] = ...) -> None: ...
+
+class RestoreRecordsResponse(_message.Message):
+    __slots__ = ("log_end_offset",)
+    LOG_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    log_end_offset: int
+    def __init__(self, log_end_offset: _Optional[int] = ...) -> None: ...
+
+class RestoreGroupRequest(_message.Message):
+    __slots__ = ("group", "omitted_letters")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OMITTED_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    group: GroupSnapshot
+    omitted_letters: _containers.RepeatedCompositeFieldContainer[OmittedDeadLetter]
+    def __init__(self, group: _Optional[_Union[GroupSnapshot, _Mapping]] = ..., omitted_letters: _Optional[_Iterable[_Union[OmittedDeadLetter, _Mapping]]] = ...) -> None: ...
+
+class OmittedDeadLetter(_message.Message):
+    __slots__ = ("series", "offset")
+    SERIES_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    series: int
+    offset: int
+    def __init__(self, series: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class RestoreGroupResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RestoreSettingsRequest(_message.Message):
+    __slots__ = ("resources",)
+    RESOURCES_FIELD_NUMBER: _ClassVar[int]
+    resources: _containers.RepeatedCompositeFieldContainer[ResourceSettings]
+    def __init__(self, resources: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ...) -> None: ...
+
+class RestoreSettingsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RestoreUsersRequest(_message.Message):
+    __slots__ = ("users",)
+    USERS_FIELD_NUMBER: _ClassVar[int]
+    users: _containers.RepeatedCompositeFieldContainer[UserSnapshot]
+    def __init__(self, users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ...) -> None: ...
+
+class RestoreUsersResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class BackupManifest(_message.Message):
+    __slots__ = ("snapshot", "chunks", "added_bytes")
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    CHUNKS_FIELD_NUMBER: _ClassVar[int]
+    ADDED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    snapshot: ClusterSnapshot
+    chunks: _containers.RepeatedCompositeFieldContainer[BackupChunk]
+    added_bytes: int
+    def __init__(self, snapshot: _Optional[_Union[ClusterSnapshot, _Mapping]] = ..., chunks: _Optional[_Iterable[_Union[BackupChunk, _Mapping]]] = ..., added_bytes: _Optional[int] = ...) -> None: ...
+
+class BackupChunk(_message.Message):
+    __slots__ = ("topic", "partition", "first_offset", "end_offset", "leader_epoch", "size_bytes", "sha256")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SHA256_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    first_offset: int
+    end_offset: int
+    leader_epoch: int
+    size_bytes: int
+    sha256: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., sha256: _Optional[str] = ...) -> None: ...
