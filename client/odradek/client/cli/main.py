@@ -33,6 +33,7 @@ COMMANDS: Final = (
     ("group", "list, describe and delete consumer groups, and change their offsets"),
     ("transaction", "list, describe and abort transactions"),
     ("cluster", "nodes, health, partitions, reassignments, elections, disks, quorum"),
+    ("backup", "create, list, verify and restore backups in a folder or an S3 bucket"),
     ("config", "read and change settings of topics, nodes and the cluster"),
     ("user", "list, set and delete users and their passwords"),
     ("token", "create, list, renew and delete delegation tokens"),

@@ -1,0 +1,5 @@
+"""Backups of a cluster, behind `odradek backup`. It is no public API of the client.
+
+`create` copies a cluster into an `archive`, whose files are in a `store`. `plan` reads a backup and decides which
+batches a restore writes, and `restore` sends them. `calls` reaches the nodes.
+"""

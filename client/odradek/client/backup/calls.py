@@ -1,0 +1,131 @@
+"""Makes the calls of a backup or restore, and repeats them while nodes fail and leaders move."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from itertools import count
+from typing import Any, Final, TypeVar
+
+from google.protobuf.message_factory import GetMessageClass
+
+from odradek.client.connection import ClusterConnection, Rpc
+from odradek.client.errors import OdradekError, from_proto, from_reason
+from odradek.v1 import backup_service_pb2 as pb
+from odradek.v1 import log_service_pb2 as log_pb
+
+T = TypeVar("T")
+
+PARALLEL_MAX: Final = 8
+PATIENCE_S: Final = 60.0
+"""For how long a call is repeated."""
+_ATTEMPT_MS: Final = 30_000
+_LAG_S: Final = 5.0
+"""For how long a leader may not know a partition that another node has named."""
+
+
+class Calls:
+    """Sends a request to the method of its name, at any node or at a partition's leader. Raises OdradekError."""
+
+    def __init__(self, connection: ClusterConnection) -> None:
+        self._connection = connection
+        self._leaders: dict[str, list[str | None]] = {}
+
+    async def snapshot(self) -> pb.ClusterSnapshot:
+        try:
+            snapshot: pb.ClusterSnapshot = (await self.send(pb.GetSnapshotRequest())).snapshot
+        except OdradekError as error:
+            if error.status == "UNIMPLEMENTED":
+                error.message = "backups need release 0.3.0 or later on all nodes"
+            raise
+        return snapshot
+
+    async def send(self, request: Any) -> Any:
+        async def attempt() -> Any:
+            address = self._connection.preferred
+            try:
+                return await self._call_at(address, request)
+            except OdradekError as error:
+                if _passes(error):
+                    self._connection.avoid(address)
+                raise
+
+        return await self._repeat(attempt)
+
+    async def send_to_leader(self, topic: str, index: int, request: Any) -> Any:
+        """Like `send`. The error of a Fetch's only partition counts as that of the call."""
+        known_by = asyncio.get_running_loop().time() + _LAG_S
+
+        async def attempt() -> Any:
+            try:
+                response = await self._call_at(await self._leader(topic, index), request)
+                if isinstance(response, log_pb.FetchResponse) and response.partitions[0].HasField("error"):
+                    raise from_proto(response.partitions[0].error)
+                return response
+            except OdradekError as error:
+                is_listed = self._leaders.pop(topic, None) is not None
+                if error.reason == "UNKNOWN_TOPIC_OR_PARTITION":
+                    error.is_retriable = is_listed and asyncio.get_running_loop().time() < known_by
+                error.message = f"{topic}/{index}: {error.message}"
+                raise
+
+        return await self._repeat(attempt)
+
+    async def _leader(self, topic: str, index: int) -> str:
+        if (leaders := self._leaders.get(topic)) is None:
+            metadata = await self.send(log_pb.MetadataRequest(topics=[topic]))
+            nodes = {one.node_id: _address(one) for one in metadata.nodes}
+            self._connection.learn(nodes.values())
+            if (found := metadata.topics[0]).HasField("error"):
+                raise from_proto(found.error)
+            leaders = self._leaders[topic] = [nodes.get(one.leader_id) for one in found.partitions]
+        if index >= len(leaders):
+            raise from_reason("UNKNOWN_TOPIC_OR_PARTITION", "the partition does not exist")
+        if (address := leaders[index]) is None:
+            raise from_reason("LEADER_NOT_AVAILABLE", "it has no leader with a gRPC listener")
+        return address
+
+    async def _call_at(self, address: str, request: Any) -> Any:
+        name = request.DESCRIPTOR.name.removesuffix("Request")
+        (service,) = request.DESCRIPTOR.file.services_by_name.values()
+        method = Rpc(
+            f"{service.name}/{name}",
+            type(request),
+            GetMessageClass(service.methods_by_name[name].output_type),
+        )
+        return await self._connection.call_at(address, method, request, timeout_ms=_ATTEMPT_MS)
+
+    async def _repeat(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        deadline = asyncio.get_running_loop().time() + PATIENCE_S
+        for number in count():
+            try:
+                return await attempt()
+            except OdradekError as error:
+                if not _passes(error) or asyncio.get_running_loop().time() > deadline:
+                    raise
+            await asyncio.sleep(self._connection.backoff_ms(number) / 1000)
+        raise AssertionError("unreachable")
+
+
+def _passes(error: OdradekError) -> bool:
+    return error.is_retriable or error.status in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
+
+
+def _address(node: log_pb.Node) -> str:
+    return f"[{node.host}]:{node.port}" if ":" in node.host else f"{node.host}:{node.port}"
+
+
+async def for_each(items: Iterable[T], do: Callable[[T], Awaitable[object]]) -> None:
+    """Run `do` for a few items at a time. The first error ends the others."""
+    rest = iter(items)
+
+    async def work() -> None:
+        for item in rest:
+            await do(item)
+
+    try:
+        async with asyncio.TaskGroup() as tasks:
+            for _ in range(PARALLEL_MAX):
+                tasks.create_task(work())
+    except ExceptionGroup as failed:
+        raise failed.exceptions[0] from None

@@ -1,0 +1,251 @@
+"""Makes a backup beside traffic: takes a snapshot, and fetches the records up to its offsets that the archive lacks.
+
+While the records are copied, compaction and retention may remove some that the snapshot needs: a key's value whose
+successor came after the snapshot, or records that a group had not read yet. So a pass that meets a gap is followed by a
+new snapshot and a further pass. That has only the newest records to copy, and ends before they are touched.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable
+from copy import deepcopy
+from dataclasses import dataclass, field
+from hashlib import sha256
+from itertools import takewhile
+from typing import Final
+
+from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError, describe, name_of
+from odradek.client.backup.calls import Calls, for_each
+from odradek.client.backup.settings import RESTORE_ID, has_policy
+from odradek.client.errors import OdradekError, UnknownTopicError
+from odradek.proto.kafka.record_batch import compute_crc, iter_headers
+from odradek.v1 import log_service_pb2 as log_pb
+from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, ClusterSnapshot, TopicSnapshot
+
+CHUNK_BYTES: Final = 8 * 1024 * 1024
+PASSES_MAX: Final = 20
+_FETCH_BYTES: Final = 2 * 1024 * 1024
+_SMALL_CHUNKS_MAX: Final = 32
+"""So many chunks at the end of a partition are fetched again as one if they fit, or each backup would add a file."""
+_EMPTY_FETCHES_MAX: Final = 20
+
+Progress = Callable[[int, int], None]
+"""Is told the work that is done, and all work."""
+
+
+@dataclass(slots=True)
+class _Copy:
+    """What the archive has of one partition: chunks without a gap between them, up to `end_offset`."""
+
+    chunks: list[BackupChunk] = field(default_factory=list)
+    leader_epoch: int = -1
+    """In this epoch, the leader's log was seen to continue the chunks."""
+    boundaries: frozenset[int] = frozenset()
+    """Where the last backup's chunks ended, so that unchanged records give the same chunks."""
+
+    @property
+    def end_offset(self) -> int:
+        return self.chunks[-1].end_offset if self.chunks else -1
+
+
+async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progress: Progress) -> Backup:
+    """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
+    snapshot = await calls.snapshot()
+    for topic in snapshot.topics:
+        if RESTORE_ID in topic.configs:
+            raise BackupError(
+                f"topic {topic.name} is being restored: finish the restore, or delete the topic"
+            )
+    ids = await archive.ids()
+    copier = _Copier(calls, archive, {} if is_full else await archive.chunk_sizes(), progress)
+    if (previous := await archive.newest_whole(ids)) is not None:
+        copier.continue_from(previous.manifest, snapshot)
+    backup_id = await archive.begin(ids)
+    for _ in range(PASSES_MAX):
+        disturbed = await copier.copy(snapshot)
+        following = await calls.snapshot()
+        # Fetch names topics by name, so it may have read the successor of one that is deleted.
+        alive = {topic.topic_id: topic.name for topic in following.topics}
+        if not (names := [alive[one] for one in disturbed if one in alive]):
+            break
+        snapshot = following
+    else:
+        raise BackupError(
+            f"compaction or retention removes records of {names[0]} faster than they are copied:"
+            " raise its min.compaction.lag.ms or its retention"
+        )
+    manifest = copier.manifest(snapshot, set(alive))
+    sizes = await archive.chunk_sizes()
+    for chunk in manifest.chunks:
+        if sizes.get(name_of(chunk)) != chunk.size_bytes:
+            raise BackupError(f"{describe(chunk)} has vanished: is another backup running there?")
+    await archive.write(backup_id, manifest)
+    for earlier in ids[ids.index(previous.backup_id) + 1 if previous else 0 :]:
+        if (await archive.read(earlier)).problem == CUT_OFF:
+            await archive.delete(earlier)
+    return Backup(backup_id, manifest)
+
+
+async def keep_newest(archive: Archive, cluster_id: str, count: int) -> list[str]:
+    """Delete a cluster's backups but the newest `count`, and the chunks that no backup needs. Returns their ids.
+
+    Those of other clusters stay, or a few backups of the empty cluster after a disaster would replace them."""
+    unused, kept, deleted = set(await archive.chunk_sizes()), 0, []
+    for backup_id in reversed(await archive.ids()):
+        backup = await archive.read(backup_id)
+        if backup.problem:
+            raise BackupError(
+                f"no backup is deleted, because the files of {backup_id} are unknown: {backup.problem}"
+            )
+        is_own = backup.manifest.snapshot.cluster_id == cluster_id
+        if is_own and (kept := kept + 1) > count:
+            deleted.append(backup_id)
+        else:
+            unused.difference_update(map(name_of, backup.manifest.chunks))
+    for backup_id in deleted:
+        await archive.delete(backup_id)
+    await archive.delete_chunks(unused)
+    return deleted
+
+
+class _Copier:
+    """Brings the archive's copy of each partition up to a snapshot. `stored` has the sizes of the usable chunks."""
+
+    def __init__(self, calls: Calls, archive: Archive, stored: dict[str, int], progress: Progress) -> None:
+        self._calls = calls
+        self._archive = archive
+        self._stored = stored
+        self._progress = progress
+        self._copies: defaultdict[tuple[bytes, int], _Copy] = defaultdict(_Copy)
+        self._added_bytes = self._done = self._total = 0
+
+    def continue_from(self, manifest: BackupManifest, snapshot: ClusterSnapshot) -> None:
+        """Take over the chunks of the last backup, as far as they are stored and the log cannot have changed."""
+        old = {topic.name: topic for topic in manifest.snapshot.topics}
+        compacted = {
+            topic.topic_id
+            for one in (manifest.snapshot, snapshot)
+            for topic in one.topics
+            if has_policy(one, topic, "compact")
+        }
+        for chunk in manifest.chunks:
+            self._copies[old[chunk.topic].topic_id, chunk.partition].chunks.append(chunk)
+        for (topic_id, index), copy in self._copies.items():
+            chunks = copy.chunks
+            copy.leader_epoch = old[chunks[0].topic].partitions[index].leader_epoch
+            small = chunks[-_SMALL_CHUNKS_MAX:]
+            if len(small) == _SMALL_CHUNKS_MAX and sum(one.size_bytes for one in small) < CHUNK_BYTES:
+                del chunks[-_SMALL_CHUNKS_MAX:]
+            copy.boundaries = frozenset(one.end_offset for one in chunks)
+            # Old values would come back where their tombstones were written and removed between two backups.
+            copy.chunks = [] if topic_id in compacted else list(takewhile(self._is_stored, chunks))
+
+    def _is_stored(self, chunk: BackupChunk) -> bool:
+        return self._stored.get(name_of(chunk)) == chunk.size_bytes
+
+    async def copy(self, snapshot: ClusterSnapshot) -> set[bytes]:
+        """Make one pass. Returns the ids of the topics in which records of the snapshot may be missing."""
+        work, disturbed = [], set()
+        for topic in snapshot.topics:
+            for index, partition in enumerate(topic.partitions):
+                copy, end = self._copies[topic.topic_id, index], partition.high_watermark
+                copy.chunks = [one for one in copy.chunks if one.end_offset > partition.log_start_offset]
+                if copy.end_offset > end:  # an unclean election has shortened the log
+                    copy.chunks = []
+                is_current = (copy.end_offset, copy.leader_epoch) == (end, partition.leader_epoch)
+                if partition.log_start_offset < end and not is_current:
+                    work.append((topic, index))
+                    self._total += end - max(copy.end_offset, partition.log_start_offset)
+
+        async def copy_one(item: tuple[TopicSnapshot, int]) -> None:
+            try:
+                is_whole = await self._copy_partition(*item)
+            except UnknownTopicError:
+                is_whole = False
+            if not is_whole:
+                disturbed.add(item[0].topic_id)
+
+        await for_each(work, copy_one)
+        return disturbed
+
+    async def _copy_partition(self, topic: TopicSnapshot, index: int) -> bool:
+        """Fetch a partition up to the snapshot's end. Returns whether no record was missing."""
+        copy, partition = self._copies[topic.topic_id, index], topic.partitions[index]
+        offset, end = max(copy.end_offset, partition.log_start_offset), partition.high_watermark
+        epoch = copy.chunks[-1].leader_epoch if copy.chunks else None
+        chunk = BackupChunk(topic=topic.name, partition=index, first_offset=offset)
+        data, is_whole, empty_fetches = bytearray(), True, 0
+        while True:
+            fetched = await self._fetch(topic.name, index, offset, epoch, waits=offset < end)
+            if fetched is not None and fetched.HasField("diverging"):
+                copy.chunks = []
+            if fetched is None or fetched.HasField("diverging") or empty_fetches == _EMPTY_FETCHES_MAX:
+                return False
+            batches, first = fetched.record_batches, offset
+            for position, header in iter_headers(batches):
+                if offset >= end or header.base_offset >= end:
+                    is_whole, offset = is_whole and offset >= end, max(offset, end)
+                    break
+                if compute_crc(batches, position, header.size) != header.crc:
+                    raise BackupError(
+                        f"{topic.name}/{index} is damaged at offset {header.base_offset} on its leader:"
+                        " let another replica lead it"
+                    )
+                is_whole &= header.base_offset <= offset and header.record_count > header.last_offset_delta
+                data += memoryview(batches)[position : position + header.size]
+                offset = chunk.end_offset = header.last_offset + 1
+                epoch = chunk.leader_epoch = header.partition_leader_epoch
+                if len(data) >= CHUNK_BYTES or offset in copy.boundaries:
+                    await self._store(copy, chunk, data)
+            self._done += offset - first
+            self._progress(self._done, self._total)
+            if offset >= end:
+                await self._store(copy, chunk, data)
+                copy.leader_epoch = partition.leader_epoch
+                return is_whole
+            empty_fetches = 0 if offset > first else empty_fetches + 1
+
+    async def _fetch(
+        self, topic: str, index: int, offset: int, epoch: int | None, *, waits: bool
+    ) -> log_pb.FetchedPartition | None:
+        """Fetch from an offset, after a batch of leader epoch `epoch`. None if the log no longer has the offset."""
+        request = log_pb.FetchRequest(max_wait_ms=500 if waits else 0, max_bytes=_FETCH_BYTES)
+        request.partitions.add(
+            topic=topic, partition=index, offset=offset, max_bytes=_FETCH_BYTES, last_fetched_epoch=epoch
+        )
+        try:
+            response: log_pb.FetchResponse = await self._calls.send_to_leader(topic, index, request)
+        except OdradekError as error:
+            if error.reason == "OFFSET_OUT_OF_RANGE":
+                return None
+            raise
+        return response.partitions[0]
+
+    async def _store(self, copy: _Copy, chunk: BackupChunk, data: bytearray) -> None:
+        """Add `chunk` to the copy if it has data, and make both ready for the next one."""
+        if data:
+            content = bytes(data)
+            chunk.size_bytes, chunk.sha256 = (
+                len(content),
+                (await asyncio.to_thread(sha256, content)).hexdigest(),
+            )
+            if not self._is_stored(chunk):
+                await self._archive.write_chunk(chunk, content)
+                self._stored[name_of(chunk)] = len(content)
+                self._added_bytes += len(content)
+            copy.chunks.append(deepcopy(chunk))
+            chunk.first_offset = chunk.end_offset
+            data.clear()
+
+    def manifest(self, snapshot: ClusterSnapshot, alive: set[bytes]) -> BackupManifest:
+        """Return the manifest of a snapshot that is copied, without the topics that were deleted meanwhile."""
+        manifest = BackupManifest(snapshot=snapshot, added_bytes=self._added_bytes)
+        del manifest.snapshot.topics[:]
+        for topic in snapshot.topics:
+            if topic.topic_id in alive:
+                manifest.snapshot.topics.append(topic)
+                for index in range(len(topic.partitions)):
+                    manifest.chunks.extend(self._copies[topic.topic_id, index].chunks)
+        return manifest

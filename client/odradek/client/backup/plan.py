@@ -1,0 +1,240 @@
+"""Decides which batches a restore writes. It reads and checks all chunks first, so a damaged backup changes nothing.
+
+A restored log has the backup's batches at their offsets, and differs only in this:
+
+* An empty batch spans each gap, also that from 0 to the log start offset.
+* With a time, the log ends before its first record that is later. Dead letters of earlier records stay, because their
+  queue's state is that of the backup.
+* A transaction that is not there as a whole is aborted: its commit markers become abort markers, and one that is still
+  open gets a marker after the last record.
+* Producer ids move to a range that the new cluster has set aside.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import AsyncIterator, Collection, Iterator
+from dataclasses import dataclass, field
+from typing import Final
+
+from odradek.client.backup.archive import Archive
+from odradek.client.backup.calls import for_each
+from odradek.client.backup.create import Progress
+from odradek.client.backup.settings import effective
+from odradek.proto.kafka.record_batch import (
+    DELETE_HORIZON,
+    HEADER_SIZE,
+    BatchHeader,
+    Record,
+    assemble,
+    build_batch,
+    build_end_txn_marker,
+    gap_batch,
+    iter_headers,
+    iter_records,
+    parse_end_txn_marker,
+    parse_header,
+)
+from odradek.proto.kafka.schema import Buffer
+from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, ClusterSnapshot, OmittedDeadLetter
+
+_GAP_MAX: Final = 2**30
+_LETTER: Final = "__dlq.errors."
+
+
+@dataclass(slots=True)
+class PartitionPlan:
+    """What one partition gets. Records from `cut_offset` on are left out, except for the dead letters in `letters`."""
+
+    topic: str
+    index: int
+    start_offset: int
+    cut_offset: int
+    chunks: list[BackupChunk] = field(default_factory=list)
+    letters: set[int] = field(default_factory=set)
+    open_epochs: dict[int, int] = field(default_factory=dict)
+    """The epoch of each producer whose transaction is open at `cut_offset`."""
+    newest_ms: int = -1
+
+    @property
+    def end_offset(self) -> int:
+        """The offset after the last record, at which the markers of open transactions begin."""
+        return max(self.cut_offset, max(self.letters, default=-1) + 1)
+
+
+class RestorePlan:
+    """The plan for some topics of a backup, or for all if `topics` is empty. `read` completes it."""
+
+    def __init__(self, archive: Archive, manifest: BackupManifest, topics: Collection[str] = ()) -> None:
+        self._archive = archive
+        self.snapshot = snapshot = manifest.snapshot
+        self.topics = [topic for topic in snapshot.topics if not topics or topic.name in topics]
+        self.partitions = {
+            (topic.name, index): PartitionPlan(topic.name, index, one.log_start_offset, one.high_watermark)
+            for topic in self.topics
+            for index, one in enumerate(topic.partitions)
+        }
+        for chunk in manifest.chunks:
+            if partition := self.partitions.get((chunk.topic, chunk.partition)):
+                partition.chunks.append(chunk)
+        self.size_bytes = sum(chunk.size_bytes for one in self.partitions.values() for chunk in one.chunks)
+        self.omitted_letters: defaultdict[str, list[OmittedDeadLetter]] = defaultdict(list)
+        """By queue."""
+        self._last_transactions = dict(snapshot.last_transactions)
+        self._read_bytes = 0
+
+    async def read(self, until_ms: int | None, earlier: ClusterSnapshot | None, progress: Progress) -> None:
+        """Check all chunks, and find where each partition ends. Raises BackupError.
+
+        `earlier` is a snapshot from before `until_ms`. Its records count whatever their timestamps say."""
+        names = {topic.topic_id: topic.name for topic in self.topics}
+        floors = {
+            (names[topic.topic_id], index): one.high_watermark
+            for topic in (earlier.topics if earlier else ())
+            for index, one in enumerate(topic.partitions if topic.topic_id in names else ())
+        }
+
+        async def scan(partition: PartitionPlan) -> None:
+            floor = max(floors.get((partition.topic, partition.index), 0), partition.start_offset)
+            for chunk in partition.chunks:
+                for batch, header in _batches(await self._archive.read_chunk(chunk), partition.start_offset):
+                    self._note(partition, batch, header, until_ms, floor)
+                self._read_bytes += chunk.size_bytes
+                progress(self._read_bytes, self.size_bytes)
+
+        await for_each(self.partitions.values(), scan)
+        for topic in self.topics if until_ms is not None else ():
+            if (
+                effective(self.snapshot, topic)["errors.deadletterqueue.group.enable"].strip().lower()
+                == "true"
+            ):
+                for index in range(len(topic.partitions)):
+                    await self._sort_letters(self.partitions[topic.name, index])
+
+    def _note(
+        self, partition: PartitionPlan, batch: Buffer, header: BatchHeader, until_ms: int | None, floor: int
+    ) -> None:
+        if (
+            until_ms is not None
+            and header.max_timestamp > until_ms
+            and header.base_offset < partition.cut_offset
+        ):
+            later = (
+                one.offset for one in iter_records(batch) if one.timestamp > until_ms and one.offset >= floor
+            )
+            partition.cut_offset = next(later, partition.cut_offset)
+        producer = header.producer_id
+        if header.base_offset < partition.cut_offset:
+            partition.newest_ms = max(partition.newest_ms, header.max_timestamp)
+            if header.is_control:
+                partition.open_epochs.pop(producer, None)
+            elif header.is_transactional:
+                partition.open_epochs[producer] = header.producer_epoch
+        elif header.is_control and (marker := parse_end_txn_marker(batch)) and marker.is_commit:
+            number = marker.coordinator_epoch
+            self._last_transactions[producer] = min(self._last_transactions.get(producer, number), number - 1)
+
+    async def _sort_letters(self, partition: PartitionPlan) -> None:
+        """Find the dead letters after the cut whose records are restored, and note the others for their queues."""
+        for chunk in partition.chunks:
+            data = await self._archive.read_chunk(chunk) if chunk.end_offset > partition.cut_offset else b""
+            for batch, header in _batches(data, partition.cut_offset):
+                for record in () if header.is_transactional else iter_records(batch):
+                    if record.offset >= partition.cut_offset:
+                        self._sort_letter(partition, record)
+
+    def _sort_letter(self, partition: PartitionPlan, record: Record) -> None:
+        facts = {name.removeprefix(_LETTER): value or b"" for name, value in record.headers}
+        try:
+            source = self.partitions.get((facts["topic"].decode(), int(facts["partition"])))
+            if source is not None and int(facts["offset"]) < source.cut_offset:
+                partition.letters.add(record.offset)
+            else:
+                omitted = OmittedDeadLetter(series=int(facts["series"]), offset=record.offset)
+                self.omitted_letters[facts["group"].decode()].append(omitted)
+        except (KeyError, ValueError):
+            pass  # no letter of a queue
+
+    async def batches(
+        self, partition: PartitionPlan, offset: int, first_producer_id: int
+    ) -> AsyncIterator[Buffer]:
+        """Yield a partition's batches from `offset` on, which is where one of them begins. Raises BackupError."""
+
+        def renumbered(batch: Buffer) -> Buffer:
+            header = parse_header(batch)
+            if not first_producer_id or not 0 <= header.producer_id < self.snapshot.next_producer_id:
+                return batch  # the id of a named producer is a hash of its name
+            return assemble(
+                header._replace(producer_id=first_producer_id + header.producer_id), batch[HEADER_SIZE:]
+            )
+
+        end = partition.end_offset
+        for chunk in partition.chunks:
+            if chunk.end_offset <= offset or chunk.first_offset >= end:
+                continue
+            data = await self._archive.read_chunk(chunk)
+            for batch, header in _batches(data, max(offset, partition.start_offset)):
+                if (
+                    header.base_offset >= offset
+                    and (kept := self._kept(partition, batch, header)) is not None
+                ):
+                    for gap in _gaps(offset, header.base_offset):
+                        yield gap
+                    yield renumbered(kept)
+                    offset = (header if kept is batch else parse_header(kept)).last_offset + 1
+        for gap in _gaps(offset, end):
+            yield gap
+        for at, (producer_id, epoch) in enumerate(partition.open_epochs.items(), end):
+            if at >= offset:
+                yield renumbered(_abort(at, producer_id, epoch, 0, partition.newest_ms))
+
+    def _kept(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader) -> Buffer | None:
+        """Return as much of a batch as is restored."""
+        cut = partition.cut_offset
+        if header.last_offset >= cut:
+            if header.base_offset >= cut and not partition.letters:
+                return None
+            records = [
+                one for one in iter_records(batch) if one.offset < cut or one.offset in partition.letters
+            ]
+            return _with_records(header, records) if records else None
+        marker = parse_end_txn_marker(batch) if header.is_control else None
+        if marker and marker.coordinator_epoch > self._last_transactions.get(header.producer_id, 2**31):
+            producer = header.producer_id, header.producer_epoch
+            return _abort(header.base_offset, *producer, marker.coordinator_epoch, header.max_timestamp)
+        return batch
+
+
+def _batches(data: bytes, start_offset: int) -> Iterator[tuple[memoryview, BatchHeader]]:
+    """Yield the batches of a chunk that have records, and reach `start_offset`."""
+    view = memoryview(data)
+    for position, header in iter_headers(data):
+        if header.record_count and header.last_offset >= start_offset:
+            yield view[position : position + header.size], header
+
+
+def _gaps(start: int, end: int) -> Iterator[bytearray]:
+    return (gap_batch(first, min(first + _GAP_MAX, end), -1) for first in range(start, end, _GAP_MAX))
+
+
+def _abort(offset: int, producer_id: int, epoch: int, number: int, time_ms: int) -> bytearray:
+    return build_end_txn_marker(
+        is_commit=False,
+        producer_id=producer_id,
+        producer_epoch=epoch,
+        coordinator_epoch=number,
+        timestamp=time_ms,
+        base_offset=offset,
+    )
+
+
+def _with_records(header: BatchHeader, records: list[Record]) -> bytearray:
+    return build_batch(
+        records,
+        codec=header.codec,
+        base_offset=header.base_offset,
+        producer_id=header.producer_id,
+        producer_epoch=header.producer_epoch,
+        base_sequence=header.base_sequence,
+        attributes=header.attributes & ~DELETE_HORIZON,
+    )

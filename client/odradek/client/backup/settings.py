@@ -1,0 +1,52 @@
+"""Derives the settings of a restored topic: while it is being filled, and for good."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
+
+RESTORE_ID: Final = "internal.restore.id"
+_QUEUE: Final = "odradek.queue.enable"
+_OF_RECORDS: Final = (
+    "cleanup.policy",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+)
+"""These decide which records a topic keeps and takes, so another cluster's defaults must not change them."""
+_OF_NODES: Final = ("follower.replication.throttled.replicas", "leader.replication.throttled.replicas")
+
+
+def effective(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> dict[str, str]:
+    """Return all settings of a topic, with those that it has from its cluster."""
+    is_queue = topic.configs.get(_QUEUE, "").strip().lower() == "true"
+    return {**snapshot.topic_defaults, **({"cleanup.policy": "delete"} if is_queue else {}), **topic.configs}
+
+
+def has_policy(snapshot: ClusterSnapshot, topic: TopicSnapshot, policy: str) -> bool:
+    return policy in effective(snapshot, topic)["cleanup.policy"]
+
+
+def restored_settings(
+    source: ClusterSnapshot, topic: TopicSnapshot, target_defaults: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the topic's own settings, and those of its old cluster's defaults that it needs in the new one."""
+    had = effective(source, topic)
+    pinned = {name: had[name] for name in _OF_RECORDS if had[name] != target_defaults[name]}
+    return pinned | {name: value for name, value in topic.configs.items() if name not in _OF_NODES}
+
+
+def filling_settings(settings: Mapping[str, str], restore_id: str) -> dict[str, str]:
+    """Return settings under which a log only grows, can be trimmed, and does not index the gap before its start."""
+    kept = {name: value for name, value in settings.items() if name != _QUEUE}
+    return kept | {
+        "cleanup.policy": "delete",
+        "retention.ms": "-1",
+        "retention.bytes": "-1",
+        RESTORE_ID: restore_id,
+    }

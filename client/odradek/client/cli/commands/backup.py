@@ -1,0 +1,252 @@
+"""`odradek backup`: creates, lists, verifies and restores backups. `client/backup` does the work."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from typing import TYPE_CHECKING, Any
+
+from odradek.client.cli import exits
+from odradek.client.cli.exits import CommandError
+from odradek.client.cli.main import (
+    CommandParser,
+    Verbs,
+    argument,
+    complain,
+    completes,
+    say,
+    show,
+    show_rows,
+    target_of,
+)
+from odradek.client.cli.progress import ProgressBar
+from odradek.client.cli.quantities import counted, format_size
+from odradek.client.cli.setting_values import parse_settings
+from odradek.client.cli.times import format_time_ms, parse_time_ms
+
+if TYPE_CHECKING:
+    from odradek.client.backup.archive import Archive, Backup
+    from odradek.client.backup.calls import Calls
+    from odradek.client.backup.restore import Restore
+
+_COLUMNS = ("id", "state", "time", "cluster_id:cluster", "topics", "groups", "size", "added")
+
+
+def fill(parser: CommandParser) -> None:
+    verbs = Verbs(parser)
+    examples = (
+        "  odradek backup create /mnt/backups/orders --keep 14\n  odradek backup create s3://backups/orders"
+    )
+    verb = verbs.add("create", create, "copy what is new in the cluster", examples=examples, output=True)
+    _add_location(verb)
+    verb.add_argument(
+        "--full", action="store_true", help="write all records again, and rely on no earlier file"
+    )
+    verb.add_argument(
+        "--keep", type=argument(_positive), metavar="N", help="then delete all but N backups of this cluster"
+    )
+    _add_location(verbs.add("list", list_backups, "list the backups of a location", output=True))
+    verb = verbs.add("verify", verify, "read backups, and compare all their checksums")
+    _add_location(verb)
+    verb.add_argument("--backup", metavar="ID", help="only this one")
+    examples = "  odradek backup restore /mnt/backups/orders --until 2026-01-31T08:00:00Z"
+    verb = verbs.add("restore", restore, "fill a cluster from a backup", examples=examples)
+    _add_location(verb)
+    verb.add_argument("--backup", metavar="ID", help="default: the newest, or the first one after --until")
+    verb.add_argument("--until", type=argument(_time_ms), metavar="TIME", help="leave out later records")
+    verb.add_argument(
+        "--topic", action="append", default=[], metavar="NAME", help="only this topic, and no groups or users"
+    )
+    verb.add_argument(
+        "--replicas",
+        "--replication-factor",
+        type=argument(_positive),
+        metavar="N",
+        help="of every topic; default: as many as it had, if the cluster has room",
+    )
+    verb.add_argument(
+        "-c", "--config", action="append", default=[], metavar="KEY=VALUE", help="a setting for every topic"
+    )
+    verb.add_argument(
+        "--dry-run", action="store_true", help="check the backup and the cluster, and change nothing"
+    )
+
+
+def _add_location(verb: CommandParser) -> None:
+    completes(
+        verb.add_argument("location", metavar="LOCATION", help="a folder, or s3://BUCKET/PREFIX"), "file"
+    )
+
+
+def _positive(text: str) -> int:
+    if not text.isdecimal() or not 0 < int(text) < 2**15:
+        raise ValueError(f"{text!r} is not a number from 1 to 32767")
+    return int(text)
+
+
+def _time_ms(text: str) -> int:
+    return parse_time_ms(text, round(time.time() * 1000))
+
+
+async def create(options: argparse.Namespace) -> int:
+    from odradek.client.backup.create import create_backup, keep_newest
+    from odradek.client.cli.rendering import Table
+
+    with _archive(options) as archive:
+        async with _cluster(options) as calls:
+            with _progress("copying") as progress:
+                backup = await create_backup(calls, archive, is_full=options.full, progress=progress)
+        show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
+        if options.keep:
+            deleted = await keep_newest(archive, backup.manifest.snapshot.cluster_id, options.keep)
+            if deleted and options.output == "table":
+                say(f"deleted: {', '.join(sorted(deleted))}")
+    return exits.OK
+
+
+async def list_backups(options: argparse.Namespace) -> int:
+    from odradek.client.backup.archive import name_of
+
+    with _archive(options) as archive:
+        ids, rows = await _ids(archive, options), []
+        sizes = await archive.chunk_sizes()
+        for backup_id in ids:
+            backup = await archive.read(backup_id)
+            if any(sizes.get(name_of(one)) != one.size_bytes for one in backup.manifest.chunks):
+                backup = backup._replace(problem="files of records are missing or cut off")
+            rows.append(_row(backup))
+    show_rows(options, rows, _COLUMNS)
+    return exits.OK
+
+
+def _row(backup: Backup) -> dict[str, Any]:
+    from odradek.client.backup.archive import CUT_OFF
+
+    manifest, snapshot = backup.manifest, backup.manifest.snapshot
+    state = "incomplete" if backup.problem == CUT_OFF else "damaged" if backup.problem else "complete"
+    row: dict[str, Any] = {"id": backup.backup_id, "state": state, "problem": backup.problem}
+    if manifest.HasField("snapshot"):
+        size_bytes = sum(chunk.size_bytes for chunk in manifest.chunks)
+        row |= {"time": format_time_ms(snapshot.time_ms), "cluster_id": snapshot.cluster_id}
+        row |= {"topics": len(snapshot.topics), "groups": len(snapshot.groups)}
+        row |= {"size": format_size(size_bytes), "size_bytes": size_bytes}
+        row |= {"added": format_size(manifest.added_bytes), "added_bytes": manifest.added_bytes}
+    return row
+
+
+async def verify(options: argparse.Namespace) -> int:
+    from odradek.client.backup.archive import BackupError
+    from odradek.client.backup.calls import for_each
+
+    problems: dict[str, str] = {}  # by checksum, as backups share chunks
+
+    async def check(chunk: Any) -> None:
+        try:
+            await archive.read_chunk(chunk)
+            problems[chunk.sha256] = ""
+        except BackupError as error:
+            problems[chunk.sha256] = str(error)
+        progress(len(problems) - checked, len(unread))
+
+    code = exits.OK
+    with _archive(options) as archive:
+        ids = await _ids(archive, options)
+        for backup_id in [options.backup] if options.backup else ids:
+            backup = await archive.read(backup_id)
+            chunks = backup.manifest.chunks
+            checked, unread = len(problems), [one for one in chunks if one.sha256 not in problems]
+            with _progress(backup_id) as progress:
+                await for_each(unread, check)
+            if found := list(filter(None, [backup.problem, *(problems[one.sha256] for one in chunks)])):
+                code = exits.FAILED
+                for problem in found:
+                    complain(f"backup {backup_id}: {problem}")
+            else:
+                say(f"{backup_id}: intact ({counted(len(chunks), 'file')}, {_row(backup)['size']})")
+    return code
+
+
+async def restore(options: argparse.Namespace) -> int:
+    from odradek.client.backup.plan import RestorePlan
+    from odradek.client.backup.restore import Restore, RestoreOptions, choose_backup
+
+    settings = parse_settings(options.config)
+    with _archive(options) as archive:
+        backup, earlier = await choose_backup(
+            archive, await _ids(archive, options), options.backup, options.until
+        )
+        snapshot = backup.manifest.snapshot
+        names = {topic.name for topic in snapshot.topics}
+        if unknown := [name for name in options.topic if name not in names]:
+            raise CommandError(f"backup {backup.backup_id} has no topic {unknown[0]}", exits.NOT_FOUND)
+        plan = RestorePlan(archive, backup.manifest, options.topic)
+        asked = RestoreOptions(
+            backup.backup_id, options.until, bool(options.topic), options.replicas, settings
+        )
+        async with _cluster(options) as calls:
+            job = Restore(calls, plan, await calls.snapshot(), asked)
+            await job.check()
+            with _progress("checking") as progress:
+                await plan.read(options.until, earlier.manifest.snapshot if earlier else None, progress)
+            for note in job.notes(earlier):
+                complain(note)
+            if not options.dry_run:
+                await _run(job)
+    counts = [counted(len(plan.topics), "topic"), counted(len(job.groups), "group")]
+    counts += [] if options.topic else [counted(len(snapshot.users), "user")]
+    until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
+    done = "can be restored" if options.dry_run else "restored"
+    say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(counts)})")
+    return exits.OK
+
+
+async def _run(job: Restore) -> None:
+    try:
+        with _progress("restoring") as progress:
+            await job.run(progress)
+    except BaseException:
+        complain("the restore is not complete: the same command continues it")
+        raise
+
+
+async def _ids(archive: Archive, options: argparse.Namespace) -> list[str]:
+    """Return the ids of all backups. Raises CommandError if there is none, or not that of --backup."""
+    if not (ids := await archive.ids()):
+        raise CommandError(f"there is no backup in {options.location}", exits.NOT_FOUND)
+    if getattr(options, "backup", None) not in (None, *ids):
+        raise CommandError(f"there is no backup {options.backup!r}: the newest is {ids[-1]}", exits.NOT_FOUND)
+    return ids
+
+
+@contextmanager
+def _archive(options: argparse.Namespace) -> Iterator[Archive]:
+    """Open the location, and turn the BackupErrors of the block into the command's."""
+    from odradek.client.backup.archive import Archive, BackupError
+    from odradek.client.backup.store import open_store
+
+    try:
+        store = open_store(options.location)
+    except ValueError as error:
+        raise exits.usage(str(error)) from None
+    try:
+        yield Archive(store)
+    except BackupError as error:
+        raise CommandError(str(error)) from None
+
+
+@asynccontextmanager
+async def _cluster(options: argparse.Namespace) -> AsyncIterator[Calls]:
+    servers, client_id, security = target_of(options)
+    from odradek.client.backup.calls import Calls
+    from odradek.client.connection import ClusterConnection
+
+    async with ClusterConnection(servers, client_id=client_id, security=security) as connection:
+        yield Calls(connection)
+
+
+@contextmanager
+def _progress(what: str) -> Iterator[Callable[[int, int], None]]:
+    with ProgressBar(what, 1000) as bar:
+        yield lambda done, total: bar.update(1000 * done // max(total, 1))

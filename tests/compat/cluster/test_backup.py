@@ -1,0 +1,293 @@
+"""The manual's backup and restore on real nodes: under exactly-once traffic, with kills, with logins, and in S3."""
+
+import itertools
+import json
+import os
+import random
+import shutil
+import subprocess
+import sys
+import threading
+import urllib.request
+from collections import Counter
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from tests.support.clients.toolchains import needed
+from tests.support.processes.clusters import until
+from tests.support.processes.grpc_cluster import Doors
+from tests.support.processes.presets import PROPERTIES
+from tests.support.processes.roles import Isolated
+from tests.support.processes.servers import HOST, quiet_ports
+
+from odradek.client import Security, sync
+from odradek.client.cli import exits
+from odradek.client.descriptions import Acl
+from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
+from odradek.testing import BrokerThread
+
+PROGRAM = str(Path(sys.executable).parent / "odradek")
+
+
+def start(*arguments, **environment):
+    environment |= {"ODRADEK_CONFIG": "/nonexistent", "ODRADEK_DEBUG": "1"}
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "stdin": subprocess.DEVNULL}
+    return subprocess.Popen([PROGRAM, *map(str, arguments)], env=environment, text=True, **pipes)
+
+
+def ended(process, code=exits.OK):
+    out, errors = process.communicate(timeout=200)
+    assert process.returncode == code and "Traceback" not in errors, errors
+    return out if code == exits.OK else errors
+
+
+def run(*arguments, code=exits.OK, **environment):
+    return ended(start(*arguments, **environment), code)
+
+
+class Writer(threading.Thread):
+    """Writes each number to all three partitions of a topic in one transaction, with the next number as the offset of
+    its group. A seventh of the transactions is aborted."""
+
+    def __init__(self, bootstrap, name, topic):
+        super().__init__(name=name, daemon=True)
+        self.bootstrap, self.topic, self.committed, self.is_stopped = bootstrap, topic, [], False
+
+    def run(self):
+        numbers = itertools.count()
+        while not self.is_stopped:
+            with suppress(KafkaException):
+                self._write(numbers)
+
+    def _write(self, numbers):
+        settings = {
+            "bootstrap.servers": self.bootstrap,
+            "log_level": 0,
+            "retry.backoff.ms": 5,
+            "linger.ms": 0,
+        }
+        producer = Producer(settings | {"transactional.id": self.name})
+        producer.init_transactions(30)
+        group = Consumer(settings | {"group.id": self.name})
+        metadata = group.consumer_group_metadata()
+        group.close()
+        while not self.is_stopped:
+            number = next(numbers)
+            producer.begin_transaction()
+            for partition in range(3):
+                producer.produce(self.topic, os.urandom(3000), f"{self.name} {number}", partition)
+            offset = TopicPartition(self.topic, 0, 0, metadata=str(number))
+            producer.send_offsets_to_transaction([offset], metadata, 30)
+            if number % 7 == 6:
+                producer.flush(30)
+                producer.abort_transaction(30)
+            else:
+                producer.commit_transaction(30)
+                self.committed.append(number)
+
+
+def read(servers, topic):
+    """The committed records of a topic."""
+    out = run("consume", topic, "-e", "-f", "%p %o %T %k\\n", "-s", servers, "--committed")
+    return {tuple(line.split()) for line in out.splitlines()}
+
+
+def check_restored(servers, topic, original, acknowledged):
+    """Each transaction is whole, none that was acknowledged is missing, and the groups' offsets are of the last."""
+    found = read(servers, topic)
+    assert found <= original
+    counts = Counter((name, int(number)) for *_, name, number in found)
+    assert set(counts.values()) == {3}
+    with sync.Admin(servers) as admin:
+        for name, numbers in acknowledged.items():
+            restored = {number for of, number in counts if of == name}
+            assert restored >= set(numbers)
+            assert [one.metadata.rstrip("\0") for one in admin.list_group_offsets(name)] == [
+                str(max(restored))
+            ]
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
+    doors, folder, backups = Doors(tmp_path / "old"), tmp_path / "backups", {}
+    servers = doors.addresses(1)
+    with doors.cluster as cluster:
+        cluster.start()
+        topic = doors.topic("orders")
+        writers = [Writer(cluster.bootstrap, f"writer{number}", topic) for number in range(4)]
+        for writer in writers:
+            writer.start()
+        for victim in None, None, 1, None, 2, None, 3, None:
+            least = max(len(one.committed) for one in writers) // 4 + 10
+            until(lambda: all(len(one.committed) > least for one in writers), 100, "transactions")  # noqa: B023
+            acknowledged = {one.name: one.committed.copy() for one in writers}
+            creating = start("backup", "create", folder, "-s", servers, "-o", "json")
+            if victim:
+                until(
+                    lambda: len(list(folder.glob("backups/*.backup"))) > len(backups),
+                    60,
+                    "the backup's start",
+                )
+                cluster.kill(victim)
+            backups[json.loads(ended(creating))["id"]] = acknowledged
+            if victim:
+                cluster.start([victim])
+                cluster.await_in_sync({topic: 3}, 3)
+        for writer in writers:
+            writer.is_stopped = True
+        for writer in writers:
+            writer.join(100)
+        original = read(servers, topic)
+    shutil.rmtree(tmp_path / "old")
+
+    assert run("backup", "verify", folder).count("intact") == len(backups)
+    for backup_id, acknowledged in backups.items():
+        with BrokerThread(grpc=True) as broker:
+            run("backup", "restore", folder, "--backup", backup_id, "-s", broker.grpc_servers)
+            check_restored(broker.grpc_servers, topic, original, acknowledged)
+
+    # Separate roles, and a leader dies during the restore.
+    cluster = Isolated(tmp_path / "new", brokers=4, controllers=1, properties=PROPERTIES)
+    listeners = {node: f"{HOST}:{port}" for node, port in zip(cluster.brokers, quiet_ports(4))}
+    for node, listener in listeners.items():
+        cluster.nodes[node].configure({"odradek.grpc.listener": listener})
+    servers = ",".join(listeners.values())
+    with cluster:
+        cluster.start()
+        restoring = start("backup", "restore", folder, "-s", servers)
+        log = until(
+            lambda: next((tmp_path / "new").glob(f"node*/data/{topic}-0/*.log"), None), 60, "the first record"
+        )
+        cluster.kill(victim := int(log.parents[2].name.removeprefix("node")))
+        ended(restoring)
+        check_restored(servers, topic, original, acknowledged)
+        cluster.start([victim])
+        cluster.await_in_sync({topic: 3}, 3)
+        run("backup", "create", folder, "-s", servers)
+
+
+@pytest.mark.long
+def test_replicas_of_a_log_that_begins_late_survive_their_leader(tmp_path):
+    with BrokerThread(grpc=True) as source, source.producer() as producer:
+        source.create_queue("q", partition_count=1)
+        for number in range(50):
+            producer.publish("q", key=b"%d" % number, value=b"x")
+        run("topic", "trim-prefix", "q", "-p", 0, "-o", 40, "-s", source.grpc_servers)
+        run("backup", "create", tmp_path / "backups", "-s", source.grpc_servers)
+        original = read(source.grpc_servers, "q")
+    doors = Doors(tmp_path)
+    with doors.cluster as cluster:
+        cluster.start()
+        run("backup", "restore", tmp_path / "backups", "--replicas", 3, "-s", doors.addresses(1))
+        cluster.kill(cluster.leader_of("q"))
+        assert read(doors.addresses(1), "q") == original and len(original) == 10
+        with sync.QueueConsumer(doors.addresses(1), "q") as worker:
+            assert worker.receive(30_000).offset == 40
+
+
+def secured(password):
+    """A broker whose gRPC listener has SCRAM logins and ACLs."""
+    settings = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,GRPC:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "connection.failed.authentication.delay.ms": 0,
+        "odradek.scram.users": f"SCRAM-SHA-512=[name=admin,password={password}]",
+        "authorizer.class.name": STANDARD_AUTHORIZER,
+        "super.users": "User:admin",
+    }
+    return BrokerThread(grpc=True, settings=settings)
+
+
+def test_users_keep_their_passwords_and_permissions(tmp_path):
+    def login(user, password):
+        return {
+            "ODRADEK_SERVER": broker.grpc_servers,
+            "ODRADEK_USERNAME": user,
+            "ODRADEK_PASSWORD": password,
+            "ODRADEK_TLS": "false",
+        }
+
+    def admin(user, password):
+        return sync.Admin(broker.grpc_servers, security=Security(tls=False, username=user, password=password))
+
+    with secured("old") as broker, admin("admin", "old") as root:
+        for name in "public", "private":
+            root.create_topic(name)
+        root.set_user("ann", "hers")
+        root.create_acls([Acl("User:ann", "describe", "topic", "public")])
+        assert "lacks ALTER" in run("backup", "create", tmp_path, code=exits.DENIED, **login("ann", "hers"))
+        run("backup", "create", tmp_path, **login("admin", "old"))
+    with secured("new") as broker:
+        run("backup", "restore", tmp_path, **login("admin", "new"))
+        with admin("ann", "hers") as ann, admin("admin", "new") as root:
+            assert [one.name for one in ann.list_topics()] == ["public"]
+            assert [one.name for one in root.list_topics()] == ["private", "public"]
+
+
+@contextmanager
+def s3_server(folder):
+    """MinIO with the bucket `backups`. Yields the variables for it."""
+    program, (port, console) = needed("minio", "conda-forge has it as minio-server"), quiet_ports(2)
+    (folder / "backups").mkdir(parents=True)
+    keys = {"MINIO_ROOT_USER": "odradek", "MINIO_ROOT_PASSWORD": "secret-key", "MINIO_UPDATE": "off"}
+    command = [
+        program,
+        "server",
+        "--address",
+        f"{HOST}:{port}",
+        "--console-address",
+        f"{HOST}:{console}",
+        folder,
+    ]
+
+    def is_ready():
+        with suppress(OSError), urllib.request.urlopen(f"http://{HOST}:{port}/minio/health/cluster"):
+            return True
+
+    with subprocess.Popen(
+        command, env=keys | {"HOME": str(folder.parent)}, stdout=subprocess.DEVNULL
+    ) as server:
+        try:
+            until(is_ready, 60, "MinIO")
+            yield {
+                "AWS_ENDPOINT_URL": f"http://{HOST}:{port}",
+                "AWS_ACCESS_KEY_ID": "odradek",
+                "AWS_SECRET_ACCESS_KEY": "secret-key",
+            }
+        finally:
+            server.kill()
+
+
+@pytest.mark.clients
+def test_backups_in_a_bucket(tmp_path):
+    from obstore.store import S3Store
+
+    location = "s3://backups/of orders/"
+    with (
+        s3_server(tmp_path / "s3") as keys,
+        BrokerThread(grpc=True) as source,
+        BrokerThread(grpc=True) as target,
+    ):
+        keys["ODRADEK_SERVER"] = source.grpc_servers
+        source.create_topic("t", 2)
+        for size in 30, 1:
+            with source.producer() as producer:
+                for number in range(size):
+                    producer.publish("t", random.randbytes(900_000), key=b"%d" % number)
+            made = json.loads(run("backup", "create", location, "-o", "json", **keys))
+            assert size * 900_000 < made["added_bytes"] < size * 901_000
+        assert "deleted: " in run("backup", "create", location, "--keep", 1, **keys)
+        assert run("backup", "list", location, **keys).count("complete") == 1
+        run("backup", "restore", location, "-s", target.grpc_servers, **keys)
+        assert target.records("t") == source.records("t")
+
+        wrong = keys | {"AWS_SECRET_ACCESS_KEY": "wrong"}
+        assert "signature" in run("backup", "list", location, code=exits.FAILED, **wrong)
+        assert "bucket does not exist" in run("backup", "create", "s3://other", code=exits.FAILED, **keys)
+        config = {name.lower(): value for name, value in keys.items() if name.startswith("AWS")}
+        store = S3Store("backups", config=config, client_options={"allow_http": True})
+        store.delete(store.list("of orders/records").collect()[0]["path"])
+        assert "is missing" in run("backup", "verify", location, code=exits.FAILED, **keys)
