@@ -17,10 +17,13 @@ class OneReplicaController(Controller):
     a partition never asks for more replicas in sync than it has."""
 
     async def create_topics(self, new: Sequence[NewTopic], **options: Any) -> list[TopicOutcome]:
-        return await super().create_topics(list(map(self._topic_here, new)), **options)
+        if len(self.image.brokers) == 1:
+            new = list(map(self._topic_here, new))
+        return await super().create_topics(new, **options)
 
     async def create_partitions(self, more: Sequence[NewPartitions], **options: Any) -> list[TopicOutcome]:
-        more = [replace(one, assignments=one.assignments and self._here(one.assignments)) for one in more]
+        if len(self.image.brokers) == 1:
+            more = [replace(one, assignments=one.assignments and self._here(one.assignments)) for one in more]
         return await super().create_partitions(more, **options)
 
     def _topic_here(self, topic: NewTopic) -> NewTopic:
