@@ -99,12 +99,18 @@ class CommandParser(argparse.ArgumentParser):
 
     def _command_first(self, words: list[str]) -> list[str]:
         """Move the options that choose the cluster from before a command or verb to behind it, where it has them."""
+        # If the command also runs without a verb, all its options move: the verb's defaults would replace them.
+        runs_alone = "--server" in self._option_string_actions
+        known = self._option_string_actions if runs_alone else cluster_options()
         at = 0
-        while at < len(words) and (action := cluster_options().get(words[at].partition("=")[0])):
-            at += 1 if action.nargs == 0 or "=" in words[at] else 2
+        while at < len(words) and words[at].startswith("-"):
+            name = words[at].partition("=")[0] if words[at].startswith("--") else words[at][:2]
+            if name not in known or name in ("-h", "--help"):
+                break
+            at += 1 if known[name].nargs == 0 or name != words[at] else 2
         if at < len(words) and not words[at].startswith("-"):
             return [words[at], *words[:at], *words[at + 1 :]]
-        if "--server" in self._option_string_actions:  # the command also runs without a verb
+        if runs_alone:
             return words
         if at < len(words) and words[at] not in ("--", *self._option_string_actions):
             self.error(f"{words[at]} is not known here: only options that choose the cluster may stand first")

@@ -109,6 +109,8 @@ def test_a_cluster_that_is_not_there(alone, deaf):
         "topic --bootstrap-server {} list",
         "topic list --bootstrap-servers={}",
         "--brokers {} cluster features list",
+        "-s{} cluster -o json health",
+        "-s {} cluster",
         "-s elsewhere:1 topic list -b {}",
     ],
 )
