@@ -109,6 +109,15 @@ def check_restored(servers, topic, original, acknowledged):
             ]
 
 
+def separate_roles(folder, brokers):
+    """A cluster with one controller, and the gRPC addresses of its brokers."""
+    cluster = Isolated(folder, brokers=brokers, controllers=1, properties=PROPERTIES)
+    listeners = {node: f"{HOST}:{port}" for node, port in zip(cluster.brokers, quiet_ports(brokers))}
+    for node, listener in listeners.items():
+        cluster.nodes[node].configure({"odradek.grpc.listener": listener})
+    return cluster, ",".join(listeners.values())
+
+
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
@@ -150,11 +159,7 @@ def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
             check_restored(broker.grpc_servers, topic, original, acknowledged)
 
     # Separate roles, and a leader dies during the restore.
-    cluster = Isolated(tmp_path / "new", brokers=4, controllers=1, properties=PROPERTIES)
-    listeners = {node: f"{HOST}:{port}" for node, port in zip(cluster.brokers, quiet_ports(4))}
-    for node, listener in listeners.items():
-        cluster.nodes[node].configure({"odradek.grpc.listener": listener})
-    servers = ",".join(listeners.values())
+    cluster, servers = separate_roles(tmp_path / "new", 4)
     with cluster:
         cluster.start()
         restoring = start("backup", "restore", folder, "-s", servers)
@@ -186,6 +191,40 @@ def test_replicas_of_a_log_that_begins_late_survive_their_leader(tmp_path):
         assert read(doors.addresses(1), "q") == original and len(original) == 10
         with sync.QueueConsumer(doors.addresses(1), "q") as worker:
             assert worker.receive(30_000).offset == 40
+
+
+@pytest.mark.long
+def test_records_that_an_unclean_election_has_replaced_are_copied_again(tmp_path):
+    def publish(*keys):
+        with sync.Producer(servers) as producer:
+            for key in keys:
+                producer.publish("t", b"", key=key)
+
+    cluster, servers = separate_roles(tmp_path, 2)
+    with cluster:
+        cluster.start()
+        run(
+            "topic",
+            "create",
+            "t",
+            "--replicas",
+            2,
+            "-c",
+            "unclean.leader.election.enable=true",
+            "-s",
+            servers,
+        )
+        publish(b"both")
+        cluster.stop(2)
+        publish(b"lost")
+        run("backup", "create", tmp_path / "backups", "-s", servers)
+        cluster.kill(1)
+        cluster.start([2])
+        publish(b"new")
+        run("backup", "create", tmp_path / "backups", "-s", servers)
+    with BrokerThread(grpc=True) as broker:
+        run("backup", "restore", tmp_path / "backups", "-s", broker.grpc_servers)
+        assert [one.key for one in broker.records("t")] == [b"both", b"new"]
 
 
 def secured(password):

@@ -286,6 +286,49 @@ def test_transactions_are_whole_or_aborted(source, target, backups, monkeypatch)
     until(lambda: values(target, "t") == [b"yes", b"new", b"yes"], 5, lambda: str(values(target, "t")))
 
 
+def test_a_transaction_that_ends_during_the_snapshot_counts_if_its_offsets_do(
+    source, target, backups, monkeypatch
+):
+    source.create_topic("t")
+    real, group = backup_snapshot._export, Consumer({"group.id": "g", "log_level": 0})
+    metadata = group.consumer_group_metadata()
+    group.close()
+
+    def transact(name, offset):
+        by = producer(source, transactional_id=name)
+        by.begin_transaction()
+        send(by, "t", name)
+        by.send_offsets_to_transaction([TopicPartition("t", 0, offset)], metadata)
+        by.commit_transaction()
+
+    async def export(own, part):
+        if part != backup_snapshot.ShardExport.GROUPS:
+            return await real(own, part)
+        monkeypatch.setattr(backup_snapshot, "_export", real)
+        await asyncio.to_thread(transact, "before the groups", 1)
+        await real(own, backup_snapshot.ShardExport.TRANSACTIONS)
+        groups = await real(own, part)
+        await asyncio.to_thread(transact, "after the groups", 2)
+        return groups
+
+    monkeypatch.setattr(backup_snapshot, "_export", export)
+    backups.create(source)
+    backups.restore(target)
+    assert len(records(target, "t")) == 2
+    assert (values(target, "t"), committed(target, "g")) == ([b"before the groups"], [("t", 1, "")])
+
+
+def test_a_transaction_leaves_no_marker_in_a_topic_that_is_being_restored(target):
+    target.create_topic("t", 1, {"internal.restore.id": "x"})
+    by = producer(target, transactional_id="x")
+    by.begin_transaction()
+    by.produce("t", b"refused")
+    with target.admin() as admin:
+        until(lambda: by.poll(0) or admin.get_transaction("x").state == "ongoing", 5, "the transaction")
+    producer(target, transactional_id="x")  # aborts it
+    assert call(target, pb.RestoreRecordsRequest(topic="t", restore_id="x")).log_end_offset == 0
+
+
 def test_new_producers_are_no_duplicates_of_restored_ones(source, target, backups):
     source.create_topic("t")
     for _ in range(2):
@@ -446,13 +489,18 @@ def test_a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted(s
     assert {one.key for one in target.records("t")} == {b"other"}
 
 
-def test_a_key_that_compaction_removes_during_the_backup_is_not_lost(source, target, backups, monkeypatch):
-    put(source, source.create_topic("t", 1, COMPACTED), b"old", key=b"k")
+@pytest.mark.parametrize("keys", [[b"k"], [b"k", b"stays"]])
+def test_a_key_that_compaction_removes_during_the_backup_is_not_lost(
+    source, target, backups, monkeypatch, keys
+):
+    source.create_topic("t", 1, COMPACTED)
+    for key in keys:
+        put(source, "t", b"old " + key, key=key)
 
     def overwrite():
         put(source, "t", b"new", key=b"k")
         put(source, "t", b"rolls the segment", key=b"other")
-        until(lambda: b"old" not in values(source, "t"), 10, "compaction")
+        until(lambda: b"old k" not in values(source, "t"), 10, "compaction")
 
     after_first_snapshot(monkeypatch, overwrite)
     backups.create(source)
