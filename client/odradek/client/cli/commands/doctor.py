@@ -175,25 +175,25 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
             return otherwise
 
     refusals: list[DoctorFinding] = []
-    listeners, clocks, partitions, voters, log_dirs, samples = await asyncio.gather(
-        _dial_all(cluster),
-        _clocks(admin, cluster, refusals),
+    (listeners, clocks), partitions, voters, log_dirs, samples, queues = await asyncio.gather(
+        asyncio.gather(_dial_all(cluster), _clocks(admin, cluster, refusals)),
         asked("the partitions", partition_facts(admin), ()),
         asked("the quorum", _voters(admin), None),
         asked("the log directories", _log_dirs(admin, cluster, unknown), ()),
         asked("the groups", _watch_groups(admin, watch_ms, groups), ()),
+        asked("the queues", _queues(admin), ()),
     )
     running = {node.node_id for node in cluster.nodes if node.alive}
     running |= {voter.node_id for voter in voters or () if voter.current}
-    security = await asyncio.gather(
-        *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
-    )
-    lags, queues, storage = await asyncio.gather(
-        asked("the lag of the groups", _lags(admin, samples), ()),
-        asked("the queues", _queues(admin), ()),
+    # At the same time, because each call to a node that hangs lasts until its timeout.
+    security, cores, storage, lags = await asyncio.gather(
+        asyncio.gather(
+            *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
+        ),
+        asyncio.gather(*(_report(admin, one, _WHY_NOT_COMPILED) for one in running)),
         asyncio.gather(*(_storage(admin, one) for one in sorted(running))),
+        asked("the lag of the groups", _lags(admin, samples), ()),
     )
-    cores = await asyncio.gather(*(_report(admin, one, _WHY_NOT_COMPILED) for one in running))
     return Facts(
         server=servers.partition(",")[0],
         controller_id=cluster.controller_id,
