@@ -248,7 +248,7 @@ def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
                 "warning", "node", f"node {node.node_id}",
                 f"Node {node.node_id} is registered, but the controller receives no heartbeats from it.",
                 "Start it. If it runs, read its log, and check whether it can reach the other nodes. If it is gone for"
-                f" good: `odradek cluster unregister {node.node_id}`.",
+                f" good: `odradek cluster decommission {node.node_id}`.",
                 "OdradekBrokerDown",
             )  # fmt: skip
 
@@ -422,14 +422,15 @@ def _replication(facts: Facts) -> Iterator[DoctorFinding]:
             "warning", "replication", few(single),
             f"{_topics(single)} partitions with one replica: they are offline while its node is down, and lost with"
             " its disk.",
-            "Give them more replicas with `odradek cluster reassign`, and new topics with default.replication.factor.",
+            "Give them more replicas with `odradek topic set-replicas TOPIC N`, and new topics with"
+            " default.replication.factor.",
         )  # fmt: skip
     if tight:
         yield DoctorFinding(
             "warning", "replication", few(tight),
             f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
             " rejected while one of their nodes is down.",
-            "Give them more replicas with `odradek cluster reassign`, or lower min.insync.replicas.",
+            "Give them more replicas with `odradek topic set-replicas TOPIC N`, or lower min.insync.replicas.",
         )  # fmt: skip
     together = sorted(
         {

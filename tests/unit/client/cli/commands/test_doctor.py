@@ -3,13 +3,17 @@ import json
 import re
 
 import pytest
+from tests.support.processes.clusters import until
 from tests.support.security.pki import Authority
 from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands.doctor import dial, exit_code
 from odradek.client.cli.diagnosis import DoctorFinding
+from odradek.client.sync import Producer, QueueConsumer
 from odradek.common import native
+from odradek.storage.compaction.compaction import Compaction
+from odradek.storage.log.log_dir import LogDirectory
 
 
 @pytest.mark.parametrize(
@@ -97,3 +101,40 @@ def test_a_certificate_that_has_expired_keeps_doctor_out_and_is_its_finding(alon
         "certificate has expired" in outcome.out
         and "Replace the file of ssl.keystore.location" in outcome.out
     )
+
+
+def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, tmp_path, monkeypatch):
+    def alerts():
+        found = json.loads(alone("doctor", "--watch", "0", "-o", "json").out)["findings"]
+        return {one["alert"] for one in found} - {None, "OdradekDiskSpaceLow"}
+
+    def fail(self):
+        self.has_failed = is_damaged
+        yield from () if is_damaged else run(self)
+
+    run, is_damaged = Compaction.run, True
+    monkeypatch.setattr(Compaction, "run", fail)
+    monkeypatch.setattr("odradek.node.log_dirs.cleaner._RETRY_MS", 1)
+    monkeypatch.setattr("odradek.client.cli.diagnosis.GROUP_BEHIND_MS", 1)
+    monkeypatch.setattr("odradek.client.cli.diagnosis.QUEUE_BEHIND_MS", 1)
+    settings = "log.cleaner.backoff.ms=20", "offsets.topic.num.partitions=1"
+    with running_node(tmp_path / "node", *settings) as address, Producer(address) as producer:
+        monkeypatch.setenv("ODRADEK_SERVER", address)
+        alone("queue", "create", "mails")
+        alone("group", "seek", "billing", "--to", "start", "-t", "mails")
+        assert alerts() == set()
+        alone("topic", "delete", "dlq.mails")
+        alone("topic", "create", "latest", "-c", "cleanup.policy=compact", "-c", "max.compaction.lag.ms=1")
+        for topic in "mails", "mails", "mails", "latest":
+            producer.send(topic, b"v", key=b"k")
+        producer.flush()
+        with QueueConsumer(address, "mails", credit=1) as consumer:
+            consumer.reject(next(consumer), "no")
+        expected = {f"Odradek{name}" for name in ("GroupStalled", "QueueBacklog", "DeadLettersStuck")}
+        until(lambda: alerts() == expected | {"OdradekCompactionFails"}, 30, lambda: str(alerts()))
+        is_damaged = False
+        until(lambda: alerts() == expected, 30, lambda: str(alerts()))
+        monkeypatch.setattr(LogDirectory, "unwritable_reason", lambda *_: "its disk hangs")
+        text = alone("doctor", "--watch", "0").out
+    assert "takes no writes: its disk hangs." in text
+    assert "\n     See docs/operate/alerts.md#odradekdisktakesnowrites\n" in text
