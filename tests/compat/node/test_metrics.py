@@ -70,6 +70,8 @@ def test_the_numbers_are_those_of_what_clients_did(scraped: dict[str, str]) -> N
     assert found[prefix + 'messagesin_total{topic="orders"}'] == 50
     assert found[prefix + "messagesin_total"] == 51, "what was deleted was produced all the same"
     assert found[prefix + 'bytesout_total{topic="orders"}'] >= 2000
+    assert 1 <= found[prefix + 'totalproducerequests_total{topic="orders"}'] <= 50
+    assert found[prefix + 'totalfetchrequests_total{topic="orders"}'] >= 1
     assert found['kafka_network_requestmetrics_requests_total{request="Produce"}'] >= 2
     assert not [name for name in found if "gone" in name]
 
