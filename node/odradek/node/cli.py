@@ -138,12 +138,11 @@ def _fill_secrets(parser: CommandParser) -> None:
 
 def _start(options: argparse.Namespace) -> int:
     from odradek.node.config import ConfigError, load_config
-    from odradek.node.runtime.log import configure_logging
-    from odradek.node.runtime.output import STDERR, NonBlockingOutput, open_missing_streams
+    from odradek.node.config.load import intended_log_format
+    from odradek.node.runtime.output import open_missing_streams
 
     open_missing_streams()
     parent: Parent | None = options.parent
-    configure_logging(options.log_level, NonBlockingOutput(STDERR), parent.name if parent else "")
     try:
         loaded = load_config(
             file=options.config,
@@ -155,7 +154,9 @@ def _start(options: argparse.Namespace) -> int:
             processes=options.processes,
         )
     except ConfigError as error:
+        _start_log(options, intended_log_format(options.config, os.environ, options.set), parent)
         return _refuse(str(error), parent)
+    _start_log(options, loaded.config.value("odradek.log.format"), parent)
     _log_notes(loaded)
     open_node = partial(
         _open_broker, force_voters=options.force_voters, lost_directories=options.lost_directory
@@ -172,6 +173,14 @@ def _start(options: argparse.Namespace) -> int:
     return run_node(loaded.config, open_node, loaded.explain, parent)
 
 
+def _start_log(options: argparse.Namespace, log_format: object, parent: Parent | None) -> None:
+    from odradek.node.runtime.log import configure_logging
+    from odradek.node.runtime.output import STDERR, NonBlockingOutput
+
+    process = parent.name if parent else ""
+    configure_logging(options.log_level, NonBlockingOutput(STDERR), process, str(log_format))
+
+
 def _open_broker(config: NodeConfig, **options: Any) -> RunnableServer:
     from odradek.node.server.server import Server
 
@@ -180,14 +189,12 @@ def _open_broker(config: NodeConfig, **options: Any) -> RunnableServer:
 
 def _run_processes(configs: Sequence[NodeConfig], options: argparse.Namespace) -> int:
     """Run a node for each configuration in a child process, and return the exit code. Raises ConfigError."""
-    from odradek.node.runtime.log import configure_logging
-    from odradek.node.runtime.output import STDERR, NonBlockingOutput
     from odradek.node.runtime.reports import Registered
     from odradek.node.server.processes import HostProcesses
     from odradek.node.server.server import Server  # before the fork, so that all processes share it
 
     def run(config: NodeConfig, is_restart: bool, parent: Parent) -> int:
-        configure_logging(options.log_level, NonBlockingOutput(STDERR), parent.name)
+        _start_log(options, config.value("odradek.log.format"), parent)
         # What the operator has confirmed holds for this start, not for whatever is lost later.
         open_node = partial(
             Server,
@@ -212,10 +219,11 @@ def _announce(
     ports: Sequence[str] = (),
 ) -> None:
     """Tell the supervisor, or else the user, that clients can connect."""
+    from odradek.node.runtime.log import in_log_format
     from odradek.node.runtime.output import STDOUT, NonBlockingOutput
 
     if parent is None:
-        NonBlockingOutput(STDOUT).write(announcement(config, addresses, grpc, ports))
+        NonBlockingOutput(STDOUT).write(in_log_format(announcement(config, addresses, grpc, ports), "INFO"))
     else:
         from odradek.node.runtime.reports import Listening
 
@@ -224,8 +232,10 @@ def _announce(
 
 def _refuse(reason: str, parent: Parent | None) -> int:
     """Tell the supervisor, or else the user, why the node does not start. Returns the exit code."""
+    from odradek.node.runtime.log import in_log_format
+
     if parent is None:
-        sys.stderr.write(f"odradek: {reason}\n")
+        sys.stderr.write(in_log_format(f"odradek: {reason}\n", "ERROR"))
     else:
         from odradek.node.runtime.reports import Refused
 
@@ -355,7 +365,7 @@ def announcement(
         f" data in {', '.join(os.path.abspath(directory) for directory in config.log_dirs)}"
         f"{f', with {len(ports)} processes on the ports {listed}' if ports else ''}\n"
     )
-    if not config.is_broker:
+    if not config.is_broker or config.value("odradek.log.format") == "json":
         return first
     if config.client_listeners[0].protocol != "PLAINTEXT":
         return f"{first}Try it:\n  {_program()} doctor --help  (clients need TLS or a login: docs/secure/security.md)\n"

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from odradek.common import text_files
@@ -108,6 +109,21 @@ def load_config(
     doubts = super_user_warnings(settings.get("super.users", ""))
     notes.extend(StartupNote(True, with_locations(text, given)) for text in doubts)
     return LoadedConfig(config, tuple(notes), given | {f"-D{name}": one for name, one in properties.items()})
+
+
+def intended_log_format(file: str | None, environ: Mapping[str, str], assignments: Sequence[str]) -> str:
+    """Returns `odradek.log.format` from those sources that can be read, for the error of a failed `load_config`."""
+    given: dict[str, GivenSetting] = {}
+    with suppress(ConfigError):
+        if file is not None and os.path.isfile(file):  # a pipe cannot be read again
+            given = _read(file, [])
+    with suppress(ConfigError):
+        add_environment(given, environ, {})
+    settings = {name: one.text for name, one in given.items()}
+    for assignment in assignments:
+        with suppress(ConfigError):
+            settings |= parse_assignments([assignment])
+    return settings.get("odradek.log.format", "text").strip()
 
 
 def _protocols_in_use(config: NodeConfig) -> list[str]:

@@ -103,6 +103,8 @@ ROWS = (
         doc="Metrics that all clients should push to this node every 30 s: prefixes of their names, or * for all."),
     Row("odradek.http.metrics.partitions", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether /metrics has series for every partition. Without them the response stays small."),
+    Row("odradek.log.format", "STRING", "text", "text|json", SUPPORTED,
+        doc="Format of the node's log: text, or json for one object a line."),
     Row("odradek.processes", "STRING", "1", "", SUPPORTED,
         doc="Number of broker processes that `odradek start` runs on this host, or auto for one on each core."),
     Row("odradek.processes.port.step", "INT", "10", "1..10000", SUPPORTED,
