@@ -39,7 +39,7 @@ async def test_each_port_of_a_node_is_recognised(tmp_path):
         right = f"not the gRPC port: this node serves gRPC at {node.grpc_address}"
         assert await refusal(kafka) == f"{kafka} is the Kafka port, {right}"
         assert await refusal(controller) == f"{controller} is the controller port, {right}"
-        assert (await refusal(http)).startswith(f"{http} is the HTTP port")
+        assert await refusal(http) == f"{http} is the HTTP port, {right}"
         async with Admin(f"{kafka},{controller},{node.grpc_address}") as admin:
             assert (await admin.get_cluster()).answered_by == 1
     finally:

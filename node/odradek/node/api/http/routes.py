@@ -21,7 +21,8 @@ from odradek.node.api.http.connection import plain
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.security import refusal
 from odradek.node.api.http.sources import Sources
-from odradek.node.config.listeners import HTTP_LISTENER
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, format_address
+from odradek.node.node import Node
 
 
 def create_app(sources: Sources) -> Starlette:
@@ -46,7 +47,8 @@ def create_app(sources: Sources) -> Starlette:
             return plain(HTTPStatus.SERVICE_UNAVAILABLE, "".join(f"{problem}\n" for problem in problems))
         return plain(HTTPStatus.OK, "ok\n")
 
-    app = Starlette(exception_handlers={404: _no_route, 405: _no_route, 500: _bug})
+    no_route = partial(_no_route, node)
+    app = Starlette(exception_handlers={404: no_route, 405: no_route, 500: _bug})
     app.router.redirect_slashes = False
     app.add_route("/metrics", partial(metrics, None))
     app.add_route("/metrics/node", partial(metrics, Content.NODE))
@@ -56,9 +58,14 @@ def create_app(sources: Sources) -> Starlette:
     return app
 
 
-async def _no_route(request: Request, error: Exception) -> Response:
+async def _no_route(node: Node, request: Request, error: Exception) -> Response:
     if request.method not in ("GET", "HEAD"):
-        return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", ("allow", "GET, HEAD"))
+        headers = [("allow", "GET, HEAD")]
+        broker = node.image.brokers.get(node.node_id)
+        if request.method == "OPTIONS" and (grpc := broker and broker.endpoints.get(GRPC_LISTENER)):
+            # A gRPC client that was given this port asks so (`client/wrong_port`).
+            headers.append(("odradek-grpc", format_address(grpc.host, grpc.port)))
+        return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", *headers)
     paths = "/metrics, /metrics/node, /metrics/cluster, /healthz/live and /healthz/ready"
     return plain(HTTPStatus.NOT_FOUND, f"not found: this node serves {paths}\n")
 
