@@ -352,8 +352,9 @@ class Router:
         if api.owner_key is None or (key := api.owner_key(request)) is None:
             return self._node_id
         if api.owner is Owner.COORDINATOR:
-            coordinators = self._coordinators
-            return coordinators.leaders()[key] if isinstance(key, int) else coordinators.leader_of(key)
+            if isinstance(key, int):  # the handler refuses a shard that does not exist
+                return self._coordinators.leaders()[key % self._coordinators.shard_count]
+            return self._coordinators.leader_of(key)
         return self.marker_owner(*key) if api.key == ApiKey.WRITE_TXN_MARKERS else self._leader(*key)
 
     def marker_owner(self, topic: str, index: int) -> int | None:
