@@ -178,7 +178,7 @@ def test_three_nodes_grow_to_five_and_shrink_again(operator):
         assert {one["version"] for one in operator.nodes().values()} == {VERSION}
 
         before = operator.get("cluster partitions")
-        operator.run("cluster rebalance --dry-run")
+        assert "copy" in operator.run("cluster rebalance --dry-run")
         operator.run("cluster rebalance", exits.USAGE)
         assert [one["replicas"] for one in operator.get("cluster partitions")] == [
             one["replicas"] for one in before
@@ -203,7 +203,8 @@ def test_three_nodes_grow_to_five_and_shrink_again(operator):
         assert not {first, second} & {
             node for one in operator.get("cluster partitions late") for node in one["replicas"]
         }
-        assert " left\n" in operator.run(f"cluster decommission {first} {second} --yes --throttle 1MiB")
+        said = operator.run(f"cluster decommission {first} {second} --yes --throttle 1MiB")
+        assert "moving: " in said and "from now on use -s" in said
         operator.await_exit(first)
         operator.await_exit(second)
         rest = sorted({1, 2, 3, 4, 5} - {first, second})

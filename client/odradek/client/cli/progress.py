@@ -81,7 +81,7 @@ class TransferProgress(ProgressBar):
             self._samples.popleft()
         then_s, then_left = self._samples[0]
         note = f"{done}, {format_size(bytes_left)} to copy"
-        if then_left > bytes_left:
+        if 0 < bytes_left < then_left:
             left_ms = 1000 * bytes_left * (now_s - then_s) / (then_left - bytes_left)
             note += f", about {format_duration_ms(left_ms)} left"
         elif bytes_left and now_s - then_s >= _WINDOW_S:

@@ -45,6 +45,7 @@ _REMINDER_POLLS = 60
 
 async def decommission(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
+        asked = (await admin.get_cluster()).answered_by
         await admin.discover_nodes()
         survey = await look_at(admin)
         leaving = _leaving(survey, set(options.nodes))
@@ -75,6 +76,10 @@ async def decommission(options: argparse.Namespace) -> int:
         ):  # the first process of a host last, to name it in another run
             await patiently(partial(_unregister, admin, node))
             tell(options, f"node {node}: decommissioned")
+        if asked in leaving:
+            listeners = (one for node in (await patiently(admin.get_cluster)).nodes for one in node.listeners)
+            servers = ",".join(f"{one.host}:{one.port}" for one in listeners if one.name == "GRPC")
+            complain(f"this command was given the address of node {asked}: from now on use -s {servers}")
     return exits.OK
 
 
@@ -131,7 +136,7 @@ async def _too_few(admin: Admin, survey: Survey, leaving: set[int]) -> list[str]
     left = [one for one in survey.brokers if one.node_id not in leaving]
     asked = ConfigResource.node(next(one.node_id for one in left if one.is_alive))
     return [
-        f"default.replication.factor={one.value} is more than the {len(left)} brokers that are left: lower it, or new"
+        f"default.replication.factor={one.value} is more than the number of brokers left, {len(left)}: lower it, or new"
         " topics need --replicas"
         async for one in admin.list_configs(asked, ["default.replication.factor"])
         if int(one.value or 1) > len(left)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections import Counter
 from functools import partial
 
 from odradek.client.admin import PAGE_SIZE, Admin
@@ -10,8 +11,17 @@ from odradek.client.cli import exits
 from odradek.client.cli.main import open_admin
 from odradek.client.cli.placement import min_in_sync_of
 from odradek.client.cli.quantities import counted
-from odradek.client.cli.tasks.moves import ClusterTask, agree, carry_out, is_moving, look_at, patiently, tell
-from odradek.client.cli.tasks.planner import PlanningError, plan_rebalance, plan_replica_count
+from odradek.client.cli.tasks.moves import (
+    ClusterTask,
+    Survey,
+    agree,
+    carry_out,
+    is_moving,
+    look_at,
+    patiently,
+    tell,
+)
+from odradek.client.cli.tasks.planner import Plan, PlanningError, plan_rebalance, plan_replica_count
 from odradek.client.records import TopicPartition
 
 
@@ -31,6 +41,7 @@ async def rebalance(options: argparse.Namespace) -> int:
             for one in survey.brokers
             if one.is_cordoned or not one.is_alive
         ]
+        warnings += [] if options.topics else _uneven_bytes(survey, plan)
         needs_election = plan or any(survey.leaders[one] != one.replicas[0] in alive for one in scope)
         steps = ["elect the preferred leaders"] if needs_election else []
         task = ClusterTask(survey, plan, list(filter(is_moving, scope)), steps, warnings)
@@ -40,6 +51,26 @@ async def rebalance(options: argparse.Namespace) -> int:
         if not (options.dry_run and (task.moves or steps)):
             tell(options, "replicas and leaders are spread as evenly as they can be")
     return exits.OK
+
+
+def _uneven_bytes(survey: Survey, plan: Plan) -> list[str]:
+    """Point to the largest topic if the plan leaves it on few brokers. It moves small partitions where it can."""
+    sizes: Counter[str] = Counter()
+    for one in survey.partitions:
+        sizes[one.topic] += one.size_bytes
+    topic = max(sizes, key=sizes.__getitem__, default="")
+    held = {one.node_id: 0 for one in survey.brokers if one.is_alive and not one.is_cordoned}
+    after = [one._replace(replicas=plan.get(one, one.replicas)) for one in survey.partitions]
+    for one in after:
+        for node in held.keys() & one.replicas:
+            held[node] += one.size_bytes
+    if not held or max(held.values()) <= 2 * min(held.values()):
+        return []
+    if all(
+        set(new) == set(one.replicas) for one, new in plan_rebalance(survey.brokers, after, [topic]).items()
+    ):
+        return []
+    return [f"the bytes stay uneven: `odradek cluster rebalance {topic}` spreads the largest topic"]
 
 
 async def _elect(admin: Admin, topics: list[str]) -> None:

@@ -117,8 +117,8 @@ def check_voters(nodes: Nodes, after: set[int]) -> list[str]:
     if before != after and (len(after) % 2 == 0 or len(after) == 1):
         spare = (len(after) - 1) // 2
         warnings.append(
-            f"a cluster with {counted(len(after), 'voter')} stops when {spare + 1} of them"
-            f" {'are' if spare else 'is'} down: {2 * spare + 3} would survive that"
+            f"a cluster with {counted(len(after), 'voter')} stops at the loss of {counted(spare + 1, 'voter')}:"
+            f" one with {2 * spare + 3} would survive that"
         )
     staying = after | (nodes.keys() - before)
     outdated = [one for one in staying if nodes[one].listed_voters and set(nodes[one].listed_voters) != after]
