@@ -31,7 +31,8 @@ def why_not() -> str:
 
 
 class Compose:
-    """`services`: as in the file. The source of a volume is a folder in `folder`, or an absolute path."""
+    """`services`: as in the file, with further host names in `aliases`. The source of a volume is a folder in `folder`,
+    or an absolute path."""
 
     def __init__(self, services: dict, folder: Path) -> None:
         self.services, self.folder = services, folder
@@ -39,7 +40,10 @@ class Compose:
         self._running: dict[str, subprocess.Popen] = {}
 
     def __enter__(self) -> Compose:
-        lines = [f"{address} {name}\n" for name, address in self._addresses.items()]
+        lines = [
+            f"{self._addresses[name]} {name} {' '.join(service.get('aliases', ()))}\n"
+            for name, service in self.services.items()
+        ]
         (self.folder / "hosts").write_text("".join(["127.0.0.1 localhost\n", *lines]))
         published = [
             "{1}:{0}:{2}".format(self._addresses[name], *str(ports).split(":")[-2:])
@@ -89,7 +93,8 @@ class Compose:
             f"nsenter -t {host} -n ip link set port$$ master bridge0 up",
             f"ip address add {self._addresses[name]}/24 dev eth0; ip link set eth0 up; ip link set lo up",
         ]
-        steps += [f"exec sh {ROOT}/deploy/entrypoint.sh {service.get('command', '')}"]
+        entrypoint = service.get("entrypoint", ["sh", f"{ROOT}/deploy/entrypoint.sh"])
+        steps += [f"exec {shlex.join(entrypoint)} {service.get('command', '')}"]
         with (self.folder / f"{name}.log").open("ab") as log:
             command = [*self._enter, "unshare", "-nmu", "sh", "-ec", "\n".join(steps)]
             self._running[name] = subprocess.Popen(command, env=self._environ(name), stdout=log, stderr=log)
@@ -98,6 +103,17 @@ class Compose:
     def kill(self, name: str) -> None:
         self._running[name].kill()
         self._running[name].wait()
+
+    def stop(self, name: str) -> None:
+        self._running[name].terminate()
+        assert self._running[name].wait(WAIT_S) == 0
+
+    def inside(self, name: str, *command: str) -> subprocess.CompletedProcess:
+        """Runs a command with the network, the files and the variables of a service."""
+        enter = [*self._enter, "nsenter", "-t", str(self._running[name].pid), "-n", "-m"]
+        return subprocess.run(
+            [*enter, *command], env=self._environ(name), capture_output=True, text=True, timeout=WAIT_S
+        )
 
     def wait_until_healthy(self, name: str) -> None:
         process, deadline = self._running[name], time.monotonic() + WAIT_S

@@ -1,15 +1,16 @@
-"""A Docker engine and an image of the node, where they can be had; otherwise a sentence that says why not.
+"""A Docker engine of the tests' own, with the image of a node, or else the reason why there is none.
 
-Decides: which engine is used (one that runs already; else one of our own, installed from Debian where we may), where
-the base image comes from (a registry; else debootstrap with Debian's Python), and that the packages in it are those
-of the index that this machine uses. Does not decide what is tested.
-Invariant: an engine of our own ends with everything that it ran, and leaves no file behind.
+The engine is Debian's `docker.io`, and the base image comes from debootstrap. It runs in a network namespace that the
+calling thread joins. So its bridges, firewall rules and published ports stay apart from the machine's and any other
+engine's, and it reaches no registry. It ends with everything that it ran.
 """
 
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -22,10 +23,12 @@ from tests.support.places import CACHE, ROOT
 
 DEBIAN_WITH = {(3, 11): "bookworm", (3, 13): "trixie"}
 """The Debian release whose Python is the one that runs the tests: wheels are built for it."""
-PACKAGES = ("docker.io", "docker-compose", "debootstrap")
+PROGRAMS = {"dockerd": "docker.io", "docker": "docker.io", "debootstrap": "debootstrap", "ip": "iproute2"}
+BASE = "odradek-base:test"
+IMAGE = "odradek:test"
 WHEELS = ROOT / "deploy" / "wheels"
 _START_S = 60
-_PULL_S = 60
+_NEW_NETWORK = 0x40000000
 
 
 class DockerMissing(Exception):
@@ -33,68 +36,107 @@ class DockerMissing(Exception):
 
 
 class Engine:
-    """`docker` and Compose, against one engine."""
+    """`docker` and Compose, against the engine whose files are in `folder`."""
 
-    def __init__(self, host: str | None) -> None:
-        self._environ = dict(os.environ) | ({} if host is None else {"DOCKER_HOST": host})
+    def __init__(self, folder: Path) -> None:
+        self.host = f"unix://{folder}/docker.sock"
+        self._environ = {"PATH": os.environ["PATH"], "HOME": str(folder), "DOCKER_HOST": self.host}
+        self._compose = _compose_2(self._environ)
 
-    def run(
-        self,
-        *arguments: str,
-        timeout_s: float = 120,
-        check: bool = True,
-        environ: dict[str, str] | None = None,
-    ) -> str:
+    def run(self, *arguments: str, timeout_s: float = 120, check: bool = True) -> str:
         """What `docker ARGUMENTS` printed, on both streams."""
-        return self._run(["docker", *arguments], timeout_s, check, environ)
+        return self._run(["docker", *arguments], timeout_s, check, {})
 
-    def compose(self, *arguments: str, timeout_s: float = 300, environ: dict[str, str] | None = None) -> str:
-        """The same for Compose, as a plugin or as a program."""
-        plugin = subprocess.run(
-            ["docker", "compose", "version"], capture_output=True, env=self._environ, check=False
-        )
-        program = ["docker", "compose"] if plugin.returncode == 0 else ["docker-compose"]
-        if len(program) == 1 and shutil.which(program[0]) is None:
-            raise DockerMissing("neither docker compose nor docker-compose is installed")
-        return self._run([*program, *arguments], timeout_s, True, environ)
+    def compose(self, *arguments: str, **environ: str) -> str:
+        return self._run([*self._compose, *arguments], 300, True, {"ODRADEK_IMAGE": IMAGE} | environ)
 
-    def _run(self, command: list[str], timeout_s: float, check: bool, environ: dict[str, str] | None) -> str:
+    def _run(self, command: list[str], timeout_s: float, check: bool, environ: dict[str, str]) -> str:
         done = subprocess.run(
             command,
+            stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
             timeout=timeout_s,
-            env=self._environ | (environ or {}),
+            env=self._environ | environ,
             cwd=ROOT,
             check=False,
         )
         assert done.returncode == 0 or not check, f"{' '.join(command)}: {done.returncode}\n{done.stdout}"
         return done.stdout
 
-    def answers(self) -> bool:
-        with contextlib.suppress(subprocess.SubprocessError, OSError):
-            return "Server Version" in self.run("info", check=False, timeout_s=20)
-        return False
+
+def _compose_2(environ: dict[str, str]) -> list[str]:
+    for command in (["docker", "compose"], ["docker-compose"]):
+        with contextlib.suppress(OSError, subprocess.CalledProcessError):
+            said = subprocess.run(
+                [*command, "version", "--short"], capture_output=True, env=environ, check=True
+            )
+            if not re.match(rb"v?1\.", said.stdout):
+                return command
+    raise DockerMissing("Compose 2 is not installed: conda-forge has it as docker-compose")
 
 
 @contextlib.contextmanager
 def engine() -> Iterator[Engine]:
-    """An engine that answers. Raises DockerMissing."""
-    if shutil.which("docker") is not None and Engine(None).answers():
-        yield Engine(None)
-        return
-    _install_engine()
-    folder = Path(tempfile.mkdtemp(prefix="odradek-docker-"))
+    """An engine that has `BASE` and `IMAGE`. Raises DockerMissing."""
+    if sys.platform != "linux" or os.geteuid() != 0:
+        raise DockerMissing("only root on Linux can start a Docker engine")
+    if missing := {package for program, package in PROGRAMS.items() if shutil.which(program) is None}:
+        _must(["apt-get", "update", "-qq"], "apt-get update")
+        _must(["apt-get", "install", "-qq", "-y", "--no-install-recommends", *missing], "apt-get install")
+    with contextlib.ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="odradek-docker-")))
+        found, base = Engine(folder), _debootstrapped()
+        if WHEELS.exists():
+            raise DockerMissing(f"{WHEELS} is in the way: remove it")
+        stack.callback(shutil.rmtree, WHEELS, ignore_errors=True)
+        _must([sys.executable, "-m", "pip", "wheel", "-q", "-w", str(WHEELS), f"{ROOT}[s3]"], "pip wheel")
+        stack.enter_context(_own_network())
+        stack.enter_context(_daemon(found, folder))
+        found.run("import", str(base), BASE, timeout_s=300)
+        arguments = ["--build-arg", f"BASE={BASE}", "--build-arg", "PIP_NO_INDEX=1"]
+        found.run("build", "-f", "deploy/Dockerfile", "-t", IMAGE, *arguments, ".", timeout_s=600)
+        yield found
+
+
+@contextlib.contextmanager
+def _own_network() -> Iterator[None]:
+    """Moves this thread, and what it starts, into a new network namespace."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as before:
+        if libc.unshare(_NEW_NETWORK):
+            raise DockerMissing(f"no network namespace: {os.strerror(ctypes.get_errno())}")
+        try:
+            _must(["ip", "link", "set", "lo", "up"], "ip link")
+            yield
+        finally:
+            assert libc.setns(before.fileno(), _NEW_NETWORK) == 0
+
+
+@contextlib.contextmanager
+def _daemon(found: Engine, folder: Path) -> Iterator[None]:
+    (folder / "daemon.json").write_text("{}")
     log = folder / "dockerd.log"
-    host = f"unix://{folder}/docker.sock"
-    command = ["dockerd", "--host", host, "--data-root", str(folder / "data")]
-    command += ["--exec-root", str(folder / "exec"), "--pidfile", str(folder / "pid")]
+    # With an empty /run it starts a containerd of its own.
+    command = ["unshare", "--mount", "sh", "-ec", 'mount -t tmpfs run /run; exec "$@"', "sh", "dockerd"]
+    command += [
+        "--host",
+        found.host,
+        "--data-root",
+        f"{folder}/data",
+        "--config-file",
+        f"{folder}/daemon.json",
+    ]
     with log.open("wb") as stream:
         process = subprocess.Popen(command, stdout=stream, stderr=stream)
     try:
-        _wait_for(Engine(host), process, log)
-        yield Engine(host)
+        deadline = time.monotonic() + _START_S
+        while "Server Version" not in found.run("info", check=False):
+            if process.poll() is not None or time.monotonic() > deadline:
+                raise DockerMissing(f"a Docker engine cannot run here:\n{log.read_text()[-1500:]}")
+            time.sleep(0.2)
+        yield
     finally:
         process.terminate()
         try:
@@ -102,26 +144,6 @@ def engine() -> Iterator[Engine]:
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
-        shutil.rmtree(folder, ignore_errors=True)
-
-
-def _wait_for(found: Engine, process: subprocess.Popen[bytes], log: Path) -> None:
-    deadline = time.monotonic() + _START_S
-    while not found.answers():
-        if process.poll() is not None or time.monotonic() > deadline:
-            tail = log.read_text(errors="replace")[-1500:]
-            raise DockerMissing(f"a Docker engine cannot run here:\n{tail}")
-        time.sleep(0.2)
-
-
-def _install_engine() -> None:
-    if shutil.which("dockerd") is not None and shutil.which("docker") is not None:
-        return
-    if os.geteuid() != 0 or shutil.which("apt-get") is None:
-        raise DockerMissing("no Docker engine runs here, and only root on Debian could install one")
-    _must(["apt-get", "update", "-qq"], "apt-get update")
-    install = ["apt-get", "install", "-qq", "-y", "--no-install-recommends", *PACKAGES]
-    _must(install, "installing " + " ".join(PACKAGES))
 
 
 def _must(command: list[str], what: str, timeout_s: float = 600) -> None:
@@ -134,35 +156,20 @@ def _must(command: list[str], what: str, timeout_s: float = 600) -> None:
         raise DockerMissing(f"{what}: exit status {done.returncode}\n{(done.stdout + done.stderr)[-1500:]}")
 
 
-def base_image(found: Engine) -> str:
-    """The name of an image with the Python that runs the tests. Raises DockerMissing."""
-    version = f"{sys.version_info.major}.{sys.version_info.minor}"
-    name = f"python:{version}-slim"
-    for arguments in (("image", "inspect", name), ("pull", "--quiet", name)):
-        with contextlib.suppress(subprocess.TimeoutExpired, AssertionError):
-            found.run(*arguments, timeout_s=_PULL_S)
-            return name
+def _debootstrapped() -> Path:
+    """A root file system with the Python that runs the tests, as an archive in the cache folder."""
     release = DEBIAN_WITH.get(sys.version_info[:2])
     if release is None:
-        raise DockerMissing(f"no registry is reachable, and no Debian release has Python {version}")
-    archive = _debootstrapped(release)
-    found.run("import", str(archive), f"odradek-base:{release}", timeout_s=300)
-    return f"odradek-base:{release}"
-
-
-def _debootstrapped(release: str) -> Path:
-    """A root file system as an archive, kept in the cache folder."""
+        raise DockerMissing(f"no Debian release has Python {sys.version.split()[0]}")
     archive = CACHE / "deploy" / f"{release}.tar"
     if archive.exists():
         return archive
-    if shutil.which("debootstrap") is None:
-        _must(["apt-get", "install", "-qq", "-y", "debootstrap"], "installing debootstrap")
     archive.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="odradek-base-") as folder:
         root = f"{folder}/root"
         include = "--include=python3,python3-venv,ca-certificates"
         command = ["debootstrap", "--variant=minbase", include, release, root, *_mirror()]
-        _must(command, f"no registry is reachable; debootstrap {release}", timeout_s=900)
+        _must(command, f"debootstrap {release}", timeout_s=900)
         part = archive.with_suffix(".part")
         _must(["tar", "-C", root, "--exclude=./var/cache/apt/archives/*", "-cf", str(part), "."], "tar")
         part.rename(archive)
@@ -174,16 +181,3 @@ def _mirror() -> list[str]:
     command = ["apt-get", "indextargets", "--format", "$(SITE)", "Created-By: Packages"]
     found = subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
     return found[:1]
-
-
-def build_image(found: Engine, base: str, tag: str) -> None:
-    """Build deploy/Dockerfile. What it installs is fetched here, because a container may reach no index."""
-    existed = WHEELS.exists()
-    try:
-        wheel = [sys.executable, "-m", "pip", "wheel", "--quiet", "--wheel-dir", str(WHEELS), ".[s3]"]
-        _must(["env", "-C", str(ROOT), *wheel], "fetching wheels")
-        arguments = ["--build-arg", f"BASE={base}", "--build-arg", "PIP_NO_INDEX=1"]
-        found.run("build", "-f", "deploy/Dockerfile", "-t", tag, *arguments, ".", timeout_s=600)
-    finally:
-        if not existed:
-            shutil.rmtree(WHEELS, ignore_errors=True)

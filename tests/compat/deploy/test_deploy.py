@@ -1,4 +1,4 @@
-"""The image and the compose file, with a real Docker engine: one node, three nodes, one of them killed.
+"""The image and the compose files on a real Docker engine: one node, and each cluster with a node killed.
 
 Skipped, with the reason, where there is no engine and none can be installed.
 """
@@ -9,6 +9,10 @@ import contextlib
 import http.client
 import itertools
 import json
+import os
+import shutil
+import ssl
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -17,8 +21,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from confluent_kafka import Consumer, KafkaException, Producer
-from tests.compat.deploy.docker_engine import DockerMissing, Engine, base_image, build_image, engine
+from tests.compat.deploy import chart
+from tests.compat.deploy.docker_engine import BASE, IMAGE, DockerMissing, Engine, engine
 from tests.support.clients import wire
 from tests.support.clients.confluent import api
 from tests.support.places import ROOT
@@ -26,7 +32,6 @@ from tests.support.processes.servers import HOST, free_port
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1500)]
 
-IMAGE = "odradek:test"
 COMPOSE = ("-f", "deploy/compose.yaml", "-p", "odradek-test")
 NODES = (1, 2, 3)
 EXTERNAL = {1: 29092, 2: 39092, 3: 49092}
@@ -40,7 +45,6 @@ def docker() -> Iterator[Engine]:
     with contextlib.ExitStack() as stack:
         try:
             found = stack.enter_context(engine())
-            build_image(found, base_image(found), IMAGE)
         except DockerMissing as error:
             pytest.skip(f"no containers here: {error}")
         yield found
@@ -214,6 +218,10 @@ def test_other_verbs_and_wrong_settings(docker: Engine) -> None:
     assert "num.partitions" in refused
 
 
+def test_the_image_has_the_extra_for_buckets(docker: Engine) -> None:
+    docker.run("run", "--rm", "--network", "none", IMAGE, "/opt/odradek/bin/python", "-c", "import obstore")
+
+
 # -- three nodes
 
 
@@ -224,10 +232,10 @@ class Three:
         self.docker = docker
 
     def compose(self, *arguments: str) -> str:
-        return self.docker.compose(*COMPOSE, *arguments, environ={"ODRADEK_IMAGE": IMAGE})
+        return self.docker.compose(*COMPOSE, *arguments)
 
     def container(self, node: int) -> str:
-        return self.compose("ps", "-q", f"odradek-{node}").strip()
+        return self.compose("ps", "-a", "-q", f"odradek-{node}").strip()
 
     def view(self, node: int) -> wire.ClusterView:
         """What a node tells the host."""
@@ -304,3 +312,133 @@ def create_topic(bootstrap: str, topic: str) -> None:
 
 def series(text: str) -> dict[str, str]:
     return dict(line.rsplit(" ", 1) for line in text.splitlines() if not line.startswith("#"))
+
+
+# -- the other compose files
+
+
+@contextlib.contextmanager
+def up(docker: Engine, *files: str, **environ: str) -> Iterator[Callable[..., str]]:
+    """Starts the services of `files`, and gives a function that runs Compose on them."""
+
+    def compose(*arguments: str) -> str:
+        return docker.compose(*(f"--file={file}" for file in files), *arguments, **environ)
+
+    try:
+        compose("up", "-d", "--no-build", "--wait")
+        yield compose
+    finally:
+        sys.stdout.write(compose("logs", "--no-color", "--tail", "40"))  # shown where the test failed
+        compose("down", "-v", "-t", "20")
+
+
+def odradek(*arguments: str, text: str = "") -> subprocess.CompletedProcess[str]:
+    """The command on the host, with the published ports of all three brokers."""
+    command = [str(Path(sys.executable).with_name("odradek")), *arguments]
+    command += ["-s", "localhost:50051,localhost:50052,localhost:50053"]
+    environ = {"PATH": os.environ["PATH"], "ODRADEK_CONFIG": os.devnull}
+    return subprocess.run(command, input=text, env=environ, capture_output=True, text=True, timeout=90)
+
+
+def assert_nothing_is_lost(compose: Callable[..., str], killed: list[str], *login: str) -> None:
+    """Writes before and after `killed` are killed, replaces all containers, and reads."""
+
+    def must(*arguments: str, text: str = "") -> str:
+        done = odradek(*arguments, *login, text=text)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    must("topic", "create", "t", "--partitions", "6")
+    lines = [f"{number}\n" for number in range(200)]
+    must("produce", "t", text="".join(lines[:100]))
+    until("healthy", lambda: odradek("cluster", "health", *login).returncode == 0)
+    compose("kill", *killed)
+    must("produce", "t", text="".join(lines[100:]))
+    compose("down")
+    compose("up", "-d", "--no-build", "--wait")
+    until("healthy again", lambda: odradek("cluster", "health", *login).returncode == 0)
+    assert sorted(must("consume", "t", "-e").splitlines(keepends=True)) == sorted(lines)
+
+
+def test_separate_roles(docker: Engine) -> None:
+    with up(docker, "deploy/compose.roles.yaml") as compose:
+        send("localhost:29092", "kafka", range(10))
+        assert read("localhost:49092", "kafka", 10) == list(range(10))
+        assert_nothing_is_lost(compose, ["controller-1", "broker-1"])
+
+
+def test_the_secured_cluster_and_a_new_certificate(docker: Engine, tmp_path: Path) -> None:
+    def certificate() -> str:
+        return ssl.get_server_certificate((HOST, EXTERNAL[1]))
+
+    with up(docker, "deploy/compose.secure.yaml") as compose:
+        for name in ("ca.pem", "admin.password"):
+            compose("cp", f"odradek-1:/etc/kafka/secrets/{name}", str(tmp_path))
+        trust = ("--tls-ca", f"{tmp_path}/ca.pem")
+        assert odradek("topic", "list", *trust).returncode == 6
+        before = certificate()
+        compose("run", "--rm", "secrets", "/bin/rm", "/etc/kafka/secrets/odradek-1.pem")
+        compose("run", "--rm", "secrets")
+        until("a new certificate", lambda: certificate() != before)
+        login = ("--username", "admin", "--password-file", f"{tmp_path}/admin.password")
+        assert_nothing_is_lost(compose, ["odradek-1"], *trust, *login)
+
+
+@pytest.mark.parametrize("file", ["compose.yaml", "compose.roles.yaml", "compose.secure.yaml"])
+def test_compose_builds_the_image(docker: Engine, file: str) -> None:
+    image = f"odradek:{file}"
+    build = ("build", "--build-arg", "PIP_NO_INDEX=1")
+    docker.compose("-f", f"deploy/{file}", *build, BASE=BASE, ODRADEK_IMAGE=image, DOCKER_BUILDKIT="0")
+    assert docker.run("run", "--rm", image, "--version").startswith("odradek ")
+
+
+def test_prometheus_scrapes_the_cluster_while_a_node_is_down(docker: Engine, tmp_path: Path) -> None:
+    """Its image is made of the installed program, with the paths of prom/prometheus. Grafana does not start."""
+    if (program := shutil.which("prometheus")) is None:
+        pytest.skip("prometheus is not installed")
+    shutil.copy(program, tmp_path)
+    (tmp_path / "Dockerfile").write_text(f"""
+        FROM {BASE}
+        COPY prometheus /usr/bin/
+        RUN install -d -o nobody /prometheus
+        USER nobody
+        CMD ["prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]
+    """)
+    docker.run("build", "-t", "prometheus:test", str(tmp_path))
+    (tmp_path / "override.yaml").write_text("services: {grafana: {profiles: [unused]}}")
+    files = ("deploy/compose.yaml", "deploy/monitoring/compose.yaml", f"{tmp_path}/override.yaml")
+
+    def values(query: str) -> list[str]:
+        status, body = get(9090, f"/api/v1/query?query={query}")
+        return sorted(one["value"][1] for one in json.loads(body)["data"]["result"]) if status == 200 else []
+
+    with up(docker, *files, PROMETHEUS_IMAGE="prometheus:test") as compose:
+        until("four targets", lambda: values("up") == ["1"] * 4)
+        assert "OdradekBrokerDown" in get(9090, "/api/v1/rules")[1]
+        compose("kill", "odradek-1")
+        until("the cluster's series from another node", lambda: values("kafka_brokers") == ["2"])
+
+
+def test_the_pods_of_the_chart_run_in_the_image_without_privileges(docker: Engine, tmp_path: Path) -> None:
+    objects = chart.rendered(chart.SECURED)
+    data = chart.make_secrets(tmp_path / "secrets") | {"odradek": objects["ConfigMap", "odradek"]["data"]}
+    services = {}
+    for name, pod in chart.pods_of(objects).items():
+        user, context = pod["spec"]["securityContext"], pod["spec"]["containers"][0]["securityContext"]
+        services[name] = chart.service_of(name, pod, data, tmp_path) | {
+            "image": IMAGE,
+            "user": f"{user['runAsUser']}:{user['runAsGroup']}",
+            "read_only": context["readOnlyRootFilesystem"],
+            "cap_drop": context["capabilities"]["drop"],
+            "tmpfs": ["/tmp"],
+            "networks": {"default": {"aliases": [f"{name}.{chart.DOMAIN}"]}},
+        }
+        os.chown(tmp_path / name / "data", 0, user["fsGroup"])
+        (tmp_path / name / "data").chmod(0o2775)
+    (tmp_path / "pods.yaml").write_text(yaml.dump({"name": "pods", "services": services}).replace("$", "$$"))
+    with up(docker, f"{tmp_path}/pods.yaml") as compose:
+        command = ("exec", "-T", "odradek-0", "sh", "-ec")
+        compose(*command, "echo hello | odradek produce greetings")
+        compose("down")  # the new containers get their addresses in any order
+        compose("up", "-d", "--wait")
+        assert compose(*command, "odradek consume greetings -e") == "hello\n"

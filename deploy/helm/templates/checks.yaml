@@ -1,0 +1,37 @@
+{{- /* Refuses values that are each valid by values.schema.json, but give no working cluster. */ -}}
+{{- $name := include "odradek.name" . -}}
+{{- $replicas := int .Values.replicas -}}
+{{- $voters := int .Values.voters -}}
+{{- if gt (len $name) 41 -}}
+{{- fail (printf "the name %s has more than 41 characters, so the labels of its pods would be too long: choose a shorter release name" $name) -}}
+{{- end -}}
+{{- if and (not .Values.separateRoles) (lt $replicas $voters) -}}
+{{- fail (printf "replicas=%d is less than voters=%d, and the first pods are the voters" $replicas $voters) -}}
+{{- end -}}
+{{- range list "default.replication.factor" "min.insync.replicas" -}}
+{{- if gt (get $.Values.settings . | int) $replicas -}}
+{{- fail (printf "the setting %s is more than replicas=%d: lower it in settings" . $replicas) -}}
+{{- end -}}
+{{- end -}}
+{{- if and .Values.auth.secretName (not .Values.tls.secretName) -}}
+{{- fail "auth.secretName needs tls.secretName: the nodes know each other by their certificate" -}}
+{{- end -}}
+{{- $ofPods := list "node.id" "broker.id" "process.roles" "listeners" "advertised.listeners" "controller.quorum.voters" "controller.quorum.auto.join.enable" "odradek.grpc.listener" "odradek.grpc.advertised.listener" "odradek.http.listener" -}}
+{{- range include "odradek.ownSettings" . | fromYaml | keys | concat $ofPods -}}
+{{- if hasKey $.Values.settings . -}}
+{{- fail (printf "the chart decides %s: remove it from settings" .) -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* What the running cluster was made with. `helm template` asks no cluster, and skips this. */ -}}
+{{- with dig "metadata" "annotations" dict (lookup "v1" "ConfigMap" .Release.Namespace $name) -}}
+{{- if ne (get . "odradek/separate-roles") (toString $.Values.separateRoles) -}}
+{{- fail "separateRoles cannot be changed: the new voters would not have the cluster's metadata" -}}
+{{- end -}}
+{{- if and (ne (get . "odradek/tls") ($.Values.tls.secretName | empty | not | toString)) (ne $.Values.updateStrategy "OnDelete") -}}
+{{- fail "nodes with and without TLS cannot talk to each other: set updateStrategy=OnDelete, and then delete all pods at once" -}}
+{{- end -}}
+{{- if lt $voters (get . "odradek/voters" | int) -}}
+{{- fail (printf "voters cannot be lowered from %s: the cluster would lose its quorum" (get . "odradek/voters")) -}}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,159 @@
+{{- $tls := .Values.tls }}
+{{- $auth := .Values.auth }}
+{{- $scheme := $tls.secretName | empty | ternary "HTTP" "HTTPS" }}
+{{- range $component, $name := include "odradek.sets" . | fromYaml }}
+{{- $isBroker := eq $component "broker" }}
+{{- $own := $isBroker | ternary $.Values $.Values.controllers }}
+{{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "odradek.selector" $) $component }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "odradek.labels" $ | nindent 4 }}
+spec:
+  replicas: {{ $isBroker | ternary $.Values.replicas $.Values.voters }}
+  serviceName: {{ include "odradek.name" $ }}-nodes
+  # The first pod cannot get ready without the others.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: {{ $.Values.updateStrategy }}
+  selector:
+    matchLabels:
+      {{- $selector | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- merge (fromYaml $selector) $.Values.podLabels | toYaml | nindent 8 }}
+      annotations:
+        {{- merge (dict "odradek/settings" (include "odradek.properties" $ | sha256sum)) $.Values.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      # A service whose name begins with kafka would give variables that look like settings.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 60
+      securityContext: {{ toJson $.Values.podSecurityContext }}
+      imagePullSecrets: {{ toJson $.Values.imagePullSecrets }}
+      nodeSelector: {{ toJson $.Values.nodeSelector }}
+      tolerations: {{ toJson $.Values.tolerations }}
+      {{- $term := dict "topologyKey" $.Values.antiAffinity.topologyKey "labelSelector" (dict "matchLabels" (fromYaml $selector)) }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq $.Values.antiAffinity.mode "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            {{- list $term | toYaml | nindent 12 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- list (dict "weight" 100 "podAffinityTerm" $term) | toYaml | nindent 12 }}
+          {{- end }}
+      containers:
+        - name: odradek
+          image: {{ $.Values.image | quote }}
+          imagePullPolicy: {{ $.Values.imagePullPolicy }}
+          # The id and the roles follow from the number in the pod's name.
+          command:
+            - sh
+            - -ec
+            - |
+              number=${POD_NAME##*-}
+              {{- if $isBroker }}
+              id=$number roles=broker advertised=CLIENT://$POD_HOST:9092,REPLICATION://$POD_HOST:9094
+              {{- if not $.Values.separateRoles }}
+              if [ "$number" -lt {{ $.Values.voters }} ]; then
+                roles=broker,controller advertised=$advertised,CONTROLLER://$POD_HOST:9093
+              fi
+              {{- end }}
+              {{- else }}
+              id=$((900 + number)) roles=controller advertised=CONTROLLER://$POD_HOST:9093
+              {{- end }}
+              exec odradek start --config /etc/odradek/settings/server.properties \
+                --set node.id="$id" --set process.roles="$roles" --set advertised.listeners="$advertised" \
+                --set listeners="$(echo "$advertised" | sed "s/$POD_HOST//g")"
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - {name: POD_HOST, value: "$(POD_NAME).{{ include "odradek.domain" $ }}"}
+            {{- if $isBroker }}
+            - {name: KAFKA_ODRADEK_GRPC_ADVERTISED_LISTENER, value: "$(POD_HOST):50051"}
+            # For `kubectl exec POD -- odradek ...`.
+            - {name: ODRADEK_SERVER, value: "$(POD_HOST):50051"}
+            {{- if $tls.secretName }}
+            - {name: ODRADEK_TLS_CA, value: /etc/odradek/tls/ca.pem}
+            {{- end }}
+            {{- if $auth.secretName }}
+            - {name: ODRADEK_USERNAME, value: {{ first $auth.superUsers | quote }}}
+            - {name: ODRADEK_PASSWORD_FILE, value: /etc/odradek/users/{{ first $auth.superUsers }}}
+            {{- end }}
+            {{- end }}
+          ports:
+            {{- if $isBroker }}
+            - {name: kafka, containerPort: 9092}
+            - {name: replication, containerPort: 9094}
+            - {name: grpc, containerPort: 50051}
+            {{- end }}
+            - {name: controller, containerPort: 9093}
+            - {name: http, containerPort: 9644}
+          # A start waits for the quorum, or recovers logs. A restart would not speed up either, so it has a week.
+          startupProbe:
+            httpGet: {path: /healthz/ready, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 302400
+          readinessProbe:
+            httpGet: {path: /healthz/ready, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          # This one does not fail for the lack of other nodes.
+          livenessProbe:
+            httpGet: {path: /healthz/live, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+          resources: {{ toJson $own.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/odradek}
+            - {name: tmp, mountPath: /tmp}
+            - {name: settings, mountPath: /etc/odradek/settings, readOnly: true}
+            {{- if $tls.secretName }}
+            - {name: tls, mountPath: /etc/odradek/tls, readOnly: true}
+            {{- end }}
+            {{- if $auth.secretName }}
+            - {name: users, mountPath: /etc/odradek/users, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: settings
+          configMap: {name: {{ include "odradek.name" $ }}}
+        {{- if $tls.secretName }}
+        - name: tls
+          secret:
+            secretName: {{ $tls.secretName | quote }}
+            defaultMode: 288  # 0440
+            items:
+              - {key: {{ $tls.keystoreKey | quote }}, path: node.pem}
+              - {key: {{ $tls.caKey | quote }}, path: ca.pem}
+        {{- end }}
+        {{- if $auth.secretName }}
+        - name: users
+          secret:
+            secretName: {{ $auth.secretName | quote }}
+            defaultMode: 288
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $own.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ $own.storage.size | quote }}
+{{- end }}

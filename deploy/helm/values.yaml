@@ -1,0 +1,75 @@
+# Built from deploy/Dockerfile. There is no public image: name the one in your registry, with its tag.
+image: odradek:latest
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Brokers. A change restarts no other pod. README.md has the commands to run before and after it.
+replicas: 3
+# Controllers: the first pods of `replicas`, or with `separateRoles` pods of their own. It cannot be lowered later.
+voters: 3
+# It cannot be changed later.
+separateRoles: false
+
+# Settings of all nodes, as in docs/reference/settings.md. A change restarts the pods one by one.
+settings:
+  default.replication.factor: 3
+  min.insync.replicas: 2
+
+tls:
+  # A secret with the certificate of the nodes. If it is named, every listener uses TLS.
+  secretName: ""
+  # Its entry with the key and the certificate in PEM, and that with the authority.
+  keystoreKey: tls-combined.pem
+  caKey: ca.crt
+  # The subject of that certificate. With `auth`, only it may act as a node.
+  subject: CN=node
+
+auth:
+  # A secret with a password under the name of each user. If it is named, clients log in with SCRAM-SHA-512, and need ACLs.
+  secretName: ""
+  # Users that may do everything, and further ones. They are made when the cluster is new: later, use `odradek user set`.
+  superUsers: [admin]
+  users: []
+
+serviceMonitor:
+  # For the Prometheus operator.
+  enabled: false
+  interval: 15s
+  labels: {}
+  # With `auth`: an entry of its secret. The user needs Describe on the cluster.
+  user: prometheus
+
+storage:
+  size: 10Gi
+  # Empty means the default class.
+  className: ""
+resources:
+  requests: {cpu: 250m, memory: 256Mi}
+
+# With `separateRoles`, these replace `storage` and `resources` for the controllers.
+controllers:
+  storage:
+    size: 2Gi
+    className: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
+antiAffinity:
+  # `required` keeps two pods of one role off the same machine. `preferred` allows it if there is no other place.
+  mode: required
+  topologyKey: kubernetes.io/hostname
+nodeSelector: {}
+tolerations: []
+podLabels: {}
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# With `OnDelete`, a pod gets a change only when you delete it.
+updateStrategy: RollingUpdate
+clusterDomain: cluster.local

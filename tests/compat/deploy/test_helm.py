@@ -1,0 +1,154 @@
+"""The Helm chart renders, refuses what cannot work, and its pods form real clusters."""
+
+import json
+
+import pytest
+from tests.compat.deploy.chart import (
+    CHART,
+    DOMAIN,
+    PASSWORDS,
+    SECURED,
+    SERVICE,
+    Pods,
+    helm,
+    pods_of,
+    rendered,
+)
+from tests.compat.deploy.compose import why_not
+from tests.support.processes.clusters import until
+
+from odradek.node.config.properties import parse_properties
+
+pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
+
+MONITORED = {"serviceMonitor": {"enabled": True}}
+SEPARATE = {"separateRoles": True}
+ALONE = {"replicas": 1, "voters": 1, "settings": {"default.replication.factor": 1, "min.insync.replicas": 1}}
+
+SCRAPE = """
+import base64, ssl, sys, urllib.request as web
+request = web.Request(sys.argv[1], headers={"Authorization": b"Basic " + base64.b64encode(sys.argv[2].encode())})
+print(web.urlopen(request, context=ssl.create_default_context(cafile=sys.argv[3])).read().decode())
+"""
+
+
+@pytest.fixture
+def namespaces():
+    if reason := why_not():
+        pytest.skip(f"no namespaces for the pods: {reason}")
+
+
+@pytest.mark.parametrize(
+    "values", [{}, ALONE, SEPARATE | SECURED | MONITORED], ids=["default", "alone", "all"]
+)
+def test_lint(values):
+    done = helm("lint", "--strict", CHART, values=values)
+    assert done.returncode == 0, done.stdout
+
+
+@pytest.mark.parametrize(
+    ("values", "said"),
+    [
+        ({"replicaCount": 5}, "replicaCount"),
+        ({"voters": 2}, "voters"),
+        ({"replicas": 2}, "less than voters=3"),
+        (SEPARATE | {"replicas": 2}, "default.replication.factor is more than replicas=2"),
+        ({"auth": {"secretName": "passwords"}}, "needs tls.secretName"),
+        ({"settings": {"listeners": "PLAINTEXT://:1"}}, "the chart decides listeners"),
+        (SECURED | {"settings": {"super.users": "User:a"}}, "the chart decides super.users"),
+        ({"settings": {"log": {"retention": {"hours": 1}}}}, "settings"),
+    ],
+)
+def test_values_that_cannot_work_are_refused(values, said):
+    done = helm("template", "odradek", CHART, values=values)
+    assert done.returncode != 0 and said in done.stderr
+
+
+def test_settings_reach_the_node_as_given_and_restart_the_pods():
+    given = {
+        "log.retention.bytes": 10 * 2**30,
+        "auto.create.topics.enable": False,
+        "broker.rack": 'a\\b "ü" <\nc=d"',
+    }
+    objects = rendered({"settings": given})
+    found = parse_properties(objects["ConfigMap", "odradek"]["data"]["server.properties"])
+    assert [found[name] for name in given] == ["10737418240", "false", given["broker.rack"]]
+    assert pods_of(objects)["odradek-0"] != pods_of(rendered({}))["odradek-0"]
+
+
+@pytest.mark.parametrize("values", [{}, SEPARATE | SECURED | MONITORED], ids=["default", "all"])
+def test_scaling_changes_nothing_but_the_number_of_pods(values):
+    three, five = rendered(values), rendered(values | {"replicas": 5})
+    three["StatefulSet", "odradek"]["spec"]["replicas"] = 5
+    assert three == five
+
+
+@pytest.mark.usefixtures("namespaces")
+@pytest.mark.parametrize(
+    "values",
+    [SECURED, SEPARATE, SEPARATE | SECURED],
+    ids=["combined-secured", "separate", "separate-secured"],
+)
+def test_a_cluster_starts_grows_to_five_brokers_and_shrinks(values, tmp_path):
+    objects = rendered(values | MONITORED | {"replicas": 5})
+    templates, added = pods_of(objects), ["odradek-3", "odradek-4"]
+    first = [name for name in templates if name not in added]
+    with Pods(templates, tmp_path) as pods:
+
+        def run(names):
+            for name in names:
+                pods.run(name, templates[name], objects["ConfigMap", "odradek"])
+
+        def holders():
+            rows = json.loads(pods.odradek("cluster", "partitions", "orders", "-o", "json"))
+            assert {len(row["replicas"]) for row in rows} == {3}
+            return {node for row in rows for node in row["replicas"]}
+
+        run(first[:1])  # without a quorum it lives, and is not ready
+        until(lambda: pods.passes(first[0], "livenessProbe"), 60, "the first pod lives")
+        assert not pods.passes(first[0], "readinessProbe")
+        run(first[1:])
+        pods.await_ready(first)
+        pods.start_writer(is_secured="auth" in values)
+        voters = voters_of(pods)
+        assert voters == ([900, 901, 902] if "separateRoles" in values else [0, 1, 2])
+        run(added)
+        pods.await_ready(added)
+        pods.odradek("cluster", "rebalance", "--yes")
+        assert (holders(), voters_of(pods)) == ({0, 1, 2, 3, 4}, voters)
+        if "auth" in values:
+            assert_monitors_get_series(pods, objects, templates)
+        pods.odradek("cluster", "decommission", "3", "4", "--yes")
+        assert (holders(), voters_of(pods)) == ({0, 1, 2}, voters)
+        pods.assert_nothing_is_lost()
+
+
+def voters_of(pods):
+    return sorted(
+        one["node"] for one in json.loads(pods.odradek("cluster", "quorum", "-o", "json"))["voters"]
+    )
+
+
+def assert_monitors_get_series(pods, objects, names):
+    pods.odradek("acl", "add", "prometheus", "--operation", "describe", "--cluster")
+
+    def has(monitor, host, series, password=PASSWORDS["prometheus"]):
+        (endpoint,) = objects["ServiceMonitor", monitor]["spec"]["endpoints"]
+        url = f"{endpoint['scheme']}://{host}:9644{endpoint['path']}"
+        arguments = (url, f"prometheus:{password}", "/etc/odradek/tls/ca.pem")
+        return series in pods.inside("odradek-0", "python", "-c", SCRAPE, *arguments).stdout
+
+    until(lambda: has("odradek-cluster", SERVICE, "kafka_brokers 5"), 30, "the cluster's series")
+    for name in names:
+        assert has("odradek-node", f"{name}.{DOMAIN}", "odradek_node_ready 1"), name
+        assert not has("odradek-node", f"{name}.{DOMAIN}", "odradek_node_ready", password="wrong"), name
+
+
+@pytest.mark.usefixtures("namespaces")
+def test_one_node_with_tls_alone(tmp_path):
+    objects = rendered(ALONE | {"tls": SECURED["tls"]})
+    with Pods(["odradek-0"], tmp_path) as pods:
+        pods.run("odradek-0", pods_of(objects)["odradek-0"], objects["ConfigMap", "odradek"])
+        pods.await_ready(["odradek-0"])
+        assert "created" in pods.odradek("topic", "create", "orders")
+        assert pods.inside("odradek-0", "odradek", "topic", "list", "--no-tls").returncode != 0
