@@ -183,6 +183,8 @@ async def test_a_feature_waits_for_a_controller_that_is_no_broker(controllers):
         feature="kraft.version", max_version_level=1, upgrade_type=1
     )
     request = UpdateFeaturesRequest(timeout_ms=20_000, feature_updates=[update])
+    assert (await controllers.ask(1, request, 2)).error_code == ErrorCode.NONE, "every release has this one"
+    update.feature, update.upgrade_type = "transaction.version", 2
     assert "Controller 2 does not answer" in (await controllers.ask(1, request, 2)).error_message
     await controllers.launch(2, controllers.servers(1))
     assert (await controllers.ask(1, request, 2)).error_code == ErrorCode.NONE
