@@ -353,7 +353,8 @@ class Router:
             return self._node_id
         if api.owner is Owner.COORDINATOR:
             if isinstance(key, int):  # the handler refuses a shard that does not exist
-                return self._coordinators.leaders()[key % self._coordinators.shard_count]
+                leaders = self._coordinators.leaders()
+                return leaders[key % len(leaders)]
             return self._coordinators.leader_of(key)
         return self.marker_owner(*key) if api.key == ApiKey.WRITE_TXN_MARKERS else self._leader(*key)
 

@@ -31,7 +31,7 @@ _EXAMPLES = """\
   odradek config set group:billing consumer.session.timeout.ms=60000
   odradek config set loggers:1 odradek.node.replication=DEBUG
   odradek config delete topic:orders retention.ms"""
-_RESOURCES = "topic:NAME, group:ID, node:ID, loggers:NODE or cluster"
+_RESOURCES = "topic:NAME, group:ID, node:ID, loggers:NODE, client-metrics:NAME or cluster"
 _OF_LISTENER = re.compile(r"^listener\.name\.[^.]+\.([^.]+\.(?=sasl\.|connections\.))?")
 
 
@@ -75,6 +75,8 @@ def parse_resource(text: str) -> tuple[str, str]:
     kind, found, name = text.partition(":")
     if text == "cluster":
         return "node", ""
+    if kind == "client-metrics" and name:
+        return "client_metrics", name
     if (
         found
         and name

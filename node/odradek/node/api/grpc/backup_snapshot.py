@@ -63,7 +63,8 @@ async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> None:
     await run(_add_users(own, snapshot))
     await node.current()  # for the ids of producers that have begun meanwhile
     snapshot.cluster_id, snapshot.next_producer_id = image.cluster_id, node.image.next_producer_id
-    snapshot.host_count = len({one.host_id for one in image.brokers.values() if one.is_active})
+    usable = (one for one in image.brokers.values() if one.is_active and not image.is_cordoned(one.broker_id))
+    snapshot.host_count = len({one.host_id for one in usable})
     snapshot.has_authorizer = node.access.is_enabled
 
 

@@ -80,3 +80,9 @@ def test_log_levels(odradek):
     assert odradek("config", "delete", "loggers:1", logger).code == exits.OK
     assert odradek("config", "get", "loggers:1", logger).out == before
     assert odradek("config", "set", "loggers:9", f"{logger}=INFO").code == exits.NOT_FOUND
+
+
+def test_a_subscription_to_client_metrics_is_set_and_removed(odradek):
+    assert odradek("config", "set", "client-metrics:all", "metrics=*", "interval.ms=30s").code == 0
+    assert "30000" in odradek("config", "get", "client-metrics:all", "interval.ms").out
+    assert odradek("config", "delete", "client-metrics:all", "metrics", "interval.ms").code == 0
