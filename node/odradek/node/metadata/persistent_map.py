@@ -31,17 +31,19 @@ Node: TypeAlias = Any
 
 
 def _stable_hash(key: object) -> int:
-    """Return a 32-bit hash that is the same in every process, unlike `hash` of a string."""
+    """Return a 32-bit hash that is the same in every process, unlike `hash` of a string.
+
+    Equal keys must have equal hashes, so an IntEnum counts as its number."""
     if type(key) is str:
         return crc32(key.encode())
     if type(key) is bytes:
         return crc32(key)
-    if type(key) is int:
+    if isinstance(key, int):
         return crc32(key.to_bytes(8, "big", signed=True))
     assert isinstance(key, tuple), f"not a key of this map: {key!r}"
-    if len(key) == 2 and type(key[0]) is int:
+    if len(key) == 2 and isinstance(key[0], int):
         return crc32(key[1].encode(), key[0])
-    return crc32(repr(key).encode())
+    return crc32(repr(tuple([int(part) if isinstance(part, int) else part for part in key])).encode())
 
 
 class PersistentMap(Mapping[K, V], Generic[K, V]):

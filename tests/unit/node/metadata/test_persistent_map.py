@@ -1,5 +1,6 @@
 import pytest
 
+from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.persistent_map import PersistentMap
 
 
@@ -46,3 +47,10 @@ def test_iteration_order_depends_on_the_keys_alone():
     one = PersistentMap({f"k{number}": 1 for number in range(1000)})
     assert list(one)[:3] == list(PersistentMap(dict.fromkeys(one, 2)))[:3]
     assert list(one) != sorted(one)
+
+
+@pytest.mark.parametrize("key_of", [lambda kind, name: (kind, name), lambda kind, name: (kind, 3, name)])
+def test_an_enum_in_a_key_finds_what_its_number_has_stored(key_of):
+    names = [f"topic-{number}" for number in range(500)]  # more than one leaf holds
+    made = PersistentMap({key_of(2, name): name for name in names})
+    assert [made.get(key_of(ResourceType.TOPIC, name)) for name in names] == names
