@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -47,14 +48,15 @@ def helm(
 ) -> subprocess.CompletedProcess:
     if shutil.which("helm") is None:
         pytest.skip("helm is not installed: conda-forge has it as kubernetes-helm")
-    return subprocess.run(
-        ["helm", *arguments, "--namespace=shop", "--values=-"],
-        input=json.dumps(values or {}),
-        env={"PATH": os.environ["PATH"], "KUBECONFIG": kubeconfig},
-        capture_output=True,
-        text=True,
-        timeout=100,
-    )
+    with tempfile.TemporaryDirectory() as home:
+        return subprocess.run(
+            ["helm", *arguments, "--namespace=shop", "--values=-"],
+            input=json.dumps(values or {}),
+            env={"PATH": os.environ["PATH"], "HOME": home, "KUBECONFIG": kubeconfig},
+            capture_output=True,
+            text=True,
+            timeout=100,
+        )
 
 
 def rendered(values: dict) -> dict[tuple[str, str], dict]:
