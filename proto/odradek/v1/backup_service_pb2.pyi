@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ClusterSnapshot(_message.Message):
-    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer")
+    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer", "producer_expiration_ms")
     class TopicDefaultsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -36,6 +36,7 @@ class ClusterSnapshot(_message.Message):
     LAST_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     HOST_COUNT_FIELD_NUMBER: _ClassVar[int]
     HAS_AUTHORIZER_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_EXPIRATION_MS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     time_ms: int
     topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
@@ -49,7 +50,8 @@ class ClusterSnapshot(_message.Message):
     last_transactions: _containers.ScalarMap[int, int]
     host_count: int
     has_authorizer: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ...) -> None: ...
+    producer_expiration_ms: int
+    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ...) -> None: ...
 
 class TopicSnapshot(_message.Message):
     __slots__ = ("name", "topic_id", "replication_factor", "configs", "partitions")

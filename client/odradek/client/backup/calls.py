@@ -15,6 +15,8 @@ from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import log_service_pb2 as log_pb
 
 T = TypeVar("T")
+Progress = Callable[[int, int], None]
+"""Is told the work that is done, and all work."""
 
 PARALLEL_MAX: Final = 8
 PATIENCE_S: Final = 60.0

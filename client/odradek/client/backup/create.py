@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import dataclass, field
 from hashlib import sha256
@@ -17,7 +16,7 @@ from itertools import takewhile
 from typing import Final
 
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError, describe, name_of
-from odradek.client.backup.calls import Calls, for_each
+from odradek.client.backup.calls import Calls, Progress, for_each
 from odradek.client.backup.settings import RESTORE_ID, has_policy
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.proto.kafka.record_batch import compute_crc, iter_headers
@@ -30,9 +29,6 @@ _FETCH_BYTES: Final = 2 * 1024 * 1024
 _SMALL_CHUNKS_MAX: Final = 32
 """So many chunks at the end of a partition are fetched again as one if they fit, or each backup would add a file."""
 _EMPTY_FETCHES_MAX: Final = 20
-
-Progress = Callable[[int, int], None]
-"""Is told the work that is done, and all work."""
 
 
 @dataclass(slots=True)
@@ -50,14 +46,13 @@ class _Copy:
         return self.chunks[-1].end_offset if self.chunks else -1
 
 
-async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progress: Progress) -> Backup:
-    """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
+async def create_backup(
+    calls: Calls, archive: Archive, *, is_full: bool, progress: Progress
+) -> tuple[Backup, list[str]]:
+    """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them.
+
+    Also returns the topics that it leaves out, because they are being restored."""
     snapshot = await calls.snapshot()
-    for topic in snapshot.topics:
-        if RESTORE_ID in topic.configs:
-            raise BackupError(
-                f"topic {topic.name} is being restored: finish the restore, or delete the topic"
-            )
     ids = await archive.ids()
     copier = _Copier(calls, archive, {} if is_full else await archive.chunk_sizes(), progress)
     if (previous := await archive.newest_whole(ids)) is not None:
@@ -76,7 +71,8 @@ async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progre
             f"compaction or retention removes records of {names[0]} faster than they are copied:"
             " raise its min.compaction.lag.ms or its retention"
         )
-    manifest = copier.manifest(snapshot, set(alive))
+    unfinished = {topic.topic_id: topic.name for topic in snapshot.topics if RESTORE_ID in topic.configs}
+    manifest = copier.manifest(snapshot, alive.keys() - unfinished.keys())
     sizes = await archive.chunk_sizes()
     for chunk in manifest.chunks:
         if sizes.get(name_of(chunk)) != chunk.size_bytes:
@@ -85,22 +81,25 @@ async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progre
     for earlier in ids[ids.index(previous.backup_id) + 1 if previous else 0 :]:
         if (await archive.read(earlier)).problem == CUT_OFF:
             await archive.delete(earlier)
-    return Backup(backup_id, manifest)
+    return Backup(backup_id, manifest), list(unfinished.values())
 
 
-async def keep_newest(archive: Archive, cluster_id: str, count: int) -> list[str]:
-    """Delete a cluster's backups but the newest `count`, and the chunks that no backup needs. Returns their ids.
+async def keep_newest(archive: Archive, count: int) -> list[str]:
+    """Delete all but `count` backups of the newest one's cluster, and the chunks that none needs. Returns their ids.
 
-    Those of other clusters stay, or a few backups of the empty cluster after a disaster would replace them."""
+    Those of other clusters stay, or a few backups of the empty cluster after a disaster would replace them. As that may
+    have the same cluster id, a backup with topics must also share one with the next of its cluster."""
     unused, kept, deleted = set(await archive.chunk_sizes()), 0, []
+    later: ClusterSnapshot | None = None
     for backup_id in reversed(await archive.ids()):
         backup = await archive.read(backup_id)
         if backup.problem:
-            raise BackupError(
-                f"no backup is deleted, because the files of {backup_id} are unknown: {backup.problem}"
-            )
-        is_own = backup.manifest.snapshot.cluster_id == cluster_id
-        if is_own and (kept := kept + 1) > count:
+            advice = f"to give it up, delete the file backups/{backup_id}.backup"
+            raise BackupError(f"nothing is deleted because of backup {backup_id}: {backup.problem}; {advice}")
+        snapshot = backup.manifest.snapshot
+        if is_own := later is None or _is_continued(snapshot, later):
+            later, kept = snapshot, kept + 1
+        if is_own and kept > count:
             deleted.append(backup_id)
         else:
             unused.difference_update(map(name_of, backup.manifest.chunks))
@@ -108,6 +107,13 @@ async def keep_newest(archive: Archive, cluster_id: str, count: int) -> list[str
         await archive.delete(backup_id)
     await archive.delete_chunks(unused)
     return deleted
+
+
+def _is_continued(earlier: ClusterSnapshot, later: ClusterSnapshot) -> bool:
+    ids = {topic.topic_id for topic in earlier.topics}
+    return earlier.cluster_id == later.cluster_id and (
+        not ids or any(one.topic_id in ids for one in later.topics)
+    )
 
 
 class _Copier:

@@ -7,7 +7,8 @@ A restored log has the backup's batches at their offsets, and differs only in th
   queue's state is that of the backup.
 * A transaction that is not there as a whole is aborted: its commit markers become abort markers, and one that is still
   open gets a marker after the last record.
-* Producer ids move to a range that the new cluster has set aside.
+* Producer ids move to a range that the new cluster has set aside. Old batches of named producers lose their id, or
+  the new cluster would remember the name, and drop its next records as duplicates.
 """
 
 from __future__ import annotations
@@ -18,8 +19,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.client.backup.archive import Archive
-from odradek.client.backup.calls import for_each
-from odradek.client.backup.create import Progress
+from odradek.client.backup.calls import Progress, for_each
 from odradek.client.backup.settings import effective
 from odradek.proto.kafka.record_batch import (
     DELETE_HORIZON,
@@ -81,6 +81,7 @@ class RestorePlan:
         self.omitted_letters: defaultdict[str, list[OmittedDeadLetter]] = defaultdict(list)
         """By queue."""
         self._last_transactions = dict(snapshot.last_transactions)
+        self._cut_transactions: set[tuple[int, int]] = set()  # producer id and number
         self._read_bytes = 0
 
     async def read(self, until_ms: int | None, earlier: ClusterSnapshot | None, progress: Progress) -> None:
@@ -131,8 +132,7 @@ class RestorePlan:
             elif header.is_transactional:
                 partition.open_epochs[producer] = header.producer_epoch
         elif header.is_control and (marker := parse_end_txn_marker(batch)) and marker.is_commit:
-            number = marker.coordinator_epoch
-            self._last_transactions[producer] = min(self._last_transactions.get(producer, number), number - 1)
+            self._cut_transactions.add((producer, marker.coordinator_epoch))
 
     async def _sort_letters(self, partition: PartitionPlan) -> None:
         """Find the dead letters after the cut whose records are restored, and note the others for their queues."""
@@ -156,17 +156,23 @@ class RestorePlan:
             pass  # no letter of a queue
 
     async def batches(
-        self, partition: PartitionPlan, offset: int, first_producer_id: int
+        self, partition: PartitionPlan, offset: int, first_producer_id: int, forgotten_ms: int
     ) -> AsyncIterator[Buffer]:
-        """Yield a partition's batches from `offset` on, which is where one of them begins. Raises BackupError."""
+        """Yield a partition's batches from `offset` on, which is where one of them begins. Raises BackupError.
+
+        The old cluster would have forgotten the producers of batches from before `forgotten_ms`."""
 
         def renumbered(batch: Buffer) -> Buffer:
             header = parse_header(batch)
-            if not first_producer_id or not 0 <= header.producer_id < self.snapshot.next_producer_id:
-                return batch  # the id of a named producer is a hash of its name
-            return assemble(
-                header._replace(producer_id=first_producer_id + header.producer_id), batch[HEADER_SIZE:]
-            )
+            # The id of a named producer is a hash of its name, and above those of the controller.
+            is_named = header.producer_id >= self.snapshot.next_producer_id
+            if is_named and header.max_timestamp < forgotten_ms and not header.is_transactional:
+                header = header._replace(producer_id=-1, producer_epoch=-1, base_sequence=-1)
+            elif first_producer_id and header.producer_id >= 0 and not is_named:
+                header = header._replace(producer_id=first_producer_id + header.producer_id)
+            else:
+                return batch
+            return assemble(header, batch[HEADER_SIZE:])
 
         end = partition.end_offset
         for chunk in partition.chunks:
@@ -198,10 +204,15 @@ class RestorePlan:
                 one for one in iter_records(batch) if one.offset < cut or one.offset in partition.letters
             ]
             return _with_records(header, records) if records else None
-        marker = parse_end_txn_marker(batch) if header.is_control else None
-        if marker and marker.coordinator_epoch > self._last_transactions.get(header.producer_id, 2**31):
-            producer = header.producer_id, header.producer_epoch
-            return _abort(header.base_offset, *producer, marker.coordinator_epoch, header.max_timestamp)
+        if header.is_control and (marker := parse_end_txn_marker(batch)):
+            producer, number = header.producer_id, marker.coordinator_epoch
+            if (
+                number > self._last_transactions.get(producer, number)
+                or (producer, number) in self._cut_transactions
+            ):
+                return _abort(
+                    header.base_offset, producer, header.producer_epoch, number, header.max_timestamp
+                )
         return batch
 
 

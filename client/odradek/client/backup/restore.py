@@ -7,16 +7,22 @@ once. Meanwhile producers wait. Every step may be repeated, so the same restore 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from odradek.client.backup.archive import Archive, Backup, BackupError
-from odradek.client.backup.calls import Calls, for_each
-from odradek.client.backup.create import Progress
+from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
+from odradek.client.backup.calls import Calls, Progress, for_each
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
-from odradek.client.backup.settings import RESTORE_ID, effective, filling_settings, restored_settings
-from odradek.client.errors import TopicExistsError
+from odradek.client.backup.settings import (
+    RESTORE_ID,
+    effective,
+    filling_settings,
+    has_policy,
+    restored_settings,
+)
+from odradek.client.errors import OdradekError, TopicExistsError
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import security_service_pb2 as security_pb
 from odradek.v1 import topic_service_pb2 as topic_pb
@@ -46,13 +52,16 @@ async def choose_backup(
 
     Without `wanted` it is the first one that has everything up to `until_ms`, else the newest. Another one never takes
     the place of one that cannot be read."""
-    earlier = None
+    earlier = damaged = None
     for backup_id in ids if until_ms is not None else ():
         backup = await archive.read(backup_id)
-        if not backup.problem and backup.manifest.snapshot.time_ms > (until_ms or 0):
-            wanted = backup_id if wanted is None else wanted
+        if until_ms is not None and backup.manifest.snapshot.time_ms > until_ms:
+            wanted = wanted or damaged or backup_id
             break
-        earlier = earlier if backup.problem else backup
+        if not backup.problem:
+            earlier, damaged = backup, None
+        elif backup.problem != CUT_OFF:
+            damaged = damaged or backup_id
         if backup_id == wanted:
             break
     backup = await archive.read(wanted or ids[-1])
@@ -60,6 +69,8 @@ async def choose_backup(
         other = await archive.newest_whole(ids)
         advice = f"; the newest complete one is --backup {other.backup_id}" if other else ""
         raise BackupError(f"backup {backup.backup_id}: {backup.problem}{advice}")
+    if not wanted and not backup.manifest.snapshot.topics and len(ids) > 1:
+        raise BackupError(f"the newest backup, {backup.backup_id}, has no topics: choose one with --backup")
     return backup, earlier
 
 
@@ -120,34 +131,53 @@ class Restore:
                     " such topics, or choose others with --topic"
                 )
             if restore_id.rpartition(" ")[0] != self._identity or restore_id != next(iter(found.values())):
+                backup_id, until, *_ = *restore_id.split(), "all"
+                options = f"--backup {backup_id}" + ("" if until == "all" else f" --until {until}")
                 raise BackupError(
-                    f"topic {name} is left from another restore, of backup {restore_id.split()[0]}:"
-                    " repeat that one with its options, or delete its topics"
+                    f"topic {name} is left from another restore: repeat that one with {options} and the same"
+                    " topics, or delete them"
                 )
         return next(iter(found.values()), "")
 
     def notes(self, earlier: Backup | None) -> list[str]:
         """Return what the restored cluster will have less of than the backup, for an operator. Needs a read plan."""
         source, target, notes = self._source, self._target, []
-        if fewer := [one.name for one in self._plan.topics if one.replication_factor > target.host_count]:
-            note = f"topics get fewer replicas than they had, as the cluster has room for {target.host_count}"
-            notes += [] if self._options.replicas else [f"{note}: {_some(fewer)}"]
+        fewer = [one.name for one in self._plan.topics if one.replication_factor > target.host_count]
+        if fewer and not self._options.replicas:
+            notes.append(
+                f"the cluster has room for only {target.host_count} of the replicas of {_some(fewer)}"
+            )
         if expired := [one.name for one in self._plan.topics if self._is_expired(one, target.time_ms)]:
             advice = "restore with -c retention.ms=-1 to keep them"
             notes.append(f"retention will delete all records of {_some(expired)} within minutes: {advice}")
+        if earlier and earlier.backup_id != self._options.backup_id:
+            notes += self._notes_on_removals(earlier)
         if self._options.only_topics:
             return notes
-        ids = {topic.topic_id for topic in source.topics}
-        if earlier and (
-            gone := [one.name for one in earlier.manifest.snapshot.topics if one.topic_id not in ids]
-        ):
-            advice = f"restore them with --backup {earlier.backup_id} --topic NAME"
-            notes.append(f"topics were deleted before this backup was made ({_some(gone)}): {advice}")
         if source.acls and not target.has_authorizer:
             notes.append(f"{len(source.acls)} ACLs are left out, because the cluster has no authorizer")
         if kept := sorted({one.name for one in source.users} & {one.name for one in target.users}):
             notes.append(f"users that the cluster has keep their passwords: {_some(kept)}")
         return notes
+
+    def _notes_on_removals(self, earlier: Backup) -> Iterator[str]:
+        """Name the topics that may have lost records between the restore's time and its backup."""
+        later = {topic.topic_id: topic for topic in self._source.topics}
+        removed = defaultdict(list)
+        for topic in earlier.manifest.snapshot.topics:
+            if self._options.only_topics and topic.name not in self._names:
+                continue
+            if (now := later.get(topic.topic_id)) is None:
+                removed["topics were deleted"].append(topic.name)
+            elif has_policy(self._source, now, "compact"):
+                removed["compaction may have removed values"].append(topic.name)
+            elif any(
+                a.log_start_offset < b.log_start_offset for a, b in zip(topic.partitions, now.partitions)
+            ):
+                removed["the oldest records were deleted"].append(topic.name)
+        for what, names in removed.items():
+            advice = f"restore them with --backup {earlier.backup_id} --topic NAME"
+            yield f"{what} before this backup was made ({_some(names)}): {advice}"
 
     def _is_expired(self, topic: pb.TopicSnapshot, now_ms: int) -> bool:
         settings = effective(self._source, topic) | dict(self._options.settings)
@@ -241,7 +271,9 @@ class Restore:
 
         offset = await send()
         self._sent_bytes += sum(one.size_bytes for one in partition.chunks if one.end_offset <= offset)
-        async for batch in self._plan.batches(partition, offset, int(restore_id.rpartition(" ")[2])):
+        first_producer_id = int(restore_id.rpartition(" ")[2])
+        forgotten_ms = self._target.time_ms - self._source.producer_expiration_ms
+        async for batch in self._plan.batches(partition, offset, first_producer_id, forgotten_ms):
             if len(data) >= _REQUEST_BYTES:
                 await send()
             data += batch
@@ -252,7 +284,11 @@ class Restore:
 
     async def _restore_group(self, group: pb.GroupSnapshot) -> None:
         omitted = self._plan.omitted_letters.get(group.group_id, ())
-        await self._calls.send(pb.RestoreGroupRequest(group=group, omitted_letters=omitted))
+        try:
+            await self._calls.send(pb.RestoreGroupRequest(group=group, omitted_letters=omitted))
+        except OdradekError as error:
+            error.message = f"group {group.group_id[:200]!r}: {error.message}"
+            raise
 
     async def _set_topics(self, more: dict[str, str]) -> None:
         request = pb.RestoreSettingsRequest()

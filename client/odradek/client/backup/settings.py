@@ -9,10 +9,14 @@ from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 RESTORE_ID: Final = "internal.restore.id"
 _QUEUE: Final = "odradek.queue.enable"
+_MIN_ISR: Final = "min.insync.replicas"
 _OF_RECORDS: Final = (
     "cleanup.policy",
     "delete.retention.ms",
+    "max.compaction.lag.ms",
     "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
     "message.timestamp.type",
     "min.compaction.lag.ms",
     "retention.bytes",
@@ -38,6 +42,8 @@ def restored_settings(
     """Return the topic's own settings, and those of its old cluster's defaults that it needs in the new one."""
     had = effective(source, topic)
     pinned = {name: had[name] for name in _OF_RECORDS if had[name] != target_defaults[name]}
+    if int(had[_MIN_ISR]) > int(target_defaults[_MIN_ISR]):
+        pinned[_MIN_ISR] = had[_MIN_ISR]
     return pinned | {name: value for name, value in topic.configs.items() if name not in _OF_NODES}
 
 

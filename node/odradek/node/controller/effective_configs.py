@@ -27,6 +27,7 @@ from odradek.storage.log_config import LogConfig, topic_definitions
 _log = logging.getLogger(__name__)
 
 _QUEUE: Final = "odradek.queue.enable"
+_RESTORE_ID: Final = "internal.restore.id"
 
 
 class _ResolvedConfigs(NamedTuple):
@@ -138,6 +139,10 @@ class EffectiveConfigs:
         try:
             if resource_type == ResourceType.TOPIC:
                 is_queue = self.node(image).topic_log_config(configs).queue_enable
+                if configs.get(_RESTORE_ID) not in (None, image.config(*resource).get(_RESTORE_ID)):
+                    raise ConfigError(
+                        f"{_RESTORE_ID} can be given only to a new topic, and this one may be in use"
+                    )
                 if not is_queue and _is_queue(image.config(*resource)):
                     raise ConfigError(
                         f"{_QUEUE} cannot be switched off or deleted: share groups would lose the records that wait"

@@ -15,11 +15,13 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import InvalidBatchError, iter_headers
+from odradek.proto.kafka.record_batch import InvalidBatchError, iter_headers, parse_header
 from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
 from odradek.storage.log.partition_log import AppendResult
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET
 
+_PIECE_MS_MAX: Final = 60_000
+"""Segments roll only between appends, and retention keeps a segment for as long as its newest record."""
 _OTHER_RESTORE: Final = AppendResult(
     ErrorCode.POLICY_VIOLATION, error_message="the topic is not being filled by this restore"
 )
@@ -80,14 +82,15 @@ class RestoredAppend(Deferred[AppendResult]):
 
 def _pieces(batches: memoryview) -> Iterator[memoryview]:
     """Split batches into pieces that one append can write to one segment. Raises InvalidBatchError."""
-    start = end = count = base_offset = 0
+    start = end = count = 0
     for position, header in iter_headers(batches):
-        end = position + header.size
+        end, first = position + header.size, parse_header(batches, start)
         is_full = count == EXAMINED_BATCHES_MAX or end - start > EXAMINED_BYTES_MAX
-        if count and (is_full or header.last_offset - base_offset > MAX_RELATIVE_OFFSET):
+        is_far = header.last_offset - first.base_offset > MAX_RELATIVE_OFFSET
+        if count and (is_full or is_far or header.max_timestamp - first.max_timestamp > _PIECE_MS_MAX):
             yield batches[start:position]
             start, count = position, 0
-        base_offset, count = base_offset if count else header.base_offset, count + 1
+        count += 1
     if end != len(batches):
         raise InvalidBatchError("the last batch is cut off")
     if count:

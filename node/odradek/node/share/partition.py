@@ -162,6 +162,10 @@ class SharePartition:
             else:
                 self.index_error = indexing.result()
         end = offsets.last_stable if self.settings.reads_committed else offsets.high_watermark
+        if (
+            self.partition.log.config.restore_id
+        ):  # the topic has no queue index yet, so delays would not count
+            end = offsets.log_start
         return LogMoment(offsets.log_start, end, index, self.ports.wall_ms(), self._timer.monotonic_ms())
 
     def _on_indexed(self, indexing: asyncio.Future[ErrorCode]) -> None:

@@ -22,7 +22,7 @@ def progress_of(state: SharePartitionUpdate) -> ShareProgress:
 def restored_state(
     state: SharePartitionUpdate,
     topic: TopicImage,
-    end_offset: int,
+    end_offsets: Mapping[tuple[str, int], int],
     letter_topics: Sequence[TopicImage | None],
     omitted_letters: Mapping[int, Iterable[int]],
     settings: ShareSettings,
@@ -31,6 +31,7 @@ def restored_state(
 
     `letter_topics` has the topic of each place of dead letters, and `omitted_letters` the offsets of the letters that
     are not restored, by series."""
+    end_offset = end_offsets[topic.name, state.partition]
     new = SharePartitionUpdate(
         kind=ShareUpdateKind.PUT,
         topic_id=topic.topic_id,
@@ -48,6 +49,7 @@ def restored_state(
         place.count -= sum(place.first <= one < place.end for one in omitted_letters.get(place.series, ()))
         if letter_topic is not None:  # else the partition's leader counts the letters as lost
             place.topic_id = letter_topic.topic_id
+            place.end = min(place.end, end_offsets.get((letter_topic.name, place.partition), place.end))
     progress.letters = [place for place in progress.letters if place.count > 0]
     queue = ShareQueue(topic.name, progress, settings, Random(0))
     queue.truncate(end_offset)

@@ -1,4 +1,4 @@
-"""`odradek backup`: creates, lists, verifies and restores backups. `client/backup` does the work."""
+"""`odradek backup`: creates, lists, prunes, verifies and restores backups. `client/backup` does the work."""
 
 from __future__ import annotations
 
@@ -48,6 +48,9 @@ def fill(parser: CommandParser) -> None:
         "--keep", type=argument(_positive), metavar="N", help="then delete all but N backups of this cluster"
     )
     _add_location(verbs.add("list", list_backups, "list the backups of a location", output=True))
+    verb = verbs.add("prune", prune, "delete old backups, and the files that no other needs")
+    _add_location(verb)
+    verb.add_argument("--keep", type=argument(_positive), metavar="N", required=True, help="how many stay")
     verb = verbs.add("verify", verify, "read backups, and compare all their checksums")
     _add_location(verb)
     verb.add_argument("--backup", metavar="ID", help="only this one")
@@ -91,18 +94,30 @@ def _time_ms(text: str) -> int:
 
 
 async def create(options: argparse.Namespace) -> int:
-    from odradek.client.backup.create import create_backup, keep_newest
+    from odradek.client.backup.create import create_backup
     from odradek.client.cli.rendering import Table
 
     with _archive(options) as archive:
         async with _cluster(options) as calls:
             with _progress("copying") as progress:
-                backup = await create_backup(calls, archive, is_full=options.full, progress=progress)
-        show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
-        if options.keep:
-            deleted = await keep_newest(archive, backup.manifest.snapshot.cluster_id, options.keep)
-            if deleted and options.output == "table":
-                say(f"deleted: {', '.join(sorted(deleted))}")
+                backup, left_out = await create_backup(
+                    calls, archive, is_full=options.full, progress=progress
+                )
+    show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
+    for name in left_out:
+        complain(f"topic {name} is left out, because it is being restored: finish that, or delete the topic")
+    return exits.PARTLY if left_out else await prune(options) if options.keep else exits.OK
+
+
+async def prune(options: argparse.Namespace) -> int:
+    from odradek.client.backup.create import keep_newest
+
+    with _archive(options) as archive:
+        await _ids(archive, options)
+        if (deleted := await keep_newest(archive, options.keep)) and getattr(
+            options, "output", "table"
+        ) == "table":
+            say(f"deleted: {', '.join(sorted(deleted))}")
     return exits.OK
 
 

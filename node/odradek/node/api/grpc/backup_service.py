@@ -77,11 +77,13 @@ async def restore_records(call: GrpcCall, request: pb.RestoreRecordsRequest) -> 
 
 
 async def restore_group(call: GrpcCall, request: pb.RestoreGroupRequest) -> pb.RestoreGroupResponse:
-    group = request.group
-    group_id = short_id(required(group.group_id, "group_id"), "group_id")
-    own = _as_node(call, "RestoreGroup", group_id=group_id)
+    group, group_id = request.group, request.group.group_id
+    own = _as_node(call, "RestoreGroup", group_id=group_id[:1000])
     await call.node.current()
     partitions = await run(collect((one.topic, one.partition) for one in group.partitions))
+    letter_topics = {name for one in group.partitions for name in one.dead_letter_topics}
+    for of_letters in filter(None, map(call.node.image.topic, letter_topics)):
+        partitions += [(of_letters.name, index) for index in range(len(of_letters.partitions))]
     ends = await list_offsets(own, list(dict.fromkeys(partitions)), LATEST)
     for (topic, index), end in ends.items():
         check(end.error_code, topic=topic, partition=str(index))
@@ -118,6 +120,7 @@ def _share_states(
 ) -> Iterator[SharePartitionUpdate]:
     image, omitted = call.node.image, defaultdict(list)
     settings = share_settings(call.node.node_config, image, request.group.group_id)
+    end_offsets = {key: one.offset for key, one in ends.items()}
     for letter in request.omitted_letters:
         omitted[letter.series].append(letter.offset)
     for one in request.group.partitions:
@@ -127,8 +130,7 @@ def _share_states(
         ]:
             raise DecodeError(f"it is not that of {one.topic}/{one.partition}")
         letter_topics = [image.topic(name) for name in one.dead_letter_topics]
-        end_offset = ends[one.topic, one.partition].offset
-        yield restored_state(states[0], topic, end_offset, letter_topics, omitted, settings)
+        yield restored_state(states[0], topic, end_offsets, letter_topics, omitted, settings)
 
 
 async def restore_settings(call: GrpcCall, request: pb.RestoreSettingsRequest) -> pb.RestoreSettingsResponse:

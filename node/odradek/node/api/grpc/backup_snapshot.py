@@ -65,6 +65,7 @@ async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> None:
     snapshot.cluster_id, snapshot.next_producer_id = image.cluster_id, node.image.next_producer_id
     usable = (one for one in image.brokers.values() if one.is_active and not image.is_cordoned(one.broker_id))
     snapshot.host_count = len({one.host_id for one in usable})
+    snapshot.producer_expiration_ms = node.node_config.producer_id_expiration_ms
     snapshot.has_authorizer = node.access.is_enabled
 
 

@@ -17,6 +17,7 @@ from odradek.node.api.grpc import backup_snapshot
 from odradek.proto.kafka.record_batch import build_new_batch, gap_batch
 from odradek.testing import BrokerThread
 from odradek.v1 import backup_service_pb2 as pb
+from odradek.v1.record_service_pb2 import PublishRequest
 
 SETTINGS = {"log.cleaner.backoff.ms": 10, "group.initial.rebalance.delay.ms": 0}
 COMPACTED = {"cleanup.policy": "compact", "internal.segment.bytes": 100, "min.cleanable.dirty.ratio": 0}
@@ -207,7 +208,8 @@ def test_a_log_may_begin_far_from_zero(source, target, backups, alone):
     batches = b"".join([*(gap_batch(at << 30, (at + 1) << 30, 0) for at in range(5)), batch])
     request = pb.RestoreRecordsRequest(topic="t", restore_id="x", record_batches=batches)
     assert [call(source, request).log_end_offset for _ in range(2)] == [(5 << 30) + 1] * 2
-    assert "is being restored" in backups.run("create", source).err
+    done = backups.run("create", source)
+    assert done.code == exits.PARTLY and "topic t is left out" in done.err
     call(source, pb.RestoreSettingsRequest(resources=[{"resource_type": 2, "name": "t"}]))
     assert (
         alone("topic", "trim-prefix", "t", "-p", "0", "-o", str(5 << 30), "-s", source.grpc_servers).code == 0
@@ -377,7 +379,8 @@ def moment():
     return str(found)
 
 
-def test_a_restore_stops_at_a_time(source, target, backups):
+@pytest.mark.parametrize("order", [1, -1], ids=["early letter first", "early letter last"])
+def test_a_restore_stops_at_a_time(source, target, backups, order):
     source.create_topic("t", 2)
     source.create_topic("batch")
     source.create_queue("q", partition_count=1)
@@ -397,7 +400,7 @@ def test_a_restore_stops_at_a_time(source, target, backups):
     commit(source, "g", TopicPartition("batch", 0, 3))
     put(source, "q", b"late", b"late too")
     with source.queue_consumer("q", credit=3) as worker:
-        for message in reversed([worker.receive(5000) for _ in range(3)]):
+        for message in [worker.receive(5000) for _ in range(3)][::order]:
             worker.reject(message)
     source.wait_for_records("dlq.q", 3)
     with source.admin() as admin:
@@ -422,15 +425,20 @@ def test_a_transaction_that_the_time_cuts_in_one_partition_is_aborted_in_all(sou
     send(by, "t", b"now")
     send(by, "t", b"ahead", partition=1, timestamp=round(time.time() * 1000) + 600_000)
     by.commit_transaction()
-    source.wait_for_records("t", 2, committed=True)
+    by.begin_transaction()
+    send(by, "t", b"next")
+    by.commit_transaction()
+    source.wait_for_records("t", 3, committed=True)
     stop = moment()
     backups.create(source)
     backups.restore(target, "--until", stop)
-    assert (len(records(target, "t")), values(target, "t")) == (1, [])
+    assert (len(records(target, "t")), values(target, "t")) == (2, [b"next"])
 
 
 def test_the_time_chooses_the_backup_and_spares_records_of_earlier_ones(source, target, backups):
     source.create_topic("gone")
+    source.create_topic("table", 1, COMPACTED)
+    put(source, source.create_topic("trimmed"), b"a")
     put(source, source.create_topic("t"), b"ahead", timestamp_ms=round(time.time() * 1000) + 600_000)
     first = backups.create(source)["id"]
     put(source, "t", b"before")
@@ -438,12 +446,16 @@ def test_the_time_chooses_the_backup_and_spares_records_of_earlier_ones(source, 
     put(source, "t", b"after")
     with source.admin() as admin:
         admin.delete_topic("gone")
+        admin.delete_records({("trimmed", 0): 1})
     second = backups.create(source)["id"]
     backups.create(source)
     done = backups.restore(target, "--until", stop)
     assert done.out.startswith(second) and f"(gone): restore them with --backup {first} --topic" in done.err
+    assert "values before this backup was made (table)" in done.err and "(trimmed)" in done.err
     assert values(target, "t") == [b"ahead", b"before"]
     assert backups.restore(target, "--backup", first, "--topic", "gone").out.endswith("(1 topic, 0 groups)\n")
+    flip(backups.folder / "backups" / f"{second}.backup")
+    assert f"backup {second}: " in backups.run("restore", target, "--until", stop).err
 
 
 def test_a_backup_adds_only_what_is_new(source, target, backups, monkeypatch):
@@ -463,12 +475,17 @@ def test_a_backup_adds_only_what_is_new(source, target, backups, monkeypatch):
     assert records(target, "t") == records(source, "t") and len(records(target, "table")) == 3
 
 
-def test_backups_of_another_cluster_are_kept(source, target, backups):
-    put(source, source.create_topic("t"), b"a")
-    first = backups.create(source)["id"]
-    for _ in range(2):
-        backups.create(target, "--keep", "1")
+def test_backups_of_an_empty_successor_replace_none(target, backups):
+    settings = {"odradek.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg"}
+    with BrokerThread(grpc=True, settings=settings) as lost:
+        put(lost, lost.create_topic("t"), b"a")
+        first = backups.create(lost)["id"]
+    with BrokerThread(grpc=True, settings=settings) as successor:
+        for _ in range(3):
+            backups.create(successor)
+    assert backups.run("prune", None, "--keep", "1").out.count(",") == 1
     assert backups.states() == ["complete", "complete"]
+    assert "has no topics: choose one" in backups.run("restore", target).err
     backups.restore(target, "--backup", first)
     assert values(target, "t") == [b"a"]
 
@@ -593,6 +610,63 @@ def test_an_interrupted_restore_continues_while_producers_wait(source, target, b
     assert waiting.flush(10) == 0
     assert (values(target, "t"), committed(target, "g")) == ([b"a", b"b", b"c", b"d", b"new"], [("t", 2, "")])
     assert "topic t exists, and 1 more" in backups.run("restore", target).err
+
+
+def test_a_topic_in_use_cannot_be_marked_as_being_restored(target, alone):
+    done = alone(
+        "config",
+        "set",
+        f"topic:{target.create_topic('t')}",
+        "internal.restore.id=x",
+        "-s",
+        target.grpc_servers,
+    )
+    assert done.code == exits.FAILED and "only to a new topic" in done.err
+
+
+def test_a_queue_gets_nothing_from_a_topic_that_is_being_restored(target):
+    target.create_topic("t", 1, {"internal.restore.id": "x"})
+    target.create_queue("q", topic="t")
+    batch = build_new_batch([(round(time.time() * 1000), None, b"a", ())])
+    call(target, pb.RestoreRecordsRequest(topic="t", restore_id="x", record_batches=bytes(batch)))
+    with target.queue_consumer("q") as worker:
+        worker.joined()
+        assert worker.receive(300) is None
+        queue = {"resource_type": 2, "name": "t", "values": {"odradek.queue.enable": "true"}}
+        call(target, pb.RestoreSettingsRequest(resources=[queue]))
+        assert worker.receive(20_000).value == b"a"
+
+
+def test_only_a_producer_name_that_was_in_use_is_remembered(source, target, backups):
+    def publish(broker, name, days_ago):
+        record = {"value": name.encode(), "timestamp_ms": round(time.time() * 1000) - days_ago * 86_400_000}
+        call(broker, PublishRequest(topic="t", records=[record], producer_name=name, sequence=0))
+
+    source.create_topic("t")
+    publish(source, "weekly", 7)
+    publish(source, "retried", 0)
+    backups.create(source)
+    backups.restore(target)
+    for name in "weekly", "retried":
+        publish(target, name, 0)
+    assert values(target, "t") == [b"weekly", b"retried", b"weekly"]
+
+
+def test_retention_deletes_the_old_records_of_a_quiet_topic(source, backups):
+    source.create_topic("t", 1, {"segment.ms": 3_600_000})
+    for hours in 100, 0:
+        put(source, "t", b"%d" % hours, timestamp_ms=round(time.time() * 1000) - hours * 3_600_000)
+    backups.create(source)
+    with BrokerThread(grpc=True, settings={"log.retention.check.interval.ms": 20}) as target:
+        backups.restore(target, "-c", "retention.ms=1d")
+        until(lambda: values(target, "t") == [b"0"], 5, "retention")
+
+
+def test_a_group_with_any_id_is_restored(source, target, backups):
+    put(source, source.create_topic("t"), b"a")
+    commit(source, "g" * 2000, TopicPartition("t", 0, 1))
+    backups.create(source)
+    assert "1 group" in backups.restore(target).out
 
 
 def test_a_group_in_use_is_not_overwritten(source, target, backups):

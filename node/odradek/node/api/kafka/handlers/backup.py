@@ -116,9 +116,8 @@ async def restore_metadata(
         users = await run(collect(decode_exactly(ScramRecord, 0, one.record) for one in request.users))
     except DecodeError as error:
         raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
-    if users:
-        await node.data_format.require_tables()
-        await node.authenticator.users.write_initial_users()
+    await node.data_format.require_tables()  # also for the transactions and gaps in the records that follow
+    await node.authenticator.users.write_initial_users()
 
     def restore(image: MetadataImage) -> ControllerResult[RestoreMetadataResponse]:
         first, count = image.next_producer_id, request.producer_id_count
