@@ -30,8 +30,6 @@ _TIME_NAME: Final = re.compile(r"\.(ms|millis|secs|seconds|minutes|hours)$")
 _SIZE_NAME: Final = re.compile(r"\bbytes\b|\.buffer\.size$|\.throttled\.rate$|_byte_rate$")
 _RATE_NAME: Final = re.compile(r"(rate|per\.second)$")
 _GROUPED_DIGITS: Final = re.compile(r"[1-9][0-9]{0,2}\.[0-9]{3} *[A-Za-z]")
-#: The numbers of months for which people keep data.
-_LIKE_MONTHS: Final = re.compile(r"(1|3|6|12|18|24|36) *m")
 
 
 def parse_settings(texts: Iterable[str]) -> dict[str, str]:
@@ -79,8 +77,8 @@ def _time(name: str, text: str, unit_ms: int) -> int:
             "this setting is a time: write a number with ms, s, min, h, d or w, such as 12h or 7d, and months or"
             " years in days"
         )
-    is_retention = "retention" in name
-    if any(unit == "M" for _, unit in parts) or (is_retention and _LIKE_MONTHS.fullmatch(text)):
+    units = [unit for _, unit in parts]
+    if "M" in units or ("retention" in name and units == ["m"]):
         number = next(number for number, unit in parts if unit in "mM")
         raise ValueError(
             f"this is ambiguous: write {number}min for minutes, or {float(number) * 31:g}d for months"
@@ -88,8 +86,6 @@ def _time(name: str, text: str, unit_ms: int) -> int:
     total = sum(Fraction(number) * _UNITS_MS[unit.lower()] for number, unit in parts)
     if total % unit_ms:
         raise ValueError(f"this setting takes only whole {name.rpartition('.')[2]}")
-    if is_retention and [unit for _, unit in parts] == ["m"]:
-        complain(f"{name}={text} is read as minutes, not as months")
     return int(total // unit_ms)
 
 

@@ -40,6 +40,7 @@ def test_a_value_becomes_the_number_that_its_name_asks_for(setting, number, caps
 @pytest.mark.parametrize(
     ("setting", "said"),
     [
+        ("retention.ms=48m", "48min for minutes"),
         ("retention.ms=2M", "2min for minutes, or 62d for months"),
         ("retention.ms=6m", "ambiguous"),
         ("retention.ms=1y", "years in days"),
@@ -66,7 +67,7 @@ def test_a_doubtful_value_is_refused(setting, said):
 
 @pytest.mark.parametrize(
     ("setting", "said"),
-    [("retention.ms=7", "is 7ms"), ("retention.bytes=10", "is 10 bytes"), ("retention.ms=30m", "as minutes")],
+    [("retention.ms=7", "is 7ms"), ("retention.bytes=10", "is 10 bytes")],
 )
 def test_a_retention_that_may_be_shorter_than_intended_is_pointed_out(setting, said, capsys):
     parse_settings([setting])
