@@ -121,7 +121,7 @@ def test_what_a_plugin_or_a_tool_has_set_is_listed_and_hidden():
 
 def test_a_throttle_is_listed_while_it_is_set():
     rate = "leader.replication.throttled.rate"
-    assert not [entry for entry in broker_entries(NodeConfig()) if "throttled" in entry.name]
+    assert not [entry for entry in broker_entries(NodeConfig()) if "replication.throttled" in entry.name]
     entry = _broker(rate, NodeConfig().with_dynamic({}, {rate: "1000"}))
     assert (entry.value, entry.is_sensitive, entry.is_read_only) == ("1000", False, False)
 

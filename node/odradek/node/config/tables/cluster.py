@@ -110,7 +110,6 @@ ROWS = (
     Row("odradek.processes.port.step", "INT", "10", "1..10000", SUPPORTED,
         doc="How much higher the ports of each process are than those of the one before it."),
     Row("odradek.reassignment.throttled.rate", "LONG", "9223372036854775807", ">=1", SUPPORTED, CLUSTER_WIDE,
-        is_internal=True,
         doc="Bytes per second that a node sends, and that it fetches, for the replicas that reassignments add."),
     Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,
         doc="Most partition files kept open at once, limited to a quarter of ulimit -n. Other files are opened when"
