@@ -115,6 +115,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "taggedVersions": "0+",
             "tag": 10_003,
         },
+        {"name": "HasHttp", "type": "bool", "versions": "0+", "taggedVersions": "0+", "tag": 10_004},
     ],
     "BrokerRegistrationResponse": [
         {

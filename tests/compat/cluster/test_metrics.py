@@ -273,3 +273,12 @@ def test_a_node_without_its_cluster_is_alive_and_not_ready(cluster: Cluster, por
     cluster.start([2, 3])
     for port in ports.values():
         await_ready(port)
+
+
+@pytest.mark.long
+def test_the_series_of_the_cluster_come_from_a_broker_that_has_the_listener(tmp_path: Path) -> None:
+    cluster, port = Isolated(tmp_path, brokers=2, controllers=1), free_port()
+    cluster.nodes[2].configure({"odradek.http.listener": f"{HOST}:{port}"})
+    with cluster:
+        cluster.start()
+        until(lambda: samples(port).get("kafka_brokers") == 2, 30, "kafka_brokers")

@@ -34,4 +34,5 @@ def registration_request(
         shortened_partitions=[partition for _, partition in shortened],
         coordinator_settings=list(broker.coordinator_settings),
         first_process_id=broker.first_process_id,
+        has_http=broker.has_http,
     )

@@ -76,6 +76,8 @@ class BrokerImage:
     """The group and transaction settings of a broker-only node, as name=value (`coordinator/config`)."""
     first_process_id: int = -1
     """For a further process of `--processes`, the node id of the first one on its host; otherwise -1."""
+    has_http: bool = False
+    """Whether it has an HTTP listener. False from a release before 0.3.0."""
 
     @property
     def host_id(self) -> int:

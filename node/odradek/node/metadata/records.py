@@ -90,6 +90,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
     unwritable: list[bytes] = array(uuid, "0+", tag=1)
     coordinator_settings: list[str] = array(string, "0+", tag=2)
     first_process_id: int = int32("0+", default=-1, tag=3)
+    has_http: bool = boolean("0+", tag=4)
 
     @classmethod
     def of(cls, broker: BrokerImage) -> Self:
@@ -114,6 +115,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             unwritable=list(broker.unwritable),
             coordinator_settings=list(broker.coordinator_settings),
             first_process_id=broker.first_process_id,
+            has_http=broker.has_http,
         )
 
     def image(self, index: int) -> BrokerImage:
@@ -134,6 +136,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             unwritable=tuple(self.unwritable),
             coordinator_settings=tuple(self.coordinator_settings),
             first_process_id=self.first_process_id,
+            has_http=self.has_http,
         )
 
 

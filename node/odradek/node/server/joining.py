@@ -103,6 +103,7 @@ async def register_broker(
         directories=tuple(identity.directory_ids.values()),
         coordinator_settings=settings_to_register(config),
         first_process_id=-1 if config.host_id == node.node_id else config.host_id,
+        has_http=config.http_listener is not None,
     )
     shortened = logs_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
 

@@ -1,8 +1,8 @@
 """The routes of the HTTP listener: the metrics, and the health checks `/healthz/live` and `/healthz/ready`.
 
 `/metrics/node` has the series of this node, and `/metrics/cluster` those of the whole cluster. `/metrics` has the
-first, and on one node also the second, so that a sum over all nodes counts everything once. That node is the live
-broker with the lowest id: unlike the active controller it rarely changes, and dashboards select it by its address.
+first, and on one node also the second, so that a sum over all nodes counts everything once. That node is the first
+live broker with this listener: unlike the active controller it rarely changes, and dashboards select it by address.
 
 The health checks need no login. Handlers must be coroutines: Starlette would run a plain function in a thread.
 """
@@ -33,7 +33,8 @@ def create_app(sources: Sources) -> Starlette:
             return refused
         problems = sources.why_out_of_touch()
         if content is None:
-            is_first = [one.broker_id for one in node.image.live_brokers[:1]] == [node.node_id]
+            first = min(node.image.live_brokers, key=lambda one: not one.has_http, default=None)
+            is_first = first is not None and first.broker_id == node.node_id
             content = Content.NODE | Content.CLUSTER if is_first and not problems else Content.NODE
         elif content is Content.CLUSTER and problems:
             return plain(HTTPStatus.SERVICE_UNAVAILABLE, f"{problems[0]}\n")

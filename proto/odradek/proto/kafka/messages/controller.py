@@ -91,6 +91,7 @@ class BrokerRegistrationRequest(Message, key=62, versions="0-4", flexible="0+"):
     coordinator_settings: list[str] = array(string, "0+", tag=10001)
     first_process_id: int = int32("0+", default=-1, tag=10002)
     shortened_partitions: list[int] = array(int32, "0+", tag=10003)
+    has_http: bool = boolean("0+", tag=10004)
 
     class Listener(Struct):
         name: str = string("0+")

@@ -148,6 +148,7 @@ def _registration(request: BrokerRegistrationRequest) -> Registration:
         directories=tuple(request.log_dirs),
         coordinator_settings=tuple(request.coordinator_settings),
         first_process_id=request.first_process_id,
+        has_http=request.has_http,
     )
     features = {
         feature.name: (feature.min_supported_version, feature.max_supported_version)
