@@ -27,7 +27,7 @@ cluster: $(VENV)/.installed ## run three nodes on 127.0.0.1:9092-9094 with their
 test: $(VENV)/.installed-test ## run the tests, with real clients against real nodes: 7 to 9 minutes on 2 cores
 	$(PY) -m tests.run $(ARGS)
 
-test-clients: $(VENV)/.installed-test ## the long tests of real nodes, clients of other languages, Kafka Streams and Connect; skips those whose tools are missing; 30 minutes
+test-clients: $(VENV)/.installed-test ## the long tests of real nodes, containers, the Helm chart, clients of other languages, Kafka Streams and Connect; skips those whose tools are missing; 45 minutes
 	$(PY) -m pytest -m 'clients or long' tests/compat tests/apis -n 2 --dist loadfile -rfEs $(ARGS)
 
 test-languages: $(VENV)/.installed-test ## run client/examples in five languages while a node is killed; skips as above
