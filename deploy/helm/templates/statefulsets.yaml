@@ -95,9 +95,9 @@ spec:
             {{- end }}
             - {name: controller, containerPort: 9093}
             - {name: http, containerPort: 9644}
-          # A start waits for the quorum, or recovers logs. A restart would not speed up either, so it has a week.
+          # Holds back an update or a drain until the pod's replicas are in sync. A restart would not speed that up, so it has a week.
           startupProbe:
-            httpGet: {path: /healthz/ready, port: http, scheme: {{ $scheme }}}
+            httpGet: {path: /healthz/in-sync, port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 302400

@@ -145,6 +145,31 @@ def assert_monitors_get_series(pods, objects, names):
 
 
 @pytest.mark.usefixtures("namespaces")
+def test_a_replaced_pod_is_not_ready_before_its_replicas_are_in_sync(tmp_path):
+    objects = rendered({})
+    templates, settings = pods_of(objects), objects["ConfigMap", "odradek"]
+    with Pods(templates, tmp_path) as pods:
+        for name, template in templates.items():
+            pods.run(name, template, settings)
+        pods.await_ready(templates)
+        pods.odradek(
+            "topic", "create", "orders", "-p", "1", "-c", "follower.replication.throttled.replicas=*"
+        )
+        pods.odradek("config", "set", "node:2", "follower.replication.throttled.rate=1000")
+        pods.stop("odradek-2")
+        write = (
+            "for _ in 1 2 3 4 5 6 7 8; do head -c 500000 /dev/urandom | base64 | odradek produce orders; done"
+        )
+        assert pods.inside("odradek-0", "sh", "-ec", write).returncode == 0
+        pods.run("odradek-2", templates["odradek-2"], settings)
+        until(lambda: pods.passes("odradek-2", "readinessProbe"), 60, "the node serves")
+        assert not pods.is_ready("odradek-2")
+        pods.odradek("config", "delete", "node:2", "follower.replication.throttled.rate")
+        pods.await_ready(["odradek-2"])
+        pods.odradek("cluster", "health", "--without", "1")
+
+
+@pytest.mark.usefixtures("namespaces")
 def test_one_node_with_tls_alone(tmp_path):
     objects = rendered(ALONE | {"tls": SECURED["tls"]})
     with Pods(["odradek-0"], tmp_path) as pods:

@@ -1,4 +1,4 @@
-"""The routes of the HTTP listener: the metrics, and the health checks `/healthz/live` and `/healthz/ready`.
+"""The routes of the HTTP listener: the metrics, and the health checks under `/healthz`.
 
 `/metrics/node` has the series of this node, and `/metrics/cluster` those of the whole cluster. `/metrics` has the
 first, and on one node also the second, so that a sum over all nodes counts everything once. That node is the first
@@ -17,6 +17,7 @@ from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 
+from odradek.common.slices import run
 from odradek.node.api.http.connection import plain
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.security import refusal
@@ -41,7 +42,12 @@ def create_app(sources: Sources) -> Starlette:
         return await scrapes.scrape(",".join(request.headers.getlist("accept")), content)
 
     async def health(find_problems: Callable[[], list[str]], request: Request) -> Response:
-        problems = find_problems()
+        return verdict(find_problems())
+
+    async def in_sync(request: Request) -> Response:
+        return verdict(await run(sources.why_not_in_sync()))
+
+    def verdict(problems: list[str]) -> Response:
         if node.config.security_of(HTTP_LISTENER).authenticates_clients:  # details may name paths and nodes
             problems = [problem.partition(": ")[0] for problem in problems]
         if problems:
@@ -56,6 +62,7 @@ def create_app(sources: Sources) -> Starlette:
     app.add_route("/metrics/cluster", partial(metrics, Content.CLUSTER))
     app.add_route("/healthz/live", partial(health, sources.why_not_alive))
     app.add_route("/healthz/ready", partial(health, sources.why_not_ready))
+    app.add_route("/healthz/in-sync", in_sync)
     return app
 
 
@@ -67,7 +74,7 @@ async def _no_route(node: Node, request: Request, error: Exception) -> Response:
             # A gRPC client that was given this port asks so (`client/wrong_port`).
             headers.append(("odradek-grpc", format_address(grpc.host, grpc.port)))
         return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", *headers)
-    paths = "/metrics, /metrics/node, /metrics/cluster, /healthz/live and /healthz/ready"
+    paths = "/metrics, /metrics/node, /metrics/cluster, /healthz/live, /healthz/ready and /healthz/in-sync"
     return plain(HTTPStatus.NOT_FOUND, f"not found: this node serves {paths}\n")
 
 

@@ -14,6 +14,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from odradek.common.slices import Steps
 from odradek.node.log_dirs.cleaner import LogCleaner
 from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
@@ -41,6 +42,22 @@ class Sources:
         if not problems and (absent := self.node.absent_processes()):
             problems.append(f"a process of this host does not serve: node {', '.join(map(str, absent))}")
         return problems
+
+    def why_not_in_sync(self) -> Steps[list[str]]:
+        """Return the reasons why the next node should not stop yet, after a restart of this one.
+
+        A partition without a leader cannot be copied, and one that is moving here does not rely on this node yet."""
+        if problems := self.why_not_ready():
+            return problems
+        node_id, behind = self.node.node_id, 0
+        for topic in self.node.image.topics_by_name.values():
+            yield
+            behind += sum(
+                one.leader >= 0 and node_id not in one.isr and node_id not in one.adding_replicas
+                for one in topic.partitions
+                if node_id in one.replicas
+            )
+        return [f"the node is catching up: {behind} of its replicas are not in sync"] if behind else []
 
     def why_out_of_touch(self) -> list[str]:
         """Return the reasons why this process may have an outdated view of the cluster."""

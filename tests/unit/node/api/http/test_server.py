@@ -108,7 +108,7 @@ async def test_health_gives_the_first_reason_and_only_a_failure_asks_for_a_resta
             assert status == 503 and word in reason and reason.count("\n") == 1
             assert await peer.get("/healthz/live") == (200, "ok\n")
     broker._server._fail(OSError("gone"))
-    for path in ("/healthz/live", "/healthz/ready"):
+    for path in ("/healthz/live", "/healthz/ready", "/healthz/in-sync"):
         assert await peer.get(path) == (503, "the node failed and has to be started again: OSError('gone')\n")
 
 
