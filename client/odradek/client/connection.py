@@ -43,11 +43,12 @@ SILENCE_S: Final = 3.0
 """A new channel that has neither connected nor failed after this time is logged. A DNS lookup can take much longer."""
 
 _CLOSED_AT_ONCE: Final = re.compile(
-    "failed to connect.*(closed|reset|broken pipe|handshake|verification|unwrap)", re.IGNORECASE
+    "failed to connect.*(closed|reset|broken pipe|handshake|verification|peer name|unwrap)", re.IGNORECASE
 )
 _NOT_VERIFIED: Final = re.compile("failed to connect.*certificate", re.IGNORECASE)
 _OTHER_PROTOCOL: Final = re.compile(
-    "failed to connect.*(closed|reset|broken pipe|HTTP/2|ALPN|handshake)|Method not found", re.IGNORECASE
+    "failed to connect.*(closed|reset|broken pipe|HTTP/2|http1|ALPN|handshake)|Method not found",
+    re.IGNORECASE,
 )
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
