@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 import time
 from collections import deque
+from contextlib import ExitStack, redirect_stderr, redirect_stdout
 from types import TracebackType
-from typing import Any, Final, Self
+from typing import Any, Final, Self, TextIO, cast
 
 from odradek.client.cli.quantities import format_duration_ms, format_size
 
@@ -18,7 +19,7 @@ _WINDOW_S: Final = 30.0
 class ProgressBar:
     """Draws a progress bar: `with ProgressBar("writing", total) as progress: progress.update(done, "12 MB/s")`.
 
-    rich is loaded only for a terminal. `total` is None if it is not known. `hidden` draws nothing, for use while the
+    tqdm is loaded only for a terminal. `total` is None if it is not known. `hidden` draws nothing, for use while the
     user types at the terminal."""
 
     _estimates_time = True
@@ -28,36 +29,44 @@ class ProgressBar:
         self._what = what
         self._total = total
         self._bar: Any = None
-        self._task: Any = None
+        self._undo = ExitStack()
 
     def __enter__(self) -> Self:
         if sys.stderr.isatty() and not self._hidden:
-            from rich.console import Console
-            from rich.progress import BarColumn, TaskProgressColumn, TextColumn, TimeRemainingColumn
-            from rich.progress import Progress as Bar
+            from tqdm import tqdm
+            from tqdm.contrib import DummyTqdmFile
 
-            columns = (
-                TextColumn("{task.description}"),
-                BarColumn(),
-                TaskProgressColumn(),
-                TextColumn("{task.fields[note]}"),
-                *([TimeRemainingColumn()] if self._estimates_time else []),
+            share = " {bar:20} {percentage:3.0f}%" + (" {remaining}" if self._estimates_time else "")
+            self._bar = self._undo.enter_context(
+                tqdm(
+                    desc=self._what,
+                    total=self._total,
+                    bar_format="{desc}" + (share if self._total else "") + "{postfix}",
+                    leave=False,
+                    dynamic_ncols=True,
+                    miniters=0,
+                    mininterval=0.2,
+                )
             )
-            self._bar = Bar(*columns, console=Console(stderr=True), transient=True, refresh_per_second=5)
-            self._task = self._bar.add_task(self._what, total=self._total, note="")
-            self._bar.start()
+            # Lines that the command prints meanwhile appear above the bar.
+            above = cast(TextIO, DummyTqdmFile(sys.stderr))
+            self._undo.enter_context(redirect_stderr(above))
+            if sys.stdout.isatty():
+                self._undo.enter_context(redirect_stdout(above))
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if self._bar is not None:
-            self._bar.stop()
+            self._bar.refresh()
+        self._undo.close()
 
     def update(self, done: int, note: str = "") -> None:
         """Set the amount that is done, and the note beside the bar."""
         if self._bar is not None:
-            self._bar.update(self._task, completed=done, note=note)
+            self._bar.set_postfix_str(note, refresh=False)
+            self._bar.update(min(done, self._total or done) - self._bar.n)
 
 
 class TransferProgress(ProgressBar):

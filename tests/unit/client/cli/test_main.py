@@ -15,7 +15,7 @@ HEAVY = (
     "asyncio",
     "grpc",
     "google.protobuf",
-    "rich",
+    "tqdm",
     "yaml",
     "odradek.v1",
     "odradek.proto.kafka",
