@@ -111,6 +111,7 @@ def test_a_new_user_writes_and_reads_with_the_acls_of_these_roles(root, tmp_path
         "create",
     ]
     assert root("acl", "add", "bob", "--producer", "--group", "g").code == exits.USAGE
+    assert root("acl", "add", "bob", "--operation", "DescribeConfigs", "--topic", "t").code == exits.OK
     assert [root("user", "delete", "bob").code for _ in range(2)] == [exits.OK, exits.NOT_FOUND]
 
 

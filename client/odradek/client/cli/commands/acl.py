@@ -66,6 +66,7 @@ def fill(parser: CommandParser) -> None:
         )
         verb.add_argument(
             "--operation",
+            type=_operation,
             choices=_OPERATIONS,
             action="append",
             default=[],
@@ -94,6 +95,12 @@ def fill(parser: CommandParser) -> None:
         verb.add_argument(
             "--host", default="*", metavar="IP", help="only for clients at this address or in this range"
         )
+
+
+def _operation(text: str) -> str:
+    """Accept an operation as Kafka's tools and the manual spell it too, such as DescribeConfigs."""
+    letters = text.lower().replace("_", "").replace("-", "")
+    return next((one for one in _OPERATIONS if one.replace("_", "") == letters), text)
 
 
 def _principal(text: str) -> str:

@@ -65,6 +65,9 @@ def fill(parser: CommandParser) -> None:
         f"{TIMES}. With -g: start or end, for partitions without a committed offset",
     )  # fmt: skip
     parser.add_argument(
+        "--from-beginning", dest="offset", action="store_const", const="start", help="the same as -o start"
+    )
+    parser.add_argument(
         "-p",
         "--partitions",
         metavar="0,2-4",
@@ -72,7 +75,7 @@ def fill(parser: CommandParser) -> None:
         action="extend",
         help="only these partitions; repeatable; default: all",
     )
-    parser.add_argument("-n", "--num", type=int, metavar="N", help="stop after N records")
+    parser.add_argument("-n", "--num", "--max-messages", type=int, metavar="N", help="stop after N records")
     parser.add_argument("-e", "--exit", action="store_true", help="stop at the current end of the topic")
     parser.add_argument(
         "-f",

@@ -133,3 +133,8 @@ def test_an_offset_whose_record_is_deleted(odradek, tmp_path):
     gone = odradek("consume", "c-trimmed", "-o", "1", "-e")
     assert gone.code == exits.FAILED and "no offset 1: c-trimmed/0 begins at 2" in gone.err
     assert odradek("consume", "c-trimmed", "-o", "2", "-e").out == "c\n"
+
+
+def test_the_options_of_kafkas_consumer_work(odradek):
+    assert odradek("topic", "create", "as-in-kafka").code == 0
+    assert odradek("consume", "as-in-kafka", "--from-beginning", "--max-messages", "1", "-e").code == 0
