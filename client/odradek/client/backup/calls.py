@@ -27,9 +27,13 @@ _LAG_S: Final = 5.0
 
 
 class Calls:
-    """Sends a request to the method of its name, at any node or at a partition's leader. Raises OdradekError."""
+    """Sends a request to the method of its name, at any node or at a partition's leader. Raises OdradekError.
 
-    def __init__(self, connection: ClusterConnection) -> None:
+    `on_waiting` is told once of each reason for which a call has failed for some seconds, and is still repeated."""
+
+    def __init__(self, connection: ClusterConnection, on_waiting: Callable[[str], object]) -> None:
+        self._on_waiting = on_waiting
+        self._told: set[str] = set()
         self._connection = connection
         self._leaders: dict[str, list[str | None]] = {}
 
@@ -98,13 +102,17 @@ class Calls:
         return await self._connection.call_at(address, method, request, timeout_ms=_ATTEMPT_MS)
 
     async def _repeat(self, attempt: Callable[[], Awaitable[T]]) -> T:
-        deadline = asyncio.get_running_loop().time() + PATIENCE_S
+        now_s = asyncio.get_running_loop().time
+        began_s = now_s()
         for number in count():
             try:
                 return await attempt()
             except OdradekError as error:
-                if not _passes(error) or asyncio.get_running_loop().time() > deadline:
+                if not _passes(error) or now_s() > began_s + PATIENCE_S:
                     raise
+                if now_s() > began_s + _LAG_S and error.reason not in self._told:
+                    self._told.add(error.reason)
+                    self._on_waiting(f"{error.message}; trying again for up to a minute")
             await asyncio.sleep(self._connection.backoff_ms(number) / 1000)
         raise AssertionError("unreachable")
 

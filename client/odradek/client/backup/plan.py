@@ -82,6 +82,8 @@ class RestorePlan:
         """By queue."""
         self._last_transactions = dict(snapshot.last_transactions)
         self._cut_transactions: set[tuple[int, int]] = set()  # producer id and number
+        self.record_count = 0
+        """Those of aborted transactions count, and the dead letters after a cut do not."""
         self._read_bytes = 0
 
     async def read(self, until_ms: int | None, earlier: ClusterSnapshot | None, progress: Progress) -> None:
@@ -129,8 +131,14 @@ class RestorePlan:
             partition.newest_ms = max(partition.newest_ms, header.max_timestamp)
             if header.is_control:
                 partition.open_epochs.pop(producer, None)
-            elif header.is_transactional:
+                return
+            if header.is_transactional:
                 partition.open_epochs[producer] = header.producer_epoch
+            kept = range(partition.start_offset, partition.cut_offset)
+            is_whole = header.base_offset in kept and header.last_offset in kept
+            self.record_count += (
+                header.record_count if is_whole else sum(one.offset in kept for one in iter_records(batch))
+            )
         elif header.is_control and (marker := parse_end_txn_marker(batch)) and marker.is_commit:
             self._cut_transactions.add((producer, marker.coordinator_epoch))
 

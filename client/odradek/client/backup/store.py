@@ -13,7 +13,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
+
+_ENDPOINTS: Final = ("AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
 
 
 class BackupStore(Protocol):
@@ -33,9 +35,9 @@ def open_store(location: str) -> BackupStore:
         raise ValueError("the location is empty: give a folder, or s3://BUCKET/PREFIX")
     if scheme is None:
         return Folder(Path(location).expanduser())
-    if not (found := re.fullmatch(r"(?i:s3)://([^/]+)/?(.*)", location)):
+    if not (found := re.fullmatch(r"(?i:s3)://([A-Za-z0-9._-]+)(?:/(.*))?", location)):
         raise ValueError(f"{location} is neither a folder nor s3://BUCKET/PREFIX")
-    return Bucket(found[1], found[2].strip("/"))
+    return Bucket(found[1], (found[2] or "").strip("/"))
 
 
 class Folder:
@@ -105,13 +107,16 @@ class Bucket:
         except ImportError:
             raise ValueError("S3 needs the package obstore: install Odradek with its extra [s3]") from None
         self._url = f"s3://{bucket}/{prefix}".rstrip("/")
-        endpoints = (value for name, value in os.environ.items() if name.startswith("AWS_ENDPOINT"))
+        endpoints = {name: os.environ[name] for name in _ENDPOINTS if name in os.environ}
+        for name, url in endpoints.items():
+            if not re.fullmatch(r"https?://[\w.:\[\]-]+(/[\w./-]*)?", url, re.ASCII):  # obstore would panic
+                raise ValueError(f"{name}={url!r} is not a URL such as https://HOST:PORT")
         with self._errors(""):
             self._store = S3Store(
                 bucket,
                 prefix=prefix or None,
                 client_options={
-                    "allow_http": any(one.startswith("http://") for one in endpoints),
+                    "allow_http": any(one.startswith("http://") for one in endpoints.values()),
                     "timeout": timedelta(minutes=5),
                 },
                 retry_config={"max_retries": 8, "retry_timeout": timedelta(minutes=1)},

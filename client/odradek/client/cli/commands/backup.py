@@ -72,6 +72,7 @@ def fill(parser: CommandParser) -> None:
     verb.add_argument(
         "-c", "--config", action="append", default=[], metavar="KEY=VALUE", help="a setting for every topic"
     )
+    verb.add_argument("-y", "--yes", action="store_true", help="has no effect: a restore deletes nothing")
     verb.add_argument(
         "--dry-run", action="store_true", help="check the backup and the cluster, and change nothing"
     )
@@ -193,9 +194,7 @@ async def restore(options: argparse.Namespace) -> int:
             archive, await _ids(archive, options), options.backup, options.until
         )
         snapshot = backup.manifest.snapshot
-        names = {topic.name for topic in snapshot.topics}
-        if unknown := [name for name in options.topic if name not in names]:
-            raise CommandError(f"backup {backup.backup_id} has no topic {unknown[0]}", exits.NOT_FOUND)
+        await _check_topics(archive, backup, options.topic)
         plan = RestorePlan(archive, backup.manifest, options.topic)
         asked = RestoreOptions(
             backup.backup_id, options.until, bool(options.topic), options.replicas, settings
@@ -205,16 +204,34 @@ async def restore(options: argparse.Namespace) -> int:
             await job.check()
             with _progress("checking") as progress:
                 await plan.read(options.until, earlier.manifest.snapshot if earlier else None, progress)
+            if plan.size_bytes and options.until is not None and not plan.record_count:
+                raise CommandError(
+                    f"backup {backup.backup_id} has no record from before {format_time_ms(options.until)}"
+                )
             for note in job.notes(earlier):
                 complain(note)
             if not options.dry_run:
                 await _run(job)
-    counts = [counted(len(plan.topics), "topic"), counted(len(job.groups), "group")]
+    counts = [
+        counted(len(plan.topics), "topic"),
+        counted(plan.record_count, "record"),
+        counted(len(job.groups), "group"),
+    ]
     counts += [] if options.topic else [counted(len(snapshot.users), "user")]
     until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
     done = "can be restored" if options.dry_run else "restored"
     say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(counts)})")
     return exits.OK
+
+
+async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> None:
+    """Refuse a topic that the backup lacks, and name the newest backup that has it."""
+    for name in sorted(set(names) - {topic.name for topic in backup.manifest.snapshot.topics}):
+        text = f"backup {backup.backup_id} has no topic {name}"
+        for backup_id in reversed(await archive.ids()):
+            if any(topic.name == name for topic in (await archive.read(backup_id)).manifest.snapshot.topics):
+                raise CommandError(f"{text}: the newest that has it is --backup {backup_id}", exits.NOT_FOUND)
+        raise CommandError(f"{text}, and no other has", exits.NOT_FOUND)
 
 
 async def _run(job: Restore) -> None:
@@ -258,7 +275,7 @@ async def _cluster(options: argparse.Namespace) -> AsyncIterator[Calls]:
     from odradek.client.connection import ClusterConnection
 
     async with ClusterConnection(servers, client_id=client_id, security=security) as connection:
-        yield Calls(connection)
+        yield Calls(connection, complain)
 
 
 @contextmanager

@@ -40,6 +40,7 @@ from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.v1 import backup_service_pb2 as pb
 
 Listed = Mapping[tuple[str, int], ListedOffset]
+_LEADERS_S: Final = 10.0
 _MECHANISM_NAMES: Final = {mechanism.number: name for name, mechanism in MECHANISMS.items()}
 
 
@@ -72,12 +73,13 @@ async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> None:
 async def list_offsets(own: GrpcCall, partitions: list[tuple[str, int]], timestamp: int) -> Listed:
     """Ask the leaders until each has answered, or its topic is deleted. Raises RefusalError."""
     found: dict[tuple[str, int], ListedOffset] = {}
+    give_up_s = min(own.now_s() + _LEADERS_S, own.give_up_s)
     while True:
         found |= await look_up(own, ((key, timestamp) for key in partitions))
         partitions = [key for key in partitions if found[key].error_code and own.node.image.partition(*key)]
         if not partitions:
             return found
-        if own.now_s() + RETRY_S >= own.give_up_s:
+        if own.now_s() + RETRY_S >= give_up_s:
             (topic, index), error = partitions[0], ErrorCode(found[partitions[0]].error_code)
             message = f"no leader tells the offsets of {topic}/{index}: {default_message(error)}"
             raise refused(ErrorCode.LEADER_NOT_AVAILABLE, message)

@@ -113,7 +113,7 @@ def commit(broker, group, *offsets):
 def call(broker, request):
     async def sending():
         async with ClusterConnection(broker.grpc_servers) as connection:
-            return await Calls(connection).send(request)
+            return await Calls(connection, print).send(request)
 
     return asyncio.run(sending())
 
@@ -169,7 +169,7 @@ def test_records_settings_and_offsets_come_back(source, target, backups, alone):
         admin.set_user("ann", "secret")
 
     assert backups.create(source)["topics"] == 4
-    assert backups.restore(target).out.endswith("(4 topics, 1 group, 1 user)\n")
+    assert backups.restore(target).out.endswith("(4 topics, 7 records, 1 group, 1 user)\n")
 
     for topic in "orders", "table", "stamped", "empty":
         assert records(target, topic) == records(source, topic)
@@ -431,6 +431,7 @@ def test_a_transaction_that_the_time_cuts_in_one_partition_is_aborted_in_all(sou
     source.wait_for_records("t", 3, committed=True)
     stop = moment()
     backups.create(source)
+    assert "has no record from before 2020" in backups.run("restore", target, "--until", "2020-01-01").err
     backups.restore(target, "--until", stop)
     assert (len(records(target, "t")), values(target, "t")) == (2, [b"next"])
 
@@ -453,7 +454,10 @@ def test_the_time_chooses_the_backup_and_spares_records_of_earlier_ones(source, 
     assert done.out.startswith(second) and f"(gone): restore them with --backup {first} --topic" in done.err
     assert "values before this backup was made (table)" in done.err and "(trimmed)" in done.err
     assert values(target, "t") == [b"ahead", b"before"]
-    assert backups.restore(target, "--backup", first, "--topic", "gone").out.endswith("(1 topic, 0 groups)\n")
+    assert f"has it is --backup {first}" in backups.run("restore", target, "--topic", "gone").err
+    assert backups.restore(target, "--backup", first, "--topic", "gone").out.endswith(
+        "(1 topic, 0 records, 0 groups)\n"
+    )
     flip(backups.folder / "backups" / f"{second}.backup")
     assert f"backup {second}: " in backups.run("restore", target, "--until", stop).err
 
@@ -684,11 +688,14 @@ def test_a_group_in_use_is_not_overwritten(source, target, backups):
         (["list", "/nonexistent"], exits.NOT_FOUND, "there is no backup in /nonexistent"),
         (["list", "gs://bucket"], exits.USAGE, "neither a folder nor s3://"),
         (["list", "s3:/bucket"], exits.USAGE, "neither a folder nor s3://"),
+        (["list", "s3://bucket"], exits.USAGE, "AWS_ENDPOINT_URL='127.0.0.1:9' is not a URL"),
         (["create", ""], exits.USAGE, "the location is empty"),
         (["create", "x", "--keep", "0"], exits.USAGE, "not a number from 1"),
         (["restore", "x", "--until", "noon"], exits.USAGE, "is not a time"),
     ],
 )
-def test_wrong_arguments_are_named(alone, arguments, code, said):
+def test_wrong_arguments_are_named(alone, monkeypatch, arguments, code, said):
+    monkeypatch.setenv("AWS_ENDPOINT_URL", "127.0.0.1:9")
+    monkeypatch.setenv("AWS_SKIP_SIGNATURE", "true")  # so that nothing ever looks for keys elsewhere
     done = alone("backup", *arguments)
     assert done.code == code and said in done.err
