@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.isr import IsrAnswer, IsrOutcome, IsrProposal
 from odradek.node.partition.replica import Replica
 from odradek.node.replication.follower.truncation import truncation_offset
@@ -33,6 +34,8 @@ class Place:
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
     adding_replicas: tuple[int, ...] = ()
+
+    needed_in_sync = PartitionImage.needed_in_sync
 
 
 @dataclass

@@ -83,7 +83,7 @@ class Partitions(RuleBasedStateMachine):
         assert len(one.replicas) == len(replicas) == len(one.directories), told
         assert isr <= replicas and elr <= replicas and not isr & elr, told
         assert {*one.adding_replicas, *one.removing_replicas} <= replicas, told
-        if len(isr) >= min(self.world.rules.min_insync_replicas, len(replicas)):
+        if len(isr) >= min(self.world.rules.min_insync_replicas, len(replicas - {*one.adding_replicas})):
             assert not elr and not one.last_known_elr, told
         eligible_brokers = EligibleBrokers.of(self.world.image)
         places = dict(zip(one.replicas, one.directories))

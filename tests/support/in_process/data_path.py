@@ -14,6 +14,7 @@ from odradek.node.config import NodeConfig
 from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.produce import ProduceService
 from odradek.node.dataplane.produce_runs import ProduceRuns
+from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.replication.replication import Replication
@@ -42,6 +43,8 @@ class Place:
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
     adding_replicas: tuple[int, ...] = ()
+
+    needed_in_sync = PartitionImage.needed_in_sync
 
 
 @dataclass

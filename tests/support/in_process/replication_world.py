@@ -18,6 +18,7 @@ from odradek.common.slices import finish
 from odradek.node.api.kafka.handlers.fetch import fetch
 from odradek.node.api.kafka.handlers.partitions import _Deletion, list_offsets
 from odradek.node.api.kafka.handlers.produce import produce
+from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.context import RequestContext
@@ -50,6 +51,8 @@ class Place:
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
     adding_replicas: tuple[int, ...] = ()
+
+    needed_in_sync = PartitionImage.needed_in_sync
 
 
 @dataclass(frozen=True, eq=False)

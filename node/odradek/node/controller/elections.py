@@ -9,7 +9,8 @@ disk, even the current leader, is chosen only if no other of the ISR and the ELR
 
 Members that leave an ISR which is then below `min.insync.replicas` become eligible leader replicas: they hold every
 committed record, because the high watermark does not move below that size. Without that feature (KIP-966) the last
-member of an ISR stays in it instead.
+member of an ISR stays in it instead. The size is `PartitionImage.needed_in_sync`, which a reassignment may change. That
+is safe, because a leader also commits nothing while its metadata has an ELR.
 
 Invariants: the leader is in the ISR, or there is none; ISR and ELR have no member in common, and the ELR is empty when
 the ISR has `min.insync.replicas` members; the leader epoch grows exactly when the leader changes or a replica is
@@ -163,7 +164,9 @@ def next_state(
     directories = before.directories
     if replicas != before.replicas or target.directories:
         directories = _directories(before, eligible_brokers, replicas, target.directories)
-    least = min(rules.min_insync_replicas, len(replicas))
+    least = PartitionImage(replicas, isr, NO_LEADER, adding_replicas=adding).needed_in_sync(
+        rules.min_insync_replicas
+    )
     elr: Ids = ()
     last_known: Ids = ()
     if eligible_brokers.uses_elr and len(isr) < least:

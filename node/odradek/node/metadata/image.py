@@ -117,6 +117,11 @@ class PartitionImage(NamedTuple):
     def layout(self) -> Layout:
         return self.replicas, self.leader, self.is_reassigning
 
+    def needed_in_sync(self, min_insync_replicas: int) -> int:
+        """How large the ISR must be to commit records: the setting, but at most the number of replicas. Those that a
+        reassignment adds do not count, or a partition with one replica would stop while it moves."""
+        return min(min_insync_replicas, len(self.replicas) - len(self.adding_replicas))
+
 
 def assigned_directory(partition_image: PartitionImage, node_id: int) -> bytes:
     """Return the id of the log directory that the metadata names for a node's replica of a partition."""

@@ -48,6 +48,7 @@ class Replica:
         "_awaits_image",
         "_counted",
         "_has_eligible_others",
+        "_led",
         "adding",
         "directories",
         "epoch_start_offset",
@@ -98,6 +99,7 @@ class Replica:
         self.proposal: IsrProposal | None = None
         self.has_enough_replicas = True
         """Whether the ISR meets `min.insync.replicas` (capped at the replica count), also in the controller's view."""
+        self._led: PartitionImage | None = None  # the latest metadata that names this broker the leader
         self._counted: list[FollowerProgress] = []  # the followers that the high watermark waits for
         self._has_eligible_others = False  # the controller may elect replicas that are not in sync
         self._awaits_image = False  # the ISR shrank: the next image says which replicas became eligible
@@ -154,6 +156,7 @@ class Replica:
         self.leader = self.node_id
         self.leader_epoch = partition_image.leader_epoch
         self.adding = partition_image.adding_replicas
+        self._led = partition_image
         self._has_eligible_others = bool(partition_image.eligible_leader_replicas)
         self._awaits_image = False
         self._set_isr(partition_image.isr, partition_image.partition_epoch)
@@ -178,7 +181,7 @@ class Replica:
         self.is_electable = self.node_id in (*partition_image.isr, *partition_image.eligible_leader_replicas)
         self.followers = {}
         self._counted = []
-        self.proposal = None
+        self.proposal = self._led = None
         self.has_enough_replicas = True
         self._has_eligible_others = self._awaits_image = False
         return is_new
@@ -356,8 +359,7 @@ class Replica:
             for broker_id, follower in self.followers.items()
             if follower.is_joining or self.is_maximal_member(broker_id)
         ]
-        # Replicas that are being added do not count, or a partition with one replica would stop while it moves.
-        wanted = min(self.min_insync_replicas, len(self.followers) + 1 - len(self.adding))
+        wanted = 1 if self._led is None else self._led.needed_in_sync(self.min_insync_replicas)
         # Count hosts too, because a replica that moves between two processes of a host is in the ISR twice for a while.
         wanted_hosts = min(wanted, len({*map(self.host_of, (self.node_id, *self.followers))}))
         self.has_enough_replicas = (

@@ -135,3 +135,25 @@ def test_a_replica_moves_to_another_process_of_its_host_but_not_beside_it(world)
     error, message = move(world, 1, 2, 6)
     assert error is ErrorCode.INVALID_REPLICA_ASSIGNMENT and "brokers 1 and 6" in message
     assert move(world, 6, 2, 3) == (ErrorCode.NONE, None)
+
+
+def test_a_new_replica_that_leaves_is_not_eligible_while_the_old_one_is_enough(world):
+    world.create("one", (1,))
+    world.run(lambda image: alter_reassignments(image, [Wanted("one", 0, (1, 2, 3))], world.rules_of))
+    world.propose("one", (1, 2))
+    world.fence(2)
+    assert world.show("one") == "1 leads 1 2 3, isr 1, adding 2 3 (epoch 0)"
+    world.fence(1)
+    assert world.at("one").eligible_leader_replicas == (1,)
+
+
+def test_eligible_replicas_outlast_the_begin_and_the_cancel_of_a_move(world):
+    world.propose("t", (1, 2))
+    world.propose("t", (1,))
+    move(world, 4)
+    assert world.at("t").eligible_leader_replicas == (2,)
+    move(world, cancel=True)
+    assert world.at("t").eligible_leader_replicas == (2,)
+    move(world, 1, 2, 3, 4, 5)
+    world.propose("t", (1, 4))  # records are committed without 2 from now on
+    assert not world.at("t").eligible_leader_replicas

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.isr import IsrAnswer, IsrOutcome
 from odradek.node.partition.replica import Replica
 from odradek.proto.kafka.errors import ErrorCode
@@ -22,6 +23,8 @@ class Place:
     eligible_leader_replicas: tuple[int, ...] = ()
     directories: tuple[bytes, ...] = ()
     adding_replicas: tuple[int, ...] = ()
+
+    needed_in_sync = PartitionImage.needed_in_sync
 
 
 def loaded(end, high_watermark=0, min_insync=1):

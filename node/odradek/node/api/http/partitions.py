@@ -52,8 +52,7 @@ class ReplicaMetrics:
                 if node.node_id not in partition.replicas:
                     continue
                 series, is_led = f'partition="{index}",{of_topic}', partition.leader == node.node_id
-                # As in Produce, no more replicas are needed than the partition has.
-                spare = len(partition.isr) - min(min_isr, len(partition.replicas))
+                spare = len(partition.isr) - partition.needed_in_sync(min_isr)
                 counts["partitioncount"] += 1
                 if is_led:
                     counts["leadercount"] += 1

@@ -156,7 +156,7 @@ async def test_replicas_are_counted_by_their_leader_and_the_rest_by_the_active_c
         PartitionImage((2, 1, 3), (1, 3), 1),
         PartitionImage((2, 1, 3), (2,), 2),
         PartitionImage((1, 2, 3), (1,), 1),
-        PartitionImage((1, 2, 3, 4), (1, 2, 3), 1, adding_replicas=(4,)),
+        PartitionImage((1, 2, 3, 4), (1,), 1, adding_replicas=(2, 3, 4)),  # its one old replica is enough
         PartitionImage((2, 3), (2,), -1),
         PartitionImage((1,), (1,), 1),  # it takes writes, although min.insync.replicas is 2
     )
@@ -179,10 +179,10 @@ async def test_replicas_are_counted_by_their_leader_and_the_rest_by_the_active_c
     assert found["kafka_log_size"]["1 t"] > 0 and found["kafka_log_size"] == found["kafka_log_log_size"]
     prefix = "kafka_cluster_partition_"
     assert found[prefix + "replicascount"] == {"0 t": 3, "1 t": 0, "2 t": 3, "3 t": 4, "5 t": 1}
-    assert found[prefix + "atminisr"] == {"0 t": 1, "2 t": 0, "3 t": 0, "5 t": 1}
+    assert found[prefix + "atminisr"] == {"0 t": 1, "2 t": 0, "3 t": 1, "5 t": 1}
     assert found[prefix + "underminisr"] == {"0 t": 0, "2 t": 1, "3 t": 0, "5 t": 0}
     names = "partitioncount leadercount underreplicatedpartitions underminisrpartitioncount atminisrpartitioncount"
-    assert values(found, REPLICAS, names) == values(follower, REPLICAS, names) == [5, 4, 2, 1, 2]
+    assert values(found, REPLICAS, names) == values(follower, REPLICAS, names) == [5, 4, 2, 1, 3]
     names = "activebrokercount fencedbrokercount offlinepartitionscount preferredreplicaimbalancecount"
     assert values(found, CONTROLLER, names) == [1, 1, 1, 2]
     assert found["odradek_broker_up"] == {"1": 1, "2": 0}
