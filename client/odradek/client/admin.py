@@ -419,14 +419,16 @@ class Admin:
                 yield value_of(Reassignment, message)
 
     async def alter_reassignments(
-        self, changes: Mapping[TopicPartition, Sequence[int] | None]
+        self, changes: Mapping[TopicPartition, Sequence[int] | None], *, keep_replication_factor: bool = False
     ) -> list[PartitionOutcome]:
-        """Move partitions to these nodes, the preferred leader first. None cancels a move."""
+        """Move partitions to these nodes, the preferred leader first. None cancels a move. With
+        `keep_replication_factor`, a move to another number of replicas fails."""
         request = cluster_pb.AlterReassignmentsRequest(
             changes=[
                 cluster_pb.ReassignmentChange(topic=topic, partition=partition, node_ids=nodes or ())
                 for (topic, partition), nodes in changes.items()
-            ]
+            ],
+            keep_replication_factor=keep_replication_factor,
         )
         return [outcome_of(one) for one in (await self._call(_ALTER_REASSIGNMENTS, request)).outcomes]
 
@@ -470,7 +472,8 @@ class Admin:
         await self._call_once(_REMOVE_VOTER, cluster_pb.RemoveVoterRequest(node_id=node_id))
 
     async def retire_node(self, node_id: int) -> None:
-        """Stop a node that has no replicas and is no voter. It starts again only with empty directories."""
+        """Stop a node that has no replicas and is no voter. A broker must be cordoned. The node starts again only with
+        empty directories."""
         await self._call_once(_RETIRE_NODE, cluster_pb.RetireNodeRequest(node_id=node_id))
 
     async def unregister_controller(self, node_id: int) -> None:

@@ -313,6 +313,8 @@ class NodeStatus(NamedTuple):
     controller_address: str
     #: The ids in its `controller.quorum.voters`.
     listed_voters: tuple[int, ...]
+    #: Whether its settings name no other controller, so that with empty directories it would found a new cluster.
+    founds_alone: bool
 
 
 class QuorumVoter(NamedTuple):

@@ -153,10 +153,12 @@ class Reassignment(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., adding_replicas: _Optional[_Iterable[int]] = ..., removing_replicas: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class AlterReassignmentsRequest(_message.Message):
-    __slots__ = ("changes",)
+    __slots__ = ("changes", "keep_replication_factor")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
+    KEEP_REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[ReassignmentChange]
-    def __init__(self, changes: _Optional[_Iterable[_Union[ReassignmentChange, _Mapping]]] = ...) -> None: ...
+    keep_replication_factor: bool
+    def __init__(self, changes: _Optional[_Iterable[_Union[ReassignmentChange, _Mapping]]] = ..., keep_replication_factor: _Optional[bool] = ...) -> None: ...
 
 class ReassignmentChange(_message.Message):
     __slots__ = ("topic", "partition", "node_ids")
@@ -231,7 +233,7 @@ class ListNodesResponse(_message.Message):
     def __init__(self, nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ("node_id", "is_broker", "is_controller", "is_voter", "reachable", "version", "cordoned", "controller_address", "listed_voters")
+    __slots__ = ("node_id", "is_broker", "is_controller", "is_voter", "reachable", "version", "cordoned", "controller_address", "listed_voters", "founds_alone")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     IS_BROKER_FIELD_NUMBER: _ClassVar[int]
     IS_CONTROLLER_FIELD_NUMBER: _ClassVar[int]
@@ -241,6 +243,7 @@ class NodeStatus(_message.Message):
     CORDONED_FIELD_NUMBER: _ClassVar[int]
     CONTROLLER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     LISTED_VOTERS_FIELD_NUMBER: _ClassVar[int]
+    FOUNDS_ALONE_FIELD_NUMBER: _ClassVar[int]
     node_id: int
     is_broker: bool
     is_controller: bool
@@ -250,7 +253,8 @@ class NodeStatus(_message.Message):
     cordoned: bool
     controller_address: str
     listed_voters: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, node_id: _Optional[int] = ..., is_broker: _Optional[bool] = ..., is_controller: _Optional[bool] = ..., is_voter: _Optional[bool] = ..., reachable: _Optional[bool] = ..., version: _Optional[str] = ..., cordoned: _Optional[bool] = ..., controller_address: _Optional[str] = ..., listed_voters: _Optional[_Iterable[int]] = ...) -> None: ...
+    founds_alone: bool
+    def __init__(self, node_id: _Optional[int] = ..., is_broker: _Optional[bool] = ..., is_controller: _Optional[bool] = ..., is_voter: _Optional[bool] = ..., reachable: _Optional[bool] = ..., version: _Optional[str] = ..., cordoned: _Optional[bool] = ..., controller_address: _Optional[str] = ..., listed_voters: _Optional[_Iterable[int]] = ..., founds_alone: _Optional[bool] = ...) -> None: ...
 
 class AddVoterRequest(_message.Message):
     __slots__ = ("node_id",)

@@ -170,7 +170,7 @@ class ClusterServiceServicer:
 
     def RetireNode(self, request, context):
         """Stops a running node for good: it does not start again until its directories are emptied. INVALID_ARGUMENT: it has
-        replicas, or is a voter.
+        replicas, is a voter, is a broker without a cordon, or cannot get the current metadata.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
@@ -306,3 +307,53 @@ def test_separate_roles_replace_a_controller_and_a_host_of_two_processes(tmp_pat
             operator.await_exit(3)
             operator.check([1, 2], {"orders": 2})
             assert sorted(operator.nodes()) == [1, 2, 102, 103, 104]
+
+
+@pytest.mark.parametrize("setting", ["voters", "bootstrap.servers"])
+def test_one_node_grows_to_three_and_gets_another_disk(tmp_path, setting):
+    with Cluster(OdradekFromFile(), tmp_path, 1, properties=SETTINGS) as cluster:
+        operator, first = Operator(cluster, cluster.nodes), cluster.nodes[1]
+
+        def name(addresses):
+            first.configure(
+                {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": addresses}
+            )
+
+        if setting != "voters":
+            name(f"{HOST}:{cluster.controller_ports[1]}")
+        cluster.start()
+        cluster_id = operator.get("cluster")["cluster_id"]
+        operator.join(2)
+        operator.join(3)
+        assert "second cluster" in operator.run("cluster voters add 2 3")
+        assert "second cluster" in operator.run("doctor --watch 0", exits.PARTLY)
+        until(lambda: "second cluster" in first.log_tail(100_000), 30, first.log_tail)
+        name(",".join(one["address"] for one in operator.get("cluster voters list")))
+        cluster.stop(1)
+        cluster.start([1])
+        assert not [one for one in operator.get("doctor --watch 0")["findings"] if one["check"] == "settings"]
+        cluster.stop(1)
+        shutil.rmtree(cluster.folder / "node1" / "data")
+        cluster.start([1])
+        operator.check([1, 2, 3], {})
+        assert operator.get("cluster")["cluster_id"] == cluster_id
+
+
+def test_a_lost_node_returns_and_its_id_is_used_again(operator):
+    operator.run("topic set-replicas orders 2 --yes")
+    operator.cluster.kill(3)
+    until(lambda: 3 not in operator.nodes(alive=True), 60, "node 3 is down")
+    operator.run("cluster decommission 3 --yes")
+    operator.cluster.nodes[3].spawn()
+    until(lambda: len(operator.get("cluster voters list")) == 3, 60, operator.cluster.log_tails)
+    began_s, again = time.monotonic(), operator.begin("cluster decommission 3 --yes")
+    while "stop it by hand" not in (line := again.stderr.readline()):
+        assert line
+    assert time.monotonic() - began_s < 25
+    operator.cluster.kill(3)
+    operator.finish(again)
+
+    operator.join(3)
+    operator.run("cluster voters add 3")
+    address = operator.get("cluster voters list")[2]["address"]
+    assert f"CONTROLLER://{address}" in operator.cluster.nodes[3].properties["listeners"]

@@ -8,7 +8,7 @@ A finding names the alert of deploy/monitoring/alerts.yaml that has the same con
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final, Literal
@@ -17,6 +17,7 @@ from odradek.client.cli.quantities import format_duration_ms, format_size
 from odradek.client.cli.rendering import printable
 
 if TYPE_CHECKING:
+    from odradek.client.descriptions import NodeStatus
     from odradek.client.queue_descriptions import Queue
 
 Severity = Literal["critical", "warning", "note"]
@@ -93,10 +94,18 @@ class PartitionFact:
     in_sync_replicas: tuple[int, ...]
     #: None if the user may not read the topic's configs.
     min_in_sync: int | None = None
+    adding_replicas: tuple[int, ...] = ()
 
     @property
     def name(self) -> str:
         return f"{self.topic}/{self.partition}"
+
+    @property
+    def missing(self) -> tuple[int, ...]:
+        """The replicas that are not in sync, without those that a reassignment is still filling."""
+        return tuple(
+            node for node in self.replicas if node not in self.in_sync_replicas + self.adding_replicas
+        )
 
 
 @dataclass(frozen=True)
@@ -174,6 +183,8 @@ class Facts:
     partitions: tuple[PartitionFact, ...] = ()
     #: None: the quorum has no leader.
     voters: tuple[VoterFact, ...] | None = ()
+    #: What brokers and controllers tell of their roles and settings.
+    statuses: tuple[NodeStatus, ...] = ()
     #: The samples of all groups, oldest first.
     groups: tuple[GroupSample, ...] = ()
     watched_ms: int = 0
@@ -197,6 +208,7 @@ def diagnose(facts: Facts) -> list[DoctorFinding]:
     found = [
         *_nodes(facts),
         *_quorum(facts),
+        *outdated_settings(facts.statuses, {one.node_id for one in facts.statuses if one.is_voter}),
         *_listeners(facts),
         *_partitions(facts),
         *_replication(facts),
@@ -303,6 +315,37 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
         )  # fmt: skip
 
 
+def voter_addresses(nodes: Iterable[NodeStatus], voters: Collection[int]) -> str:
+    """Return the value of controller.quorum.bootstrap.servers that names these voters."""
+    return ",".join(one.controller_address or "HOST:PORT" for one in nodes if one.node_id in voters)
+
+
+def outdated_settings(nodes: Collection[NodeStatus], voters: set[int]) -> Iterator[DoctorFinding]:
+    """Find the nodes whose settings do not fit the voters. That matters when they start with an empty disk."""
+    advice = (
+        f"In the settings there, set controller.quorum.bootstrap.servers={voter_addresses(nodes, voters)}, and delete"
+        " controller.quorum.voters."
+    )
+    for one in nodes:
+        if one.founds_alone and voters - {one.node_id}:
+            yield DoctorFinding(
+                "warning", "settings", f"node {one.node_id}",
+                f"The settings of node {one.node_id} name no other controller: with an empty disk it would found a"
+                " second cluster, and take writes that this cluster never gets.",
+                f"{advice} Then restart the node.",
+            )  # fmt: skip
+    lists = {
+        one.node_id: set(one.listed_voters) for one in nodes if one.listed_voters and not one.founds_alone
+    }
+    if names := ", ".join(str(node) for node in lists if lists[node] != voters):
+        yield DoctorFinding(
+            "note", "settings", f"node {names}",
+            f"The list of voters of node {names} is outdated. A node that starts with an empty disk, or is no"
+            " controller, may not find the cluster by it.",
+            f"{advice} That takes effect at the next start.",
+        )  # fmt: skip
+
+
 def _is_loopback(host: str) -> bool:
     return any(host == one or (one.endswith(".") and host.startswith(one)) for one in _LOOPBACK)
 
@@ -382,7 +425,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
     below = [
         one for one in rest if one.min_in_sync is not None and len(one.in_sync_replicas) < one.min_in_sync
     ]
-    under = [one for one in rest if len(one.in_sync_replicas) < len(one.replicas) and one not in below]
+    under = [one for one in rest if one.missing and one not in below]
     for missing, some in _by_missing(leaderless):
         yield DoctorFinding(
             "critical", "partition", few([one.name for one in some]),
@@ -466,8 +509,7 @@ def _by_missing(partitions: Iterable[PartitionFact]) -> Iterator[tuple[str, list
     partition is grouped by its last ISR, because only those brokers can become its leader."""
     grouped: dict[tuple[int, ...], list[PartitionFact]] = defaultdict(list)
     for one in partitions:
-        out = tuple(node for node in one.replicas if node not in one.in_sync_replicas)
-        grouped[(one.in_sync_replicas or one.replicas) if one.leader_id < 0 else out].append(one)
+        grouped[(one.in_sync_replicas or one.replicas) if one.leader_id < 0 else one.missing].append(one)
     for nodes, some in sorted(grouped.items()):
         yield ("node " if len(nodes) == 1 else "nodes ") + ", ".join(map(str, nodes)), some
 

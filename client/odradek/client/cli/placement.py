@@ -51,7 +51,7 @@ async def min_in_sync_of(admin: Admin, topics: Iterable[str]) -> dict[str, int]:
 
 
 async def partition_facts(admin: Admin) -> tuple[PartitionFact, ...]:
-    """Look up all partitions. As in Produce, min.insync.replicas is capped at the number of replicas."""
+    """Look up all partitions. As on the nodes, min.insync.replicas is capped at the replicas before any move."""
     from odradek.client.cli.diagnosis import PartitionFact
 
     partitions = [one async for one in admin.list_partitions()]
@@ -68,6 +68,7 @@ async def partition_facts(admin: Admin) -> tuple[PartitionFact, ...]:
             min(needed[one.topic], len(one.replicas) - len(one.adding_replicas))
             if one.topic in needed
             else None,
+            one.adding_replicas,
         )
         for one in partitions
     )

@@ -42,8 +42,8 @@ from odradek.storage.disk.port import (
 
 META_PROPERTIES: Final = "meta.properties"
 METADATA_FOLDER: Final = "raft"
-_DECOMMISSIONED: Final = "decommissioned"
 """The folder, in one of the directories, with the logs of all Raft groups, including the cluster's metadata."""
+_DECOMMISSIONED: Final = "decommissioned"
 _CRC_LINE: Final = b"#odradek.crc32="
 LOCK_FILE: Final = ".lock"
 _KAFKA_TRACES: Final = ("bootstrap.checkpoint", "__cluster_metadata-0")

@@ -56,7 +56,12 @@ class KnownVoters:
     @property
     def is_alone(self) -> bool:
         """Whether this node is, and always was, the only node of its cluster."""
-        return self.named == {self.node_id} and not (self.former or self.had_others or self.asks_others)
+        return self.founds_alone and not (self.former or self.had_others)
+
+    @property
+    def founds_alone(self) -> bool:
+        """Whether the settings name no other controller, so that with an empty disk this node founds a new cluster."""
+        return self.named == {self.node_id} and not self.asks_others
 
     @property
     def added(self) -> frozenset[int]:

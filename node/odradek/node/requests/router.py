@@ -323,11 +323,13 @@ class Router:
             await self.catch_up()
         return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
 
-    async def catch_up(self) -> None:
-        """Wait until this node has applied all metadata committed so far, but for at most `CATCH_UP_S`."""
+    async def catch_up(self) -> bool:
+        """Wait until this node has applied all metadata committed so far. False if that takes over `CATCH_UP_S`."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CATCH_UP_S):
                 await self._catch_up()
+                return True
+        return False
 
     def _needs_client(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
         """Whether a request to another broker needs an Envelope, so that the broker sees the original client's

@@ -67,6 +67,7 @@ class DynamicQuorum:
         self._users = node.authenticator.users
         self._tasks: list[asyncio.Task[None]] = []
         self._warnings = RateLimitedLog(log)
+        self._has_warned_of_settings = False
 
     # -- before the groups are open
 
@@ -189,6 +190,7 @@ class DynamicQuorum:
                 async with asyncio.timeout(_CHECK_INTERVAL_S):
                     await self._has_news.wait()
             self._has_news.clear()
+            self._warn_of_founding_alone()
             if (reason := await self._maintain()) is not None:
                 self._warnings.warn(reason, "this controller cannot join the quorum yet: %s", reason)
 
@@ -229,6 +231,18 @@ class DynamicQuorum:
         response = await self._router.send(self._router.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
         self._wants_to_vote = bool(response.error_code)
         return str(response.error_message) if response.error_code else None
+
+    def _warn_of_founding_alone(self) -> None:
+        known = self._quorum.peers.known
+        others = self._quorum.voters - known.former - {self._node_id}
+        if others and known.founds_alone and not self._has_warned_of_settings:
+            self._has_warned_of_settings = True
+            log.warning(
+                "the settings of this node name no other controller, but node %s votes: with an empty disk this node"
+                " would found a second cluster. Put the addresses of all voters into"
+                " controller.quorum.bootstrap.servers, and delete controller.quorum.voters",
+                listed(others),
+            )
 
     async def _warn_of_other_clusters(self) -> None:
         for address, answer in (await self._ask(self._others)).items():

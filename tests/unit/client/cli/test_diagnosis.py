@@ -11,6 +11,7 @@ from odradek.client.cli.diagnosis import (
     VoterFact,
     diagnose,
 )
+from odradek.client.descriptions import NodeStatus
 
 HEALTHY = Facts(
     server="10.0.0.1:50051",
@@ -238,3 +239,28 @@ def test_replicas_that_share_a_host_are_reported_once_there_is_another():
     assert not diagnose(_with(nodes=host, partitions=partitions[:1]))
     (finding,) = diagnose(_with(nodes=(*host, NodeFact(2, True)), partitions=partitions))
     assert "Topic early has partitions with several replicas on one host" in repr(finding)
+
+
+def test_replicas_that_are_being_added_are_not_missing():
+    growing = PartitionFact("orders", 0, 1, (1, 2, 3), (1,), 1, adding_replicas=(2, 3))
+    assert diagnose(_with(partitions=(growing,))) == []
+    lacking = PartitionFact("orders", 0, 1, (1, 2, 3), (1,), 1, adding_replicas=(3,))
+    assert "Bring node 2 back" in _only(_with(partitions=(lacking,))).advice
+
+
+def test_settings_that_do_not_name_the_voters():
+    def facts(count, listed, founds_alone):
+        nodes = [
+            NodeStatus(one, True, True, True, True, "1", False, f"h{one}:1", (), False)
+            for one in range(1, count + 1)
+        ]
+        return _with(
+            statuses=(nodes[0]._replace(listed_voters=listed, founds_alone=founds_alone), *nodes[1:])
+        )
+
+    assert diagnose(facts(1, (1,), True)) == diagnose(facts(3, (1, 2, 3), False)) == []
+    for listed in ((1,), ()):
+        found = _only(facts(3, listed, True))
+        assert found.severity == "warning" and "second cluster" in found.problem
+        assert "bootstrap.servers=h1:1,h2:1,h3:1," in found.advice
+    assert _only(facts(5, (1, 2, 3), False)).severity == "note"

@@ -102,3 +102,16 @@ def test_a_damaged_file_is_named():
     disk.open(f"{FOLDER}/{FILE_NAME}", create=True).append([b"voters=1@"])
     with pytest.raises(ConfigError, match=r"d/raft/voters.properties is damaged"):
         read_known_voters(disk, config(1, 2))
+
+
+@pytest.mark.parametrize(
+    ("settings", "founds"),
+    [
+        (config(1), True),
+        (config(controller_quorum_bootstrap_servers="h:9093"), True),
+        (config(1, 2, 3), False),
+        (config(controller_quorum_bootstrap_servers="h:9093,h:9094"), False),
+    ],
+)
+def test_only_the_settings_decide_whether_an_empty_disk_founds_a_cluster(settings, founds):
+    assert read_known_voters(remembered(1, 2, 3), settings).founds_alone is founds

@@ -46,7 +46,7 @@ from odradek.client.cli.placement import partition_facts
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.descriptions import Cluster, Listener
+    from odradek.client.descriptions import Cluster, Listener, NodeStatus
     from odradek.client.queue_descriptions import Queue
 
 T = TypeVar("T")
@@ -186,13 +186,14 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
     running = {node.node_id for node in cluster.nodes if node.alive}
     running |= {voter.node_id for voter in voters or () if voter.current}
     # At the same time, because each call to a node that hangs lasts until its timeout.
-    security, cores, storage, lags = await asyncio.gather(
+    security, cores, storage, lags, statuses = await asyncio.gather(
         asyncio.gather(
             *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
         ),
         asyncio.gather(*(_report(admin, one, _WHY_NOT_COMPILED) for one in running)),
         asyncio.gather(*(_storage(admin, one) for one in sorted(running))),
         asked("the lag of the groups", _lags(admin, samples), ()),
+        asked("the settings of the controllers", _statuses(admin), ()),
     )
     return Facts(
         server=servers.partition(",")[0],
@@ -201,6 +202,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
         listeners=listeners,
         partitions=partitions,
         voters=voters,
+        statuses=statuses,
         groups=samples,
         watched_ms=watch_ms,
         lags=lags,
@@ -346,6 +348,10 @@ async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:
     except NodeUnavailableError:
         return None
     return tuple(VoterFact(one.node_id, one.last_heard_ms, one.current) for one in quorum.voters)
+
+
+async def _statuses(admin: Admin) -> tuple[NodeStatus, ...]:
+    return tuple(await admin.list_nodes())
 
 
 async def _log_dirs(admin: Admin, cluster: Cluster, unknown: list[str]) -> tuple[LogDirFact, ...]:

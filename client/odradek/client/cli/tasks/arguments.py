@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from functools import partial
 
 from odradek.client.cli.confirming import add_yes
 from odradek.client.cli.main import CommandParser, Verbs, argument, completes
@@ -12,7 +13,7 @@ from odradek.client.cli.quantities import parse_size_bytes
 def add_cluster_verbs(verbs: Verbs) -> None:
     decommission = verbs.add(
         "decommission",
-        _decommission,
+        partial(_run, "decommission"),
         "move the replicas of nodes away, remove them from the voters, stop and unregister them",
         output=True,
         examples="  odradek cluster decommission 4 --dry-run\n  odradek cluster decommission 4 5 --throttle 200MiB",
@@ -21,7 +22,7 @@ def add_cluster_verbs(verbs: Verbs) -> None:
     _add_move_options(decommission)
     rebalance = verbs.add(
         "rebalance",
-        _rebalance,
+        partial(_run, "rebalance"),
         "spread replicas and leaders evenly over the brokers, as after adding one",
         output=True,
         examples="  odradek cluster rebalance --dry-run\n  odradek cluster rebalance orders",
@@ -34,7 +35,7 @@ def add_cluster_verbs(verbs: Verbs) -> None:
 def add_set_replicas(verbs: Verbs) -> None:
     parser = verbs.add(
         "set-replicas",
-        _set_replicas,
+        partial(_run, "set-replicas"),
         "change the number of replicas of a topic",
         output=True,
         examples="  odradek topic set-replicas orders 3",
@@ -46,12 +47,12 @@ def add_set_replicas(verbs: Verbs) -> None:
 
 def _fill_voters(parser: CommandParser) -> None:
     verbs = Verbs(parser)
-    verbs.add("list", _list_voters, "the controllers: voters and observers", output=True)
-    for name, run, text in (
-        ("add", _add_voters, "make running controllers voters"),
-        ("remove", _remove_voters, "make voters observers; `cluster decommission` removes a node altogether"),
+    verbs.add("list", partial(_run, "list"), "the controllers: voters and observers", output=True)
+    for name, text in (
+        ("add", "make running controllers voters"),
+        ("remove", "make voters observers; `cluster decommission` removes a node altogether"),
     ):
-        change = verbs.add(name, run, text, examples=f"  odradek cluster voters {name} 4 5")
+        change = verbs.add(name, partial(_run, name), text, examples=f"  odradek cluster voters {name} 4 5")
         _add_nodes(change)
         _add_confirmation(change)
 
@@ -89,37 +90,15 @@ def _parse_rate(text: str) -> int:
     return min(rate, 2**62)
 
 
-async def _decommission(options: argparse.Namespace) -> int:
-    from odradek.client.cli.tasks.decommission import decommission
+async def _run(verb: str, options: argparse.Namespace) -> int:
+    from odradek.client.cli.tasks import decommission, spreading, voters
 
-    return await decommission(options)
-
-
-async def _rebalance(options: argparse.Namespace) -> int:
-    from odradek.client.cli.tasks.spreading import rebalance
-
-    return await rebalance(options)
-
-
-async def _set_replicas(options: argparse.Namespace) -> int:
-    from odradek.client.cli.tasks.spreading import set_replicas
-
-    return await set_replicas(options)
-
-
-async def _list_voters(options: argparse.Namespace) -> int:
-    from odradek.client.cli.tasks.voters import list_voters
-
-    return await list_voters(options)
-
-
-async def _add_voters(options: argparse.Namespace) -> int:
-    from odradek.client.cli.tasks.voters import add_voters
-
-    return await add_voters(options)
-
-
-async def _remove_voters(options: argparse.Namespace) -> int:
-    from odradek.client.cli.tasks.voters import remove_voters
-
-    return await remove_voters(options)
+    tasks = {
+        "decommission": decommission.decommission,
+        "rebalance": spreading.rebalance,
+        "set-replicas": spreading.set_replicas,
+        "list": voters.list_voters,
+        "add": voters.add_voters,
+        "remove": voters.remove_voters,
+    }
+    return await tasks[verb](options)

@@ -6,9 +6,8 @@ from __future__ import annotations
 import argparse
 import asyncio
 import logging
-from contextlib import suppress
+import time
 from functools import partial
-from itertools import count
 
 from odradek.client import connection
 from odradek.client.admin import Admin
@@ -21,6 +20,7 @@ from odradek.client.cli.tasks.moves import (
     Survey,
     agree,
     carry_out,
+    current_partitions,
     is_moving,
     look_at,
     patiently,
@@ -40,7 +40,10 @@ from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import InvalidRequestError, OdradekError
 
 _POLL_S = 0.5
-_REMINDER_POLLS = 60
+_REFUSAL_S = 3.0
+"""How long a node may refuse to stop before the operator is told: it may lack the latest metadata for a moment."""
+_REMINDER_S = 30.0
+_ANSWER_S = 4.0
 
 
 async def decommission(options: argparse.Namespace) -> int:
@@ -51,7 +54,10 @@ async def decommission(options: argparse.Namespace) -> int:
         leaving = _leaving(survey, set(options.nodes))
         task = _moves(survey, leaving)
         voters = voters_of(survey.nodes)
-        warnings = [*check_voters(survey.nodes, voters - leaving), *await _too_few(admin, survey, leaving)]
+        warnings = [
+            *check_voters(survey.nodes, voters - leaving, leaving),
+            *await _too_few(admin, survey, leaving),
+        ]
         task = task._replace(steps=_steps(survey, leaving), warnings=warnings)
         if not await agree(options, admin, task):
             return exits.OK
@@ -63,6 +69,9 @@ async def decommission(options: argparse.Namespace) -> int:
         while (task := _moves(await patiently(partial(look_at, admin)), leaving)).moves:
             await carry_out(options, admin, task)
         if removed := voters_of(task.survey.nodes) & leaving:
+            check_voters(
+                task.survey.nodes, voters_of(task.survey.nodes) - leaving
+            )  # the moves may take hours
             await change_voters(admin, (), removed)
             tell(options, f"the voters are {listed(voters_of(task.survey.nodes) - leaving)}")
         else:
@@ -70,7 +79,8 @@ async def decommission(options: argparse.Namespace) -> int:
         await admin.discover_nodes()
         connection.log.setLevel(logging.ERROR)  # it is no news that the nodes stop answering
         for node in sorted(set(options.nodes)):
-            await _stop(admin, node)
+            await _stop(admin, node, leaving)
+        await _check_empty(admin, leaving)
         for node in sorted(
             leaving, reverse=True
         ):  # the first process of a host last, to name it in another run
@@ -143,25 +153,48 @@ async def _too_few(admin: Admin, survey: Survey, leaving: set[int]) -> list[str]
     ]
 
 
-async def _stop(admin: Admin, node: int) -> None:
+async def _check_empty(admin: Admin, leaving: set[int]) -> None:
+    """Raise CommandError if the nodes have got replicas again, as they can if somebody ends their cordon."""
+    partitions = await patiently(partial(current_partitions, admin))
+    if held := [one for one in partitions if not leaving.isdisjoint(one.replicas)]:
+        nodes = {node for one in held for node in one.replicas} & leaving
+        names = few([f"{one.topic}/{one.partition}" for one in held])
+        raise exits.CommandError(
+            f"node {listed(nodes)} has got replicas of {names} meanwhile: start it if it is down, and run the command"
+            " again"
+        )
+
+
+async def _stop(admin: Admin, node: int, leaving: set[int]) -> None:
     """Have a node stop, and wait until it is down: a running one would register again."""
-    for poll in count():
+    began_s = reminded_s = time.monotonic()
+    refusal = ""
+    while True:
         status = (await patiently(partial(nodes_of, admin))).get(node)
         brokers = (await patiently(admin.get_cluster)).nodes
         is_unfenced = any(one.alive and node in (one.node_id, *one.same_host_ids) for one in brokers)
         if status is None or not (status.reachable or is_unfenced):
             return
-        reason = "it runs a release before 0.3.0"
-        if status.version or not status.reachable:
-            reason = "it has not stopped yet"
-            try:
-                with suppress(*PASSING):
-                    await admin.retire_node(node)
-            except InvalidRequestError as error:  # it may not have the latest metadata yet
-                reason = error.message
-        if poll % _REMINDER_POLLS == (0 if status.reachable and not status.version else _REMINDER_POLLS - 1):
-            complain(f"stop node {node} now, which is safe: this command waits for that ({reason})")
+        is_news = refusal and status.reachable and reminded_s == began_s
+        if time.monotonic() - reminded_s >= (_REFUSAL_S if is_news else _REMINDER_S):
+            reminded_s = time.monotonic()
+            await _check_empty(admin, leaving)
+            reason = refusal or "it has not stopped yet"
+            complain(f"node {node} has no replicas: stop it by hand. This command waits for that ({reason})")
+        refusal = await _retire(admin, node)
         await asyncio.sleep(_POLL_S)
+
+
+async def _retire(admin: Admin, node: int) -> str:
+    """Ask a node to stop for good. Returns why it does not, or "" if it agrees."""
+    try:
+        async with asyncio.timeout(_ANSWER_S):
+            await admin.retire_node(node)
+    except InvalidRequestError as error:
+        return error.message
+    except (TimeoutError, *PASSING):
+        return "it does not answer the request to stop: see in its log whether it is ready"
+    return ""
 
 
 async def _unregister(admin: Admin, node: int) -> None:

@@ -25,7 +25,14 @@ from odradek.client.cli.quantities import counted, format_duration_ms, format_si
 from odradek.client.cli.reassignments import awaited_nodes
 from odradek.client.cli.rendering import Table
 from odradek.client.cli.tasks.planner import BrokerState, Placement, Plan, Replicas
-from odradek.client.descriptions import ConfigChange, ConfigResource, NodeStatus, Reassignment
+from odradek.client.descriptions import (
+    ConfigChange,
+    ConfigResource,
+    NodeStatus,
+    Partition,
+    PartitionOutcome,
+    Reassignment,
+)
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
 from odradek.client.records import TopicPartition
 
@@ -49,6 +56,7 @@ class Survey(NamedTuple):
     brokers: list[BrokerState]
     partitions: list[Placement]
     leaders: dict[Placement, int]
+    topic_ids: dict[str, bytes]
 
 
 class ClusterTask(NamedTuple):
@@ -67,8 +75,14 @@ class ClusterTask(NamedTuple):
 
 
 async def look_at(admin: Admin) -> Survey:
-    """Look up all nodes and partitions. Raises AccessDeniedError if ACLs hide some, since a plan would miss them."""
+    """Look up all nodes and partitions. Raises AccessDeniedError if ACLs hide some, since a plan would miss them,
+    and CommandError if a node of an earlier release runs, which knows neither the throttle nor cordons."""
     nodes = {one.node_id: one for one in await admin.list_nodes()}
+    if earlier := [str(one.node_id) for one in nodes.values() if one.reachable and not one.version]:
+        raise exits.CommandError(
+            f"node {few(earlier)} runs a release before 0.3.0: upgrade all nodes first, or move partitions with"
+            " `odradek cluster reassign`"
+        )
     cluster = await admin.get_cluster()
     partitions = [one async for one in admin.list_partitions()]
     if len(partitions) < min(cluster.partition_count, (await admin.get_cluster()).partition_count):
@@ -89,13 +103,51 @@ async def look_at(admin: Admin) -> Survey:
         Placement(
             one.topic,
             one.partition,
-            tuple(node for node in one.replicas if node not in one.removing_replicas),
+            _target(one),
             tuple(node for node in one.replicas if node not in one.adding_replicas),
             max(sizes.get(node, {}).get((one.topic, one.partition), 0) for node in one.replicas),
         ): one.leader_id
         for one in partitions
     }
-    return Survey(nodes, brokers, list(leaders), leaders)
+    return Survey(nodes, brokers, list(leaders), leaders, await _topic_ids(admin))
+
+
+def _target(one: Partition) -> Replicas:
+    return tuple(node for node in one.replicas if node not in one.removing_replicas)
+
+
+async def _topic_ids(admin: Admin) -> dict[str, bytes]:
+    return {one.name: one.topic_id async for one in admin.list_topics()}
+
+
+async def current_partitions(admin: Admin) -> list[Partition]:
+    """List all partitions, with every change that the controller has made so far."""
+    # A node waits for the latest metadata when it passes on an answer of the controller.
+    _ = [one async for one in admin.list_reassignments()]
+    return [one async for one in admin.list_partitions()]
+
+
+async def _targets(admin: Admin, survey: Survey, wanted: Collection[Placement]) -> Plan:
+    """Look up which replicas these partitions have now, or are moving to. Those of a deleted topic are left out, and
+    those of a topic that was created again get none."""
+    found = {(one.topic, one.partition): _target(one) for one in await current_partitions(admin)}
+    ids = await _topic_ids(admin)
+    return {
+        one: found[key] if ids[one.topic] == survey.topic_ids.get(one.topic) else ()
+        for one in wanted
+        if (key := (one.topic, one.partition)) in found and one.topic in ids
+    }
+
+
+async def _still_valid(admin: Admin, survey: Survey, plan: Plan) -> Plan:
+    """Return the plan without deleted topics. Raises CommandError if somebody has changed one of its partitions."""
+    now = await _targets(admin, survey, plan)
+    # A partition has its new replicas if an earlier attempt was carried out, though its answer was lost.
+    if changed := [one.name for one in now if now[one] not in (one.replicas, plan[one])]:
+        raise exits.CommandError(
+            f"{few(changed)} changed after the plan was made: run the command again for a new plan"
+        )
+    return {one: plan[one] for one in now}
 
 
 async def _sizes(admin: Admin, nodes: Collection[int]) -> dict[int, Sizes]:
@@ -165,6 +217,7 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
             raise exits.usage("nothing was changed: without a terminal, confirm with --yes")
         if will_ask:
             confirm(options, steps, "Go ahead?")
+            await patiently(partial(_still_valid, admin, task.survey, task.moves))
     return not options.dry_run
 
 
@@ -263,22 +316,31 @@ def _fewer_racks(task: ClusterTask) -> list[str]:
 
 
 async def carry_out(options: argparse.Namespace, admin: Admin, task: ClusterTask) -> None:
-    """Start the moves under the throttle, wait for them, and remove the throttle."""
+    """Start the moves under the throttle, wait for them, and remove the throttle. Raises CommandError unless the
+    partitions end up as planned."""
     moves = task.moves
     try:
         if any(_added(one, new) for one, new in moves.items()):
             await patiently(lambda: _set_rate(admin, options.throttle))
-        refused = await _begin(admin, task.plan)
+        refused = await _begin(admin, task)
         await _wait(admin, moves)
     except asyncio.CancelledError:
         complain(
             "interrupted: the moves that have begun go on under the throttle. Run the command again to finish"
         )
         raise
+    except exits.CommandError:
+        await patiently(lambda: _remove_throttle(admin))
+        raise
     await patiently(lambda: _remove_throttle(admin))
     if refused:
         raise exits.CommandError(f"{few(refused)}: run the command again for a new plan")
     if moves:
+        now = await patiently(partial(_targets, admin, task.survey, moves))
+        if undone := [one.name for one in now if now[one] != moves[one]]:
+            raise exits.CommandError(
+                f"the move of {few(undone)} was cancelled or replaced: run the command again for a new plan"
+            )
         tell(options, f"{counted(len(moves), 'partition')} changed")
 
 
@@ -299,14 +361,22 @@ async def _remove_throttle(admin: Admin) -> None:
         await _set_rate(admin, 0)
 
 
-async def _begin(admin: Admin, plan: Plan) -> list[str]:
+async def _begin(admin: Admin, task: ClusterTask) -> list[str]:
     """Start the reassignments, and return the refusals. A topic that was deleted meanwhile is none."""
-    changes = [(TopicPartition(one.topic, one.partition), new) for one, new in plan.items()]
-    outcomes = []
-    for first in range(0, len(changes), PAGE_SIZE):
-        outcomes += await patiently(
-            partial(admin.alter_reassignments, dict(changes[first : first + PAGE_SIZE]))
+    outcomes: list[PartitionOutcome] = []
+
+    async def submit(page: Plan, keeps_count: bool) -> list[PartitionOutcome]:
+        valid = await _still_valid(admin, task.survey, page)
+        changes = {TopicPartition(one.topic, one.partition): new for one, new in valid.items()}
+        return (
+            await admin.alter_reassignments(changes, keep_replication_factor=keeps_count) if changes else []
         )
+
+    # The controller checks the number of replicas too, since it may change between the look and the request.
+    for keeps_count in (True, False):
+        some = [(one, new) for one, new in task.plan.items() if (len(new) == len(one.holders)) == keeps_count]
+        for first in range(0, len(some), PAGE_SIZE):
+            outcomes += await patiently(partial(submit, dict(some[first : first + PAGE_SIZE]), keeps_count))
     return [
         f"{one.topic}/{one.partition} cannot move ({one.error.message})"
         for one in outcomes

@@ -8,6 +8,7 @@ from functools import partial
 
 from odradek.client.admin import PAGE_SIZE, Admin
 from odradek.client.cli import exits
+from odradek.client.cli.diagnosis import few
 from odradek.client.cli.main import open_admin
 from odradek.client.cli.placement import min_in_sync_of
 from odradek.client.cli.quantities import counted
@@ -16,6 +17,7 @@ from odradek.client.cli.tasks.moves import (
     Survey,
     agree,
     carry_out,
+    current_partitions,
     is_moving,
     look_at,
     patiently,
@@ -42,7 +44,9 @@ async def rebalance(options: argparse.Namespace) -> int:
             if one.is_cordoned or not one.is_alive
         ]
         warnings += [] if options.topics else _uneven_bytes(survey, plan)
-        needs_election = plan or any(survey.leaders[one] != one.replicas[0] in alive for one in scope)
+        needs_election = plan or any(
+            one.replicas[0] in alive and survey.leaders[one] != one.replicas[0] for one in scope
+        )
         steps = ["elect the preferred leaders"] if needs_election else []
         task = ClusterTask(survey, plan, list(filter(is_moving, scope)), steps, warnings)
         if await agree(options, admin, task):
@@ -75,11 +79,12 @@ def _uneven_bytes(survey: Survey, plan: Plan) -> list[str]:
 
 async def _elect(admin: Admin, topics: list[str]) -> None:
     """Have the preferred replicas lead where they are in sync."""
-    await patiently(admin.list_nodes)  # the node answers when it has the latest metadata
     partitions = [
         TopicPartition(one.topic, one.partition)
-        async for one in admin.list_partitions()
-        if (not topics or one.topic in topics) and one.leader_id != one.replicas[0] in one.in_sync_replicas
+        for one in await patiently(partial(current_partitions, admin))
+        if (not topics or one.topic in topics)
+        and one.replicas[0] in one.in_sync_replicas
+        and one.leader_id != one.replicas[0]
     ]
     for first in range(0, len(partitions), PAGE_SIZE):
         await patiently(partial(admin.elect_leaders, partitions[first : first + PAGE_SIZE]))
@@ -109,6 +114,20 @@ async def set_replicas(options: argparse.Namespace) -> int:
         task = ClusterTask(survey, plan, awaited, (), warnings)
         if await agree(options, admin, task):
             await carry_out(options, admin, task)
+            await patiently(partial(_check_count, admin, topic, count))
         if not (options.dry_run and task.moves):
             tell(options, f"{topic}: has {counted(count, 'replica')}")
     return exits.OK
+
+
+async def _check_count(admin: Admin, topic: str, count: int) -> None:
+    """Raise an error if the topic was deleted, or a partition outside the plan was added or changed meanwhile."""
+    others = [
+        f"{topic}/{one.partition}"
+        async for one in admin.list_partitions(topic)
+        if len(one.replicas) - len(one.removing_replicas) != count
+    ]
+    if others:
+        raise exits.CommandError(
+            f"{few(others)} got another number of replicas meanwhile: run the command again"
+        )

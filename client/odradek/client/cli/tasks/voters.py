@@ -9,6 +9,7 @@ from functools import partial
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
 from odradek.client.cli.confirming import confirm, is_shown
+from odradek.client.cli.diagnosis import outdated_settings, voter_addresses
 from odradek.client.cli.main import complain, open_admin, say, show_rows
 from odradek.client.cli.quantities import counted
 from odradek.client.cli.rendering import Table
@@ -56,9 +57,10 @@ async def add_voters(options: argparse.Namespace) -> int:
         nodes = await nodes_of(admin)
         for node in options.nodes:
             if node not in nodes or not nodes[node].is_controller:
+                servers = voter_addresses(nodes.values(), voters_of(nodes))
                 raise exits.CommandError(
                     f"there is no controller {node}: start it with the role controller, and with"
-                    f" controller.quorum.bootstrap.servers={_addresses(nodes, voters_of(nodes))} in place of"
+                    f" controller.quorum.bootstrap.servers={servers} in place of"
                     " controller.quorum.voters",
                     exits.NOT_FOUND,
                 )
@@ -98,8 +100,9 @@ async def _change(options: argparse.Namespace, admin: Admin, nodes: Nodes, after
     return exits.OK
 
 
-def check_voters(nodes: Nodes, after: set[int]) -> list[str]:
-    """Return what the operator should know of a change to the voters `after`. Raises CommandError if it cannot work."""
+def check_voters(nodes: Nodes, after: set[int], leaving: Collection[int] = ()) -> list[str]:
+    """Return what the operator should know of a change to the voters `after`. Raises CommandError if it cannot work.
+    The settings of the nodes that are `leaving` the cluster do not matter."""
     before = voters_of(nodes)
     if not after:
         raise exits.CommandError(
@@ -120,19 +123,10 @@ def check_voters(nodes: Nodes, after: set[int]) -> list[str]:
             f"a cluster with {counted(len(after), 'voter')} stops at the loss of {counted(spare + 1, 'voter')}:"
             f" one with {2 * spare + 3} would survive that"
         )
-    staying = after | (nodes.keys() - before)
-    outdated = [one for one in staying if nodes[one].listed_voters and set(nodes[one].listed_voters) != after]
-    if before != after and outdated:
-        warnings.append(
-            f"in the settings of node {listed(outdated)}, replace controller.quorum.voters afterwards by"
-            f" controller.quorum.bootstrap.servers={_addresses(nodes, after)}. No restart is needed: the old list"
-            " matters only to a node that starts with an empty disk, or is no controller"
-        )
+    if before != after:
+        staying = [one for one in nodes.values() if one.node_id not in leaving]
+        warnings += [f"afterwards: {one.problem} {one.advice}" for one in outdated_settings(staying, after)]
     return warnings
-
-
-def _addresses(nodes: Nodes, voters: Collection[int]) -> str:
-    return ",".join(nodes[one].controller_address or "HOST:PORT" for one in sorted(voters))
 
 
 async def change_voters(admin: Admin, added: Collection[int], removed: Collection[int]) -> None:

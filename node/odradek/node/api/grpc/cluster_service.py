@@ -48,6 +48,7 @@ from odradek.proto.kafka.messages.raft import (
 )
 from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.raft.core.status import CAUGHT_UP_MS
+from odradek.raft.transport.peer_addresses import is_useless
 from odradek.v1 import cluster_service_pb2 as pb
 
 _VOTER_TIMEOUT_S: Final = 2.0
@@ -80,9 +81,7 @@ def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
             leaders[partition_image.leader] += 1
             replicas.update(partition_image.replicas)
             under_replicated += len(partition_image.isr) < len(partition_image.replicas)
-            # As in Produce, min.insync.replicas asks for no more replicas than the partition has.
-            factor = len(partition_image.replicas) - len(partition_image.adding_replicas)
-            under_min_in_sync += len(partition_image.isr) < min(min_in_sync, factor)
+            under_min_in_sync += len(partition_image.isr) < partition_image.needed_in_sync(min_in_sync)
             yield
     controller_id = node.controller.active_controller_id
     answer = pb.GetClusterResponse(
@@ -199,6 +198,12 @@ async def list_nodes(call: GrpcCall, request: pb.ListNodesRequest) -> pb.ListNod
         if one.has_log and one.voters:
             voters = frozenset(one.voters)
             addresses |= {other.node_id: (other.host, other.port) for other in one.controllers}
+    # A list of voters still has the old address of an id that was used again.
+    for row in image.controllers.values():
+        registered = row.addresses.get(next(iter(node.config.controller_listener_names), ""))
+        known = addresses.get(row.node_id)
+        if registered and not (known and is_useless(registered[0], known[0])):
+            addresses[row.node_id] = registered
     answer = pb.ListNodesResponse()
     for node_id in sorted({*ids, *voters}):
         one = told.get(node_id) or await _ask_node(call, node_id)
@@ -214,6 +219,7 @@ async def list_nodes(call: GrpcCall, request: pb.ListNodesRequest) -> pb.ListNod
                 cordoned=image.is_cordoned(node_id),
                 controller_address=format_address(*addresses[node_id]) if node_id in addresses else "",
                 listed_voters=one.listed_voters,
+                founds_alone=one.founds_alone,
             )
     return answer
 
@@ -291,7 +297,9 @@ async def alter_reassignments(
 ) -> pb.AlterReassignmentsResponse:
     non_empty(request.changes, "changes")
     partitions = await run(distinct_partitions(request.changes, "changes"))
-    asked = reassignment.AlterPartitionReassignmentsRequest(timeout_ms=call.timeout_ms())
+    asked = reassignment.AlterPartitionReassignmentsRequest(
+        timeout_ms=call.timeout_ms(), allow_replication_factor_change=not request.keep_replication_factor
+    )
 
     def add_moves() -> Steps[None]:
         for one in request.changes:

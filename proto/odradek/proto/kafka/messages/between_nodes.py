@@ -146,6 +146,8 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     """Empty before 0.3.0. A node that is only a broker sends this and the next field with its error."""
     listed_voters: list[int] = array(int32, "0+", tag=7)
     """The ids in its `controller.quorum.voters`."""
+    founds_alone: bool = boolean("0+", tag=8)
+    """Whether it is a controller whose settings name no other."""
 
 
 class RetireNodeRequest(Message, key=10010, versions="0", flexible="0+"):

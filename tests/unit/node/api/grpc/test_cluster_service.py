@@ -5,9 +5,12 @@ import asyncio
 import pytest
 from tests.unit.node.api.grpc.cluster import Cluster
 
+from odradek.client.admin import Admin
+from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.common.version import VERSION
 from odradek.node.api.grpc import cluster_service
 from odradek.node.config import ConfigError
+from odradek.node.requests import router
 
 
 async def test_the_voters_are_asked(monkeypatch):
@@ -31,7 +34,7 @@ async def test_the_voters_are_asked(monkeypatch):
         assert answer.unreachable_voters == [2, 3]
 
 
-async def test_only_a_node_without_a_vote_and_replicas_retires():
+async def test_only_a_cordoned_node_without_a_vote_and_replicas_retires(monkeypatch):
     async with Cluster() as cluster, asyncio.timeout(60):
         ask, refusal = cluster.clients[1].ask, cluster.clients[1].refusal
         node_id = 3 if cluster.clients[1].node.controller.active_controller_id != 3 else 2
@@ -47,6 +50,13 @@ async def test_only_a_node_without_a_vote_and_replicas_retires():
         ]
         await refusal("RetireNode", "has replicas", node_id=node_id)
         await ask("DeleteTopic", name=topic)
+        await refusal("RetireNode", "is not cordoned", node_id=node_id)
+        async with Admin(cluster.brokers[0].grpc_address) as admin:
+            await admin.update_configs(ConfigResource.node(node_id), [ConfigChange("cordoned.log.dirs", "*")])
+        with monkeypatch.context() as patch:
+            patch.setattr(cluster.clients[node_id].node.router, "_catch_up", asyncio.Event().wait)
+            patch.setattr(router, "CATCH_UP_S", 0.05)
+            await refusal("RetireNode", "cannot get the current metadata", node_id=node_id)
         await ask("RetireNode", node_id=node_id)
         with pytest.raises(ConfigError, match="decommissioned"):
             cluster.brokers[node_id - 1]._claim_directories()

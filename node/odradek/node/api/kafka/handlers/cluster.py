@@ -226,14 +226,18 @@ async def retire_node(
     node: Node, context: RequestContext, request: RetireNodeRequest, version: int
 ) -> RetireNodeResponse:
     """Stop this node for good, with the other processes of its host, if the cluster no longer needs it."""
-    await node.router.catch_up()
+    is_current = await node.router.catch_up()
     image, own = node.image, {node.node_id, *node.config.process_ids}
     if request.node_id != node.node_id or node.config.host_id != node.node_id:
         reason = f"this is node {node.config.host_id}, not {request.node_id}"
+    elif not is_current:
+        reason = f"node {node.node_id} cannot get the current metadata"
     elif node.config.is_controller and (not node.quorum.groups or node.node_id in node.quorum.voters):
         reason = f"node {node.node_id} is a voter"
     elif not image.cluster_id or any(not own.isdisjoint(replicas) for replicas, _, _ in image.layouts):
         reason = f"node {node.node_id} has replicas"
+    elif not all(map(image.is_cordoned, own & image.brokers.keys())):
+        reason = f"node {node.node_id} is not cordoned, and could get replicas"
     else:
         node.retire()
         return RetireNodeResponse()

@@ -145,6 +145,7 @@ def find_quorum(
     response.listed_voters = sorted(
         listed & node.quorum.peers.known.named if node.config.is_controller else listed
     )
+    response.founds_alone = node.config.is_controller and node.quorum.peers.known.founds_alone
     return response
 
 

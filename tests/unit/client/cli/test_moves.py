@@ -1,0 +1,87 @@
+"""Cluster tasks while somebody else changes the cluster."""
+
+import asyncio
+from argparse import Namespace
+from unittest.mock import AsyncMock
+
+import pytest
+from tests.support.waiting import until
+from tests.unit.node.api.grpc.cluster import Cluster
+
+from odradek.client.admin import Admin
+from odradek.client.cli.exits import CommandError
+from odradek.client.cli.tasks import decommission, moves, spreading
+from odradek.client.descriptions import ConfigResource
+from odradek.client.records import TopicPartition
+from odradek.node.api.kafka.handlers import voters
+
+OPTIONS = Namespace(throttle=1024, output="table")
+
+
+@pytest.fixture
+async def cluster():
+    async with Cluster() as cluster, Admin(cluster.brokers[0].grpc_address) as cluster.admin:
+        yield cluster
+
+
+async def planned(cluster, *new):
+    """A topic with one replica on node 1, and a task that moves it."""
+    topic = await cluster.topic([1])
+    survey = await moves.look_at(cluster.admin)
+    return topic, moves.ClusterTask(survey, {one: new for one in survey.partitions if one.topic == topic}, [])
+
+
+def replicas(cluster, topic):
+    return cluster.clients[1].node.image.partition(topic, 0).replicas
+
+
+async def test_a_stale_plan_changes_nothing(cluster, monkeypatch):
+    admin = cluster.admin
+    topic, task = await planned(cluster, 2)
+    await admin.delete_topic(topic)
+    await moves.carry_out(OPTIONS, admin, task)
+    await cluster.clients[1].ask("CreateTopic", name=topic, assignments=[{"node_ids": [1]}])
+    with pytest.raises(CommandError, match="changed after the plan"):
+        await moves.carry_out(OPTIONS, admin, task)
+    assert replicas(cluster, topic) == (1,)
+
+    topic, task = await planned(cluster, 2)
+    await admin.alter_reassignments({TopicPartition(topic, 0): [1, 2, 3]})
+    await cluster.everywhere(lambda node: not node.image.partition(topic, 0).is_reassigning)
+    with pytest.raises(CommandError, match="changed after the plan"):
+        await moves.carry_out(OPTIONS, admin, task)
+    assert not [
+        one async for one in admin.list_configs(ConfigResource.cluster(), [moves.THROTTLE]) if one.value
+    ]
+
+    async def too_early(admin, survey, plan):
+        return plan
+
+    monkeypatch.setattr(moves, "_still_valid", too_early)
+    with pytest.raises(CommandError, match="would change from 3 to 1"):
+        await moves.carry_out(OPTIONS, admin, task)
+    assert replicas(cluster, topic) == (1, 2, 3)
+
+
+async def test_the_result_is_looked_at(cluster, monkeypatch):
+    admin = cluster.admin
+    with monkeypatch.context() as patch:
+        patch.setattr(voters, "VERSION", "")
+        with pytest.raises(CommandError, match=r"node 1, 2, 3 runs a release before 0\.3\.0"):
+            await moves.look_at(admin)
+
+    absent = 3 if cluster.clients[1].node.controller.active_controller_id != 3 else 2
+    topic, task = await planned(cluster, 1, absent)
+    await cluster.brokers.pop(absent - 1).stop()
+    monkeypatch.setattr(moves, "_sizes", AsyncMock(return_value={}))  # it would wait for the stopped node
+    moving = asyncio.create_task(moves.carry_out(OPTIONS, admin, task))
+    await until(lambda: replicas(cluster, topic) == (1, absent))
+    await admin.alter_reassignments({TopicPartition(topic, 0): None})
+    with pytest.raises(CommandError, match="was cancelled"):
+        await moving
+    with pytest.raises(CommandError, match="another number of replicas"):
+        await spreading._check_count(admin, topic, 2)
+
+    monkeypatch.setattr(decommission, "_REFUSAL_S", 0)
+    with pytest.raises(CommandError, match=f"node 1 has got replicas of {topic}/0"):
+        await decommission._stop(admin, 1, {1})
