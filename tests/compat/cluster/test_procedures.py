@@ -8,11 +8,11 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from confluent_kafka import TopicPartition
+from confluent_kafka import KafkaException, TopicPartition
 from tests.support.clients import confluent
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.processes.clusters import Cluster, OdradekFromFile, until
@@ -222,7 +222,12 @@ def test_three_nodes_grow_to_five_and_shrink_again(operator):
         operator.check(rest, factors | {"late": 3})
     assert len(operator.read("bulk", 7, 7 * 40)) == 7 * 40
     assert "77777" in operator.run("config list cluster")
-    assert group.committed([TopicPartition("bulk", 0)], 30)[0].offset == 17
+
+    def committed():
+        with suppress(KafkaException):  # the client may still ask the coordinator from before the restart
+            return group.committed([TopicPartition("bulk", 0)], 30)[0].offset
+
+    assert until(committed, 60, "the committed offset") == 17
     group.close()
 
 
