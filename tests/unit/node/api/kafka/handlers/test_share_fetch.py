@@ -21,6 +21,7 @@ from odradek.node.groups.share.state import ShareStates
 from odradek.node.share import dead_letters, sessions, store
 from odradek.node.share import partition as share_partition
 from odradek.node.share.acknowledgements import ShareError
+from odradek.node.share.open_records import REDRIVEN
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, compute_crc, iter_records, parse_header
 from odradek.storage.log.partition_log import PartitionLog
@@ -645,7 +646,8 @@ async def test_a_whole_batch_opens_no_redriven_records_beyond_it(any_topic):
     await eventually(any_topic, "dead", (102,))
     await manage(any_topic, "REDRIVE")
     assert await member.offsets(2, mode=0) == [0, 1]
-    assert len(any_topic.node.shares.loaded("q", (member.topic_id, 0)).queue.open.spans) == 2
+    rest = any_topic.node.shares.loaded("q", (member.topic_id, 0)).queue.open.spans[-1]
+    assert (rest.first, rest.end, rest.state) == (3, 103, REDRIVEN)
 
 
 async def test_redriven_records_wait_for_room_and_survive_a_reset(indexed):
