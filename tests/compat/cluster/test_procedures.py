@@ -286,6 +286,19 @@ def test_a_topic_takes_writes_while_it_gets_more_replicas(operator):
         operator.check([1, 2, 3], {"orders": 3, "single": 1, "bulk": 3})
 
 
+def test_moves_are_cancelled_by_topic_and_not_begun_if_they_cannot_end(operator):
+    operator.fill("bulk", 1, 1)
+    operator.run("topic add-partitions bulk -n 1")
+    operator.run(f"config set cluster {THROTTLE}=1000")
+    operator.run("cluster reassign bulk/0:1,2,3")
+    operator.run("cluster reassign --cancel bulk")
+    operator.join(4, "broker")
+    operator.join(5, "broker")
+    operator.cluster.kill(3)
+    assert "while node 3 is down" in operator.run("topic set-replicas orders 4 --yes", exits.FAILED)
+    assert operator.get("cluster reassign") == []
+
+
 def test_separate_roles_replace_a_controller_and_a_host_of_two_processes(tmp_path):
     with Isolated(tmp_path, brokers=2, properties=SETTINGS | {"default.replication.factor": "2"}) as cluster:
         operator = Operator(cluster, cluster.brokers)

@@ -40,6 +40,10 @@ GROUP_BEHIND_MS: Final = 15 * 60_000
 QUEUE_BEHIND_MS: Final = 10 * 60_000
 
 CERTIFICATE_ALERT: Final = "OdradekCertificateExpires"
+AFTER_LOSS: Final = (
+    "If its data is lost for good, give up the records that only it had: with `odradek cluster elect-leaders --unclean`"
+    " where another replica lives, else by starting it with an empty disk and `--lost-directory`."
+)
 
 _LOOPBACK: Final = ("localhost", "127.", "::1", "[::1]")
 _WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
@@ -181,6 +185,8 @@ class Facts:
     nodes: tuple[NodeFact, ...] = ()
     listeners: tuple[DialedListener, ...] = ()
     partitions: tuple[PartitionFact, ...] = ()
+    #: The topics that a restore has not finished.
+    restoring: tuple[str, ...] = ()
     #: None: the quorum has no leader.
     voters: tuple[VoterFact, ...] | None = ()
     #: What brokers and controllers tell of their roles and settings.
@@ -212,6 +218,7 @@ def diagnose(facts: Facts) -> list[DoctorFinding]:
         *_listeners(facts),
         *_partitions(facts),
         *_replication(facts),
+        *_unfinished(facts),
         *_groups(facts),
         *_lags(facts),
         *_queues(facts),
@@ -276,7 +283,8 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
         )  # fmt: skip
         return
     count, needed = len(voters), len(voters) // 2 + 1
-    lost = [voter for voter in voters if voter.last_heard_ms < 0 or voter.last_heard_ms > VOTER_SILENT_MS]
+    down = {one.node_id for one in facts.statuses if not one.reachable}  # before the leader misses them
+    lost = [one for one in voters if one.node_id in down or not 0 <= one.last_heard_ms <= VOTER_SILENT_MS]
     living = count - len(lost)
     names = ", ".join(str(voter.node_id) for voter in lost)
     if count > 1 and living <= needed and lost:
@@ -431,8 +439,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
             "critical", "partition", few([one.name for one in some]),
             f"{_count(some)} no leader and can neither be read nor written: the replicas that may lead are on"
             f" {missing}.",
-            f"Start {missing}. If its data is lost for good: `odradek cluster elect-leaders --unclean`, which loses"
-            " the records that only it had.",
+            f"Start {missing}. {AFTER_LOSS}",
             "OdradekPartitionsOffline",
         )  # fmt: skip
     for missing, some in _by_missing(below):
@@ -450,6 +457,23 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
             f"Bring {missing} back. If it runs, it is too slow: look at its disk and network"
             " (replica.lag.time.max.ms).",
             "OdradekPartitionsUnderReplicated",
+        )  # fmt: skip
+
+
+def _unfinished(facts: Facts) -> Iterator[DoctorFinding]:
+    """Find what a restore or a decommission has begun. That may still run, or have been interrupted."""
+    if facts.restoring:
+        yield DoctorFinding(
+            "critical", "restore", few(facts.restoring),
+            f"{_topics(facts.restoring)} only a part of a backup: producers wait until the restore has ended.",
+            "Unless `odradek backup restore` still runs, repeat it with the same options, or delete these topics.",
+        )  # fmt: skip
+    for node_id in (one.node_id for one in facts.statuses if one.cordoned):
+        yield DoctorFinding(
+            "note", "node", f"node {node_id}",
+            f"Node {node_id} is cordoned, so it gets no new replicas.",
+            f"Finish with `odradek cluster decommission {node_id}`, or keep the node with `odradek config delete"
+            f" node:{node_id} cordoned.log.dirs`.",
         )  # fmt: skip
 
 

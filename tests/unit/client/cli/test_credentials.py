@@ -96,6 +96,8 @@ def test_a_new_user_writes_and_reads_with_the_acls_of_these_roles(root, tmp_path
     assert root("user", "set", "bob").code == exits.OK
     bob = "--username", "bob", "--password-file", str(secret)
     assert root("produce", "orders", str(lines), *bob).code == exits.DENIED
+    seen = root("doctor", "--watch", "0", *bob).out
+    assert "Could not look at the quorum" in seen and "has no leader" not in seen
     assert root("acl", "add", "bob", "--producer", "--topic", "orders").out == "User:bob: 3 ACLs added\n"
     for _ in "creates the topic", "finds it":
         done = root("produce", "orders", str(lines), *bob)

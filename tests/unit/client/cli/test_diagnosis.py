@@ -264,3 +264,19 @@ def test_settings_that_do_not_name_the_voters():
         assert found.severity == "warning" and "second cluster" in found.problem
         assert "bootstrap.servers=h1:1,h2:1,h3:1," in found.advice
     assert _only(facts(5, (1, 2, 3), False)).severity == "note"
+
+
+def test_an_unfinished_restore_is_critical():
+    found = _only(_with(restoring=("orders",)))
+    assert (found.severity, found.subject) == ("critical", "orders")
+
+
+@pytest.mark.parametrize(
+    ("changed", "said"), [({"reachable": False}, "2 of 3 voters"), ({"cordoned": True}, "cordoned")]
+)
+def test_a_controller_that_was_just_killed_and_a_cordon_are_found(changed, said):
+    statuses = [
+        NodeStatus(node, False, True, True, True, "0.3.0", False, "", (), False) for node in (1, 2, 3)
+    ]
+    statuses[2] = statuses[2]._replace(**changed)
+    assert said in _only(_with(statuses=tuple(statuses))).problem

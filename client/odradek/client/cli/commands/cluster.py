@@ -279,7 +279,13 @@ async def _reassign(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         for topic, numbers, nodes in options.moves:
             changes |= dict.fromkeys(await _partition_list(admin, [(topic, numbers)]), nodes)
-        changes |= dict.fromkeys(await _partition_list(admin, options.cancel), None)
+        for topic, numbers in options.cancel:
+            named = await _partition_list(admin, [(topic, numbers)])
+            moving = {(one.topic, one.partition) async for one in admin.list_reassignments()}
+            # A whole topic means those of its partitions that move.
+            changes |= dict.fromkeys(
+                named if numbers else [one for one in named if one in moving] or named, None
+            )
         code = exits.OK
         if changes:
             await confirm_fewer_replicas(

@@ -178,7 +178,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
     (listeners, clocks), partitions, voters, log_dirs, samples, queues = await asyncio.gather(
         asyncio.gather(_dial_all(cluster), _clocks(admin, cluster, refusals)),
         asked("the partitions", partition_facts(admin), ()),
-        asked("the quorum", _voters(admin), None),
+        asked("the quorum", _voters(admin), ()),
         asked("the log directories", _log_dirs(admin, cluster, unknown), ()),
         asked("the groups", _watch_groups(admin, watch_ms, groups), ()),
         asked("the queues", _queues(admin), ()),
@@ -186,7 +186,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
     running = {node.node_id for node in cluster.nodes if node.alive}
     running |= {voter.node_id for voter in voters or () if voter.current}
     # At the same time, because each call to a node that hangs lasts until its timeout.
-    security, cores, storage, lags, statuses = await asyncio.gather(
+    security, cores, storage, lags, statuses, restoring = await asyncio.gather(
         asyncio.gather(
             *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
         ),
@@ -194,6 +194,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
         asyncio.gather(*(_storage(admin, one) for one in sorted(running))),
         asked("the lag of the groups", _lags(admin, samples), ()),
         asked("the settings of the controllers", _statuses(admin), ()),
+        asked("the settings of the topics", _restoring(admin, {one.topic for one in partitions}), ()),
     )
     return Facts(
         server=servers.partition(",")[0],
@@ -203,6 +204,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
         partitions=partitions,
         voters=voters,
         statuses=statuses,
+        restoring=restoring,
         groups=samples,
         watched_ms=watch_ms,
         lags=lags,
@@ -326,8 +328,8 @@ async def _queues(admin: Admin) -> tuple[Queue, ...]:
 
 
 async def _for_each(names: Sequence[str], look_up: Callable[[str], Awaitable[T]]) -> list[T]:
-    """Look up groups, a few at a time, and leave out those that were deleted meanwhile."""
-    from odradek.client.errors import UnknownGroupError
+    """Look up groups or topics, a few at a time, and leave out those that were deleted meanwhile."""
+    from odradek.client.errors import UnknownGroupError, UnknownTopicError
 
     found = []
     for first in range(0, len(names), _CALLS_AT_ONCE):
@@ -335,23 +337,30 @@ async def _for_each(names: Sequence[str], look_up: Callable[[str], Awaitable[T]]
         for one in await asyncio.gather(*some, return_exceptions=True):
             if not isinstance(one, BaseException):
                 found.append(one)
-            elif not isinstance(one, UnknownGroupError):
+            elif not isinstance(one, UnknownGroupError | UnknownTopicError):
                 raise one
     return found
 
 
 async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:
-    from odradek.client.errors import NodeUnavailableError
+    from odradek.client.errors import CallTimeoutError, NodeUnavailableError
 
     try:
         quorum = await admin.get_quorum()
-    except NodeUnavailableError:
+    except (NodeUnavailableError, CallTimeoutError):
         return None
     return tuple(VoterFact(one.node_id, one.last_heard_ms, one.current) for one in quorum.voters)
 
 
 async def _statuses(admin: Admin) -> tuple[NodeStatus, ...]:
     return tuple(await admin.list_nodes())
+
+
+async def _restoring(admin: Admin, names: set[str]) -> tuple[str, ...]:
+    from odradek.client.backup.settings import RESTORE_ID
+
+    topics = await _for_each(sorted(names), admin.get_topic)
+    return tuple(sorted(one.name for one in topics if RESTORE_ID in one.configs))
 
 
 async def _log_dirs(admin: Admin, cluster: Cluster, unknown: list[str]) -> tuple[LogDirFact, ...]:

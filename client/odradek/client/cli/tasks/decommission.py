@@ -21,6 +21,7 @@ from odradek.client.cli.tasks.moves import (
     agree,
     carry_out,
     current_partitions,
+    elect_preferred,
     is_moving,
     look_at,
     patiently,
@@ -65,6 +66,8 @@ async def decommission(options: argparse.Namespace) -> int:
             cordon = [ConfigChange("cordoned.log.dirs", "*")]
             await patiently(partial(admin.update_configs, ConfigResource.node(node), cordon))
         await carry_out(options, admin, task)
+        if moved := {one.topic for one in task.moves}:
+            await elect_preferred(admin, moved)
         # Topics may have been created between the plan and the cordon.
         while (task := _moves(await patiently(partial(look_at, admin)), leaving)).moves:
             await carry_out(options, admin, task)

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from odradek.client.admin import PAGE_SIZE, Admin
 from odradek.client.cli import exits
 from odradek.client.cli.confirming import confirm, is_shown
-from odradek.client.cli.diagnosis import few
+from odradek.client.cli.diagnosis import AFTER_LOSS, few
 from odradek.client.cli.main import complain, say, show
 from odradek.client.cli.progress import TransferProgress
 from odradek.client.cli.quantities import counted, format_duration_ms, format_size
@@ -197,8 +197,16 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
     """Show the plan and ask. Returns False for --dry-run, and raises CommandError if the plan is not confirmed."""
     if offline := [one.name for one, new in task.plan.items() if task.survey.leaders[one] < 0]:
         raise exits.CommandError(
-            f"{few(offline)} cannot move without a leader: start a node that has the records, give them up (odradek"
-            " cluster elect-leaders --unclean), or delete the topic"
+            f"{few(offline)} cannot move without a leader: start the node that has the records. {AFTER_LOSS}"
+        )
+    alive = {one.node_id for one in task.survey.brokers if one.is_alive}
+    if stuck := {
+        one.name: down for one, new in task.plan.items() if _added(one, new) and (down := set(new) - alive)
+    }:
+        nodes = " ".join(map(str, sorted(set().union(*stuck.values()))))
+        raise exits.CommandError(
+            f"{few(list(stuck))} cannot move while node {nodes} is down: start it, or if it is lost, run"
+            f" `odradek cluster decommission {nodes}` first"
         )
     if options.throttle is None:  # an interrupted command has left its rate
         options.throttle = await _stored_rate(admin) or DEFAULT_RATE
@@ -342,6 +350,19 @@ async def carry_out(options: argparse.Namespace, admin: Admin, task: ClusterTask
                 f"the move of {few(undone)} was cancelled or replaced: run the command again for a new plan"
             )
         tell(options, f"{counted(len(moves), 'partition')} changed")
+
+
+async def elect_preferred(admin: Admin, topics: Collection[str]) -> None:
+    """Have the preferred replicas lead where they are in sync."""
+    partitions = [
+        TopicPartition(one.topic, one.partition)
+        for one in await patiently(partial(current_partitions, admin))
+        if (not topics or one.topic in topics)
+        and one.replicas[0] in one.in_sync_replicas
+        and one.leader_id != one.replicas[0]
+    ]
+    for first in range(0, len(partitions), PAGE_SIZE):
+        await patiently(partial(admin.elect_leaders, partitions[first : first + PAGE_SIZE]))
 
 
 async def _stored_rate(admin: Admin) -> int:

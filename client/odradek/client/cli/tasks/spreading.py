@@ -6,7 +6,7 @@ import argparse
 from collections import Counter
 from functools import partial
 
-from odradek.client.admin import PAGE_SIZE, Admin
+from odradek.client.admin import Admin
 from odradek.client.cli import exits
 from odradek.client.cli.diagnosis import few
 from odradek.client.cli.main import open_admin
@@ -17,14 +17,13 @@ from odradek.client.cli.tasks.moves import (
     Survey,
     agree,
     carry_out,
-    current_partitions,
+    elect_preferred,
     is_moving,
     look_at,
     patiently,
     tell,
 )
 from odradek.client.cli.tasks.planner import Plan, PlanningError, plan_rebalance, plan_replica_count
-from odradek.client.records import TopicPartition
 
 
 async def rebalance(options: argparse.Namespace) -> int:
@@ -51,7 +50,7 @@ async def rebalance(options: argparse.Namespace) -> int:
         task = ClusterTask(survey, plan, list(filter(is_moving, scope)), steps, warnings)
         if await agree(options, admin, task):
             await carry_out(options, admin, task)
-            await _elect(admin, options.topics)
+            await elect_preferred(admin, options.topics)
         if not (options.dry_run and (task.moves or steps)):
             tell(options, "replicas and leaders are spread as evenly as they can be")
     return exits.OK
@@ -77,19 +76,6 @@ def _uneven_bytes(survey: Survey, plan: Plan) -> list[str]:
     return [f"the bytes stay uneven: `odradek cluster rebalance {topic}` spreads the largest topic"]
 
 
-async def _elect(admin: Admin, topics: list[str]) -> None:
-    """Have the preferred replicas lead where they are in sync."""
-    partitions = [
-        TopicPartition(one.topic, one.partition)
-        for one in await patiently(partial(current_partitions, admin))
-        if (not topics or one.topic in topics)
-        and one.replicas[0] in one.in_sync_replicas
-        and one.leader_id != one.replicas[0]
-    ]
-    for first in range(0, len(partitions), PAGE_SIZE):
-        await patiently(partial(admin.elect_leaders, partitions[first : first + PAGE_SIZE]))
-
-
 async def set_replicas(options: argparse.Namespace) -> int:
     topic, count = options.topic, options.count
     if count < 1:
@@ -101,7 +87,7 @@ async def set_replicas(options: argparse.Namespace) -> int:
         try:
             plan = plan_replica_count(survey.brokers, survey.partitions, topic, count)
         except PlanningError as error:
-            raise exits.CommandError(f"{error}: add or start a broker first") from None
+            raise exits.CommandError(f"{error}: add or start a broker, or end a cordon") from None
         warnings = []
         if plan and count < (needed := (await min_in_sync_of(admin, [topic])).get(topic, 1)):
             warnings.append(

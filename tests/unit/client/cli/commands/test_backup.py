@@ -606,6 +606,7 @@ def test_an_interrupted_restore_continues_while_producers_wait(source, target, b
     backups.create(source)
     fail_at(monkeypatch, *step)
     assert "the same command continues it" in backups.run("restore", target).err
+    assert "only a part of a backup" in backups.alone("doctor", "--watch", "0", "-s", target.grpc_servers).out
     waiting = producer(target, enable_idempotence=True)
     waiting.produce("t", b"new")
     assert waiting.flush(0.2) == 1
