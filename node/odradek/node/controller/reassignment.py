@@ -163,6 +163,17 @@ def _original(partition: PartitionImage) -> Ids:
     return tuple(broker for broker in partition.replicas if broker not in partition.adding_replicas)
 
 
+def _complete(partition: PartitionImage, eligible_brokers: EligibleBrokers) -> Ids:
+    """Return the replicas that can be relied on for all records.
+
+    An eligible leader replica that is down may have lost its disk, so it is no reason to delete one that is in sync."""
+    eligible = partition.eligible_leader_replicas
+    return (
+        *partition.isr,
+        *(one for one in eligible if not partition.isr or eligible_brokers.is_active(one)),
+    )
+
+
 def _begin(
     before: PartitionImage, wanted: Ids, eligible_brokers: EligibleBrokers, rules: TopicRules
 ) -> PartitionImage:
@@ -170,7 +181,7 @@ def _begin(
     removing = tuple(broker for broker in original if broker not in wanted)
     staying = {*original, *wanted}
     # Replicas that only an earlier reassignment wanted are removed at once, unless no other has all records.
-    complete = (*before.isr, *before.eligible_leader_replicas)
+    complete = _complete(before, eligible_brokers)
     if complete and staying.isdisjoint(complete):
         removing += complete
         staying.update(complete)
@@ -190,7 +201,7 @@ def _cancel(before: PartitionImage, eligible_brokers: EligibleBrokers, rules: To
         )
     original = _original(before)
     isr = tuple(broker for broker in before.isr if broker in original)
-    complete = {*before.isr, *before.eligible_leader_replicas}
+    complete = set(_complete(before, eligible_brokers))
     if complete and complete.isdisjoint(original):
         if not rules.unclean:
             raise RefusedError(

@@ -157,3 +157,19 @@ def test_eligible_replicas_outlast_the_begin_and_the_cancel_of_a_move(world):
     move(world, 1, 2, 3, 4, 5)
     world.propose("t", (1, 4))  # records are committed without 2 from now on
     assert not world.at("t").eligible_leader_replicas
+
+
+@pytest.mark.parametrize("wanted", [None, (4, 5)], ids=["cancel", "replace"])
+def test_the_only_live_copy_is_not_dropped_for_an_eligible_replica_that_is_down(world, wanted):
+    def reassign(replicas):
+        moves = [Wanted("two", 0, replicas)]
+        world.run(lambda image: alter_reassignments(image, moves, world.rules_of))
+
+    world.create("two", (1, 2))
+    reassign((3, 4))
+    world.propose("two", (1, 2, 3))
+    world.fence(1)
+    world.fence(2)
+    assert (world.at("two").isr, world.at("two").eligible_leader_replicas) == ((3,), (2,))
+    reassign(wanted)
+    assert world.at("two").leader == 3
