@@ -49,13 +49,14 @@ class Sources:
         A partition without a leader cannot be copied, and one that is moving here does not rely on this node yet."""
         if problems := self.why_not_ready():
             return problems
-        node_id, behind = self.node.node_id, 0
+        process_ids, behind = self.node.config.process_ids, 0
         for topic in self.node.image.topics_by_name.values():
             yield
             behind += sum(
                 one.leader >= 0 and node_id not in one.isr and node_id not in one.adding_replicas
                 for one in topic.partitions
-                if node_id in one.replicas
+                for node_id in one.replicas
+                if node_id in process_ids
             )
         return [f"the node is catching up: {behind} of its replicas are not in sync"] if behind else []
 
