@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from typing import Final, NamedTuple
@@ -34,11 +34,17 @@ class BackupError(Exception):
 
 
 class Backup(NamedTuple):
-    """One backup. If it has a `problem`, its manifest is empty."""
+    """One backup. With a `problem` it cannot be restored, and its manifest may be empty."""
 
     backup_id: str
     manifest: BackupManifest
     problem: str = ""
+
+    def checked(self, sizes: Mapping[str, int]) -> Backup:
+        """Return the backup with a problem if a chunk is not among the stored `sizes`."""
+        if any(sizes.get(name_of(one)) != one.size_bytes for one in self.manifest.chunks):
+            return self._replace(problem="files of records are missing or cut off")
+        return self
 
 
 def name_of(chunk: BackupChunk) -> str:

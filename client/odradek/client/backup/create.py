@@ -46,13 +46,9 @@ class _Copy:
         return self.chunks[-1].end_offset if self.chunks else -1
 
 
-async def create_backup(
-    calls: Calls, archive: Archive, *, is_full: bool, progress: Progress
-) -> tuple[Backup, list[str]]:
-    """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them.
-
-    Also returns the topics that it leaves out, because they are being restored."""
-    snapshot = await calls.snapshot()
+async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progress: Progress) -> Backup:
+    """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
+    snapshot = _without_restores(await calls.snapshot())
     ids = await archive.ids()
     copier = _Copier(calls, archive, {} if is_full else await archive.chunk_sizes(), progress)
     if (previous := await archive.newest_whole(ids)) is not None:
@@ -65,14 +61,13 @@ async def create_backup(
         alive = {topic.topic_id: topic.name for topic in following.topics}
         if not (names := [alive[one] for one in disturbed if one in alive]):
             break
-        snapshot = following
+        snapshot = _without_restores(following)
     else:
         raise BackupError(
             f"compaction or retention removes records of {names[0]} faster than they are copied:"
             " raise its min.compaction.lag.ms or its retention"
         )
-    unfinished = {topic.topic_id: topic.name for topic in snapshot.topics if RESTORE_ID in topic.configs}
-    manifest = copier.manifest(snapshot, alive.keys() - unfinished.keys())
+    manifest = copier.manifest(snapshot, set(alive))
     sizes = await archive.chunk_sizes()
     for chunk in manifest.chunks:
         if sizes.get(name_of(chunk)) != chunk.size_bytes:
@@ -81,7 +76,17 @@ async def create_backup(
     for earlier in ids[ids.index(previous.backup_id) + 1 if previous else 0 :]:
         if (await archive.read(earlier)).problem == CUT_OFF:
             await archive.delete(earlier)
-    return Backup(backup_id, manifest), list(unfinished.values())
+    return Backup(backup_id, manifest)
+
+
+def _without_restores(snapshot: ClusterSnapshot) -> ClusterSnapshot:
+    """Refuse a snapshot with a half-restored topic. Its backup would take the place of the one that has all of it."""
+    for topic in snapshot.topics:
+        if RESTORE_ID in topic.configs:
+            raise BackupError(
+                f"topic {topic.name} is being restored: finish the restore, or delete the topic"
+            )
+    return snapshot
 
 
 async def keep_newest(archive: Archive, count: int) -> list[str]:
@@ -89,18 +94,19 @@ async def keep_newest(archive: Archive, count: int) -> list[str]:
 
     Those of other clusters stay, or a few backups of the empty cluster after a disaster would replace them. As that may
     have the same cluster id, a backup with topics must also share one with the next of its cluster."""
-    unused, kept, deleted = set(await archive.chunk_sizes()), 0, []
+    sizes = await archive.chunk_sizes()
+    unused, kept, deleted = set(sizes), 0, []
     later: ClusterSnapshot | None = None
     for backup_id in reversed(await archive.ids()):
         backup = await archive.read(backup_id)
-        if backup.problem:
-            advice = f"to give it up, delete the file backups/{backup_id}.backup"
-            raise BackupError(f"nothing is deleted because of backup {backup_id}: {backup.problem}; {advice}")
         snapshot = backup.manifest.snapshot
-        if is_own := later is None or _is_continued(snapshot, later):
+        if is_own := later is None or is_continued(snapshot, later):
             later, kept = snapshot, kept + 1
-        if is_own and kept > count:
+        if is_own and kept > count and not backup.problem:
             deleted.append(backup_id)
+        elif problem := backup.checked(sizes).problem:
+            advice = f"to give it up, delete the file backups/{backup_id}.backup"
+            raise BackupError(f"nothing is deleted because of backup {backup_id}: {problem}; {advice}")
         else:
             unused.difference_update(map(name_of, backup.manifest.chunks))
     for backup_id in deleted:
@@ -109,7 +115,8 @@ async def keep_newest(archive: Archive, count: int) -> list[str]:
     return deleted
 
 
-def _is_continued(earlier: ClusterSnapshot, later: ClusterSnapshot) -> bool:
+def is_continued(earlier: ClusterSnapshot, later: ClusterSnapshot) -> bool:
+    """Whether two snapshots are of one cluster, and not of a lost one and its successor."""
     ids = {topic.topic_id for topic in earlier.topics}
     return earlier.cluster_id == later.cluster_id and (
         not ids or any(one.topic_id in ids for one in later.topics)

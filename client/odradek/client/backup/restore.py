@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
 from odradek.client.backup.calls import Calls, Progress, for_each
+from odradek.client.backup.create import is_continued
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.settings import (
     RESTORE_ID,
@@ -52,7 +53,7 @@ async def choose_backup(
 
     Without `wanted` it is the first one that has everything up to `until_ms`, else the newest. Another one never takes
     the place of one that cannot be read."""
-    earlier = damaged = None
+    is_named, earlier, damaged = wanted is not None, None, None
     for backup_id in ids if until_ms is not None else ():
         backup = await archive.read(backup_id)
         if until_ms is not None and backup.manifest.snapshot.time_ms > until_ms:
@@ -69,8 +70,14 @@ async def choose_backup(
         other = await archive.newest_whole(ids)
         advice = f"; the newest complete one is --backup {other.backup_id}" if other else ""
         raise BackupError(f"backup {backup.backup_id}: {backup.problem}{advice}")
-    if not wanted and not backup.manifest.snapshot.topics and len(ids) > 1:
-        raise BackupError(f"the newest backup, {backup.backup_id}, has no topics: choose one with --backup")
+    snapshot = backup.manifest.snapshot
+    if not is_named and earlier and not is_continued(earlier.manifest.snapshot, snapshot):
+        raise BackupError(
+            f"backup {backup.backup_id} after that time has none of the topics of {earlier.backup_id} before it:"
+            " choose one with --backup"
+        )
+    if not is_named and not snapshot.topics and len(ids) > 1:
+        raise BackupError(f"backup {backup.backup_id} has no topics: choose one with --backup")
     return backup, earlier
 
 

@@ -101,13 +101,9 @@ async def create(options: argparse.Namespace) -> int:
     with _archive(options) as archive:
         async with _cluster(options) as calls:
             with _progress("copying") as progress:
-                backup, left_out = await create_backup(
-                    calls, archive, is_full=options.full, progress=progress
-                )
+                backup = await create_backup(calls, archive, is_full=options.full, progress=progress)
     show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
-    for name in left_out:
-        complain(f"topic {name} is left out, because it is being restored: finish that, or delete the topic")
-    return exits.PARTLY if left_out else await prune(options) if options.keep else exits.OK
+    return await prune(options) if options.keep else exits.OK
 
 
 async def prune(options: argparse.Namespace) -> int:
@@ -123,16 +119,10 @@ async def prune(options: argparse.Namespace) -> int:
 
 
 async def list_backups(options: argparse.Namespace) -> int:
-    from odradek.client.backup.archive import name_of
-
     with _archive(options) as archive:
-        ids, rows = await _ids(archive, options), []
+        ids = await _ids(archive, options)
         sizes = await archive.chunk_sizes()
-        for backup_id in ids:
-            backup = await archive.read(backup_id)
-            if any(sizes.get(name_of(one)) != one.size_bytes for one in backup.manifest.chunks):
-                backup = backup._replace(problem="files of records are missing or cut off")
-            rows.append(_row(backup))
+        rows = [_row((await archive.read(one)).checked(sizes)) for one in ids]
     show_rows(options, rows, _COLUMNS)
     return exits.OK
 

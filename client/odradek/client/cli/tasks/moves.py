@@ -201,7 +201,9 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
         )
     alive = {one.node_id for one in task.survey.brokers if one.is_alive}
     if stuck := {
-        one.name: down for one, new in task.plan.items() if _added(one, new) and (down := set(new) - alive)
+        one.name: down
+        for one, new in task.plan.items()
+        if set(new) != set(one.holders) and (down := set(new) - alive)
     }:
         nodes = " ".join(map(str, sorted(set().union(*stuck.values()))))
         raise exits.CommandError(

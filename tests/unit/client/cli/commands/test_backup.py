@@ -209,7 +209,7 @@ def test_a_log_may_begin_far_from_zero(source, target, backups, alone):
     request = pb.RestoreRecordsRequest(topic="t", restore_id="x", record_batches=batches)
     assert [call(source, request).log_end_offset for _ in range(2)] == [(5 << 30) + 1] * 2
     done = backups.run("create", source)
-    assert done.code == exits.PARTLY and "topic t is left out" in done.err
+    assert done.code == exits.FAILED and "topic t is being restored" in done.err
     call(source, pb.RestoreSettingsRequest(resources=[{"resource_type": 2, "name": "t"}]))
     assert (
         alone("topic", "trim-prefix", "t", "-p", "0", "-o", str(5 << 30), "-s", source.grpc_servers).code == 0
@@ -484,14 +484,27 @@ def test_backups_of_an_empty_successor_replace_none(target, backups):
     with BrokerThread(grpc=True, settings=settings) as lost:
         put(lost, lost.create_topic("t"), b"a")
         first = backups.create(lost)["id"]
+        before_the_loss = moment()
     with BrokerThread(grpc=True, settings=settings) as successor:
         for _ in range(3):
             backups.create(successor)
     assert backups.run("prune", None, "--keep", "1").out.count(",") == 1
     assert backups.states() == ["complete", "complete"]
+    assert f"none of the topics of {first}" in backups.run("restore", target, "--until", before_the_loss).err
     assert "has no topics: choose one" in backups.run("restore", target).err
     backups.restore(target, "--backup", first)
     assert values(target, "t") == [b"a"]
+
+
+def test_a_whole_backup_is_not_pruned_in_favour_of_a_damaged_one(source, backups):
+    put(source, source.create_topic("t"), b"a")
+    backups.create(source)
+    shared = backups.chunks()
+    put(source, "t", b"b")
+    backups.create(source)
+    next(one for one in backups.chunks() if one not in shared).unlink()
+    assert "nothing is deleted" in backups.run("prune", None, "--keep", "1").err
+    assert backups.states() == ["complete", "damaged"]
 
 
 def test_a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted(source, target, backups):
@@ -642,7 +655,7 @@ def test_a_queue_gets_nothing_from_a_topic_that_is_being_restored(target):
         assert worker.receive(20_000).value == b"a"
 
 
-def test_only_a_producer_name_that_was_in_use_is_remembered(source, target, backups):
+def test_only_a_producer_name_with_a_recent_record_is_remembered(source, target, backups):
     def publish(broker, name, days_ago):
         record = {"value": name.encode(), "timestamp_ms": round(time.time() * 1000) - days_ago * 86_400_000}
         call(broker, PublishRequest(topic="t", records=[record], producer_name=name, sequence=0))
