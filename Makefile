@@ -24,10 +24,10 @@ start: $(VENV)/.installed ## run one node with its data in ./data (DATA=dir, ARG
 cluster: $(VENV)/.installed ## run three nodes on 127.0.0.1:9092-9094 with their data in ./data/cluster (DATA=dir); Ctrl-C stops all
 	@exec $(PY) deploy/cluster.py $(if $(DATA),--data '$(DATA)') $(ARGS)
 
-test: $(VENV)/.installed-test ## run the tests, with real clients against real nodes: 7 to 9 minutes on 2 cores
+test: $(VENV)/.installed-test ## run the tests, with real clients against real nodes: about 7 minutes on 2 cores
 	$(PY) -m tests.run $(ARGS)
 
-test-clients: $(VENV)/.installed-test ## the long tests of real nodes, containers, the Helm chart, clients of other languages, Kafka Streams and Connect; skips those whose tools are missing; 45 minutes
+test-clients: $(VENV)/.installed-test ## the long tests of real nodes, containers, the Helm chart, clients of other languages, Kafka Streams and Connect; skips those whose tools are missing; 30 minutes
 	$(PY) -m pytest -m 'clients or long' tests/compat tests/apis -n 2 --dist loadfile -rfEs $(ARGS)
 
 test-languages: $(VENV)/.installed-test ## run client/examples in five languages while a node is killed; skips as above
