@@ -47,7 +47,7 @@ class Profile(NamedTuple):
     servers: tuple[str, ...]
     client_id: str = DEFAULT_CLIENT_ID
     security: Settings = MappingProxyType({})
-    #: Nobody has named a cluster, so the one on this machine is meant.
+    #: Whether no option, variable or profile names a cluster, so that the command uses the one on this machine.
     is_default: bool = False
 
     def __repr__(self) -> str:

@@ -358,7 +358,7 @@ class ShardExport(IntEnum):
     TRANSACTIONS = 0
     """Fills `numbers` with each producer's last decided transaction, and waits until the markers of all are written."""
     PRODUCERS = 1
-    """The same without waiting."""
+    """Fills `numbers` with each producer's last decided transaction, without waiting for markers."""
     GROUPS = 2
     """Fills `groups`, and `numbers` with each producer's last transaction whose offsets they show."""
 
