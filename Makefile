@@ -113,6 +113,7 @@ dist: $(VENV)/.installed-test ## build the wheel, the sdist and a CycloneDX SBOM
 	sed "s/^dynamic = .*/version = '$$($(RUNTIME)/bin/odradek --version | cut -d' ' -f2)'/" pyproject.toml > $(RUNTIME)/pyproject.toml
 	cp LICENSE NOTICE $(RUNTIME)
 	$(PY) -m cyclonedx_py environment $(RUNTIME) --pyproject $(RUNTIME)/pyproject.toml --output-reproducible -o $(DIST)/odradek.cdx.json
+	$(PY) scripts/vendor.py sbom $(DIST)/odradek.cdx.json
 
 audit: dist ## fail if a run-time dependency has a known vulnerability; warn if there are no advisories in reach
 	$(PY) -m pip --python $(RUNTIME)/bin/python freeze --exclude odradek > $(RUNTIME)/requirements.txt
