@@ -10,7 +10,7 @@ SOURCES := proto storage raft node client jepsen-lite
 NATIVE := $(shell find $(addsuffix /odradek,$(SOURCES)) -name '*.[ch]')
 
 .DEFAULT_GOAL := help
-.PHONY: help start cluster test test-clients test-languages sim mutants fuzz generate fix clean dist audit release
+.PHONY: help start cluster test test-clients test-console test-languages sim mutants fuzz generate fix clean dist audit release
 .PHONY: bench bench-cluster bench-groups bench-queues bench-page bench-growth bench-instructions
 .PHONY: jepsen jepsen-mutants jepsen-canary jepsen-tools
 .PHONY: check check-format check-lint check-types check-imports check-house
@@ -29,6 +29,9 @@ test: $(VENV)/.installed-test ## run the tests, with real clients against real n
 
 test-clients: $(VENV)/.installed-test ## the long tests of real nodes, containers, the Helm chart, clients of other languages, Kafka Streams and Connect; skips those whose tools are missing; 30 minutes
 	$(PY) -m pytest -m 'clients or long' tests/compat tests/apis -n 2 --dist loadfile -rfEs $(ARGS)
+
+test-console: $(VENV)/.installed-browser ## test the web console in headless Chromium, from the PATH or CHROMIUM=path; screenshots go to build/screenshots
+	$(PY) -m pytest -q tests/browser $(ARGS)
 
 test-languages: $(VENV)/.installed-test ## run client/examples in five languages while a node is killed; skips as above
 	$(PY) -m pytest -m clients tests/languages -rs $(ARGS)
@@ -150,3 +153,7 @@ $(VENV)/.installed-test: $(VENV)/.python pyproject.toml $(NATIVE)
 	$(PY) -m pip install --quiet --disable-pip-version-check -e '.[test]'
 	$(COMPILE)
 	@touch $(VENV)/.installed $@
+
+$(VENV)/.installed-browser: $(VENV)/.installed-test
+	$(PY) -m pip install --quiet --disable-pip-version-check -e '.[browser]'
+	@touch $@
