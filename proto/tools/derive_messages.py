@@ -36,6 +36,7 @@ OWN_APIS = {
     10009: "RestoreMetadata",
     10010: "RetireNode",
     10011: "ExportShard",
+    10012: "ReportTraffic",
 }
 """Those of `messages/between_nodes`, which is written by hand."""
 

@@ -37,6 +37,7 @@ from odradek.node.gateway.publish import PublishService
 from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.shard import GroupShard, member_ids
 from odradek.node.groups.share.state import ShareStates
+from odradek.node.history.recorder import HistoryRecorder
 from odradek.node.log_dirs.identity import random_uuid
 from odradek.node.log_dirs.moves import LogDirsService
 from odradek.node.metadata.delta import MetadataDelta
@@ -252,6 +253,9 @@ class Node:
             log_dir.on_damage = self.replication.on_damage
         self.replicas = self.replication.replicas
         self.lease.on_renewed = self.replicas.acknowledgements.on_lease_renewed
+        self.history = HistoryRecorder(
+            self.router, self.controller, self.coordinators, self.replicas.traffic, ports.wall_ms
+        )
         self.produce = ProduceService(self.replicas, ports.wall_ms, new_timer)
         self.produce_runs = ProduceRuns(self.produce, self.replicas, self.topic_name, self._loop.call_soon)
         self.offsets_view = OffsetsView(
@@ -329,6 +333,7 @@ class Node:
         """Answer the parked requests, and stop sending requests to other nodes."""
         self.replication.stop()
         self.shares.stop()
+        self.history.stop()
         self.coordinators.stop()
         self.offsets_view.stop()
         self._markers.stop()

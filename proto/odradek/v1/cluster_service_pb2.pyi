@@ -201,10 +201,14 @@ class ElectLeadersResponse(_message.Message):
     def __init__(self, outcomes: _Optional[_Iterable[_Union[PartitionOutcome, _Mapping]]] = ...) -> None: ...
 
 class ListLogDirsRequest(_message.Message):
-    __slots__ = ("node_id",)
+    __slots__ = ("node_id", "topics", "omit_partitions")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    OMIT_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     node_id: int
-    def __init__(self, node_id: _Optional[int] = ...) -> None: ...
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    omit_partitions: bool
+    def __init__(self, node_id: _Optional[int] = ..., topics: _Optional[_Iterable[str]] = ..., omit_partitions: _Optional[bool] = ...) -> None: ...
 
 class ListLogDirsResponse(_message.Message):
     __slots__ = ("log_dirs",)
@@ -374,3 +378,35 @@ class FeatureUpgrade(_message.Message):
     old_level: int
     new_level: int
     def __init__(self, name: _Optional[str] = ..., old_level: _Optional[int] = ..., new_level: _Optional[int] = ...) -> None: ...
+
+class GetHistoryRequest(_message.Message):
+    __slots__ = ("after_ms",)
+    AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    after_ms: int
+    def __init__(self, after_ms: _Optional[int] = ...) -> None: ...
+
+class GetHistoryResponse(_message.Message):
+    __slots__ = ("samples", "interval_ms")
+    SAMPLES_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    samples: _containers.RepeatedCompositeFieldContainer[HistorySample]
+    interval_ms: int
+    def __init__(self, samples: _Optional[_Iterable[_Union[HistorySample, _Mapping]]] = ..., interval_ms: _Optional[int] = ...) -> None: ...
+
+class HistorySample(_message.Message):
+    __slots__ = ("time_ms", "records_in_rate", "bytes_in_rate", "bytes_out_rate", "produce_p50_ms", "produce_p99_ms", "lag_records")
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_IN_RATE_FIELD_NUMBER: _ClassVar[int]
+    BYTES_IN_RATE_FIELD_NUMBER: _ClassVar[int]
+    BYTES_OUT_RATE_FIELD_NUMBER: _ClassVar[int]
+    PRODUCE_P50_MS_FIELD_NUMBER: _ClassVar[int]
+    PRODUCE_P99_MS_FIELD_NUMBER: _ClassVar[int]
+    LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    time_ms: int
+    records_in_rate: float
+    bytes_in_rate: float
+    bytes_out_rate: float
+    produce_p50_ms: float
+    produce_p99_ms: float
+    lag_records: int
+    def __init__(self, time_ms: _Optional[int] = ..., records_in_rate: _Optional[float] = ..., bytes_in_rate: _Optional[float] = ..., bytes_out_rate: _Optional[float] = ..., produce_p50_ms: _Optional[float] = ..., produce_p99_ms: _Optional[float] = ..., lag_records: _Optional[int] = ...) -> None: ...

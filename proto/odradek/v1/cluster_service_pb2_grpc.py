@@ -87,6 +87,11 @@ class ClusterServiceStub:
                 request_serializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesResponse.FromString,
                 _registered_method=True)
+        self.GetHistory = channel.unary_unary(
+                '/odradek.v1.ClusterService/GetHistory',
+                request_serializer=odradek_dot_v1_dot_cluster__service__pb2.GetHistoryRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_cluster__service__pb2.GetHistoryResponse.FromString,
+                _registered_method=True)
 
 
 class ClusterServiceServicer:
@@ -199,6 +204,15 @@ class ClusterServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetHistory(self, request, context):
+        """Throughput, produce latency and lag of the whole cluster in the last hour. Nodes with an HTTP listener keep them in
+        memory, and any other node asks one of these. FAILED_PRECONDITION (POLICY_VIOLATION): no running node keeps
+        a history.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -271,6 +285,11 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.UpgradeFeatures,
                     request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesResponse.SerializeToString,
+            ),
+            'GetHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetHistory,
+                    request_deserializer=odradek_dot_v1_dot_cluster__service__pb2.GetHistoryRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_cluster__service__pb2.GetHistoryResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -652,6 +671,33 @@ class ClusterService:
             '/odradek.v1.ClusterService/UpgradeFeatures',
             odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesRequest.SerializeToString,
             odradek_dot_v1_dot_cluster__service__pb2.UpgradeFeaturesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.ClusterService/GetHistory',
+            odradek_dot_v1_dot_cluster__service__pb2.GetHistoryRequest.SerializeToString,
+            odradek_dot_v1_dot_cluster__service__pb2.GetHistoryResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -111,6 +111,7 @@ ROWS = [
     ("ListLogDirs", "DESCRIBE CLUSTER", {"node_id": 1}),
     ("UnregisterNode", "ALTER CLUSTER", {"node_id": 9}),
     ("ListNodes", "DESCRIBE CLUSTER", {}),
+    ("GetHistory", "DESCRIBE CLUSTER", {}),
     ("AddVoter", "ALTER CLUSTER", {"node_id": 9}),
     ("RemoveVoter", "ALTER CLUSTER", {"node_id": 9}),
     ("RetireNode", "ALTER CLUSTER", {"node_id": 1}),

@@ -330,6 +330,7 @@ class SharePartition:
             except DiskError as error:
                 raise self._on_disk_error(error) from None
             if acquired.count:
+                self.partition.traffic.bytes_out += room - acquired.room
                 self._serve_rest()
                 return acquired
             if acquired.has_read_enough:

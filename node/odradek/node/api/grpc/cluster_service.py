@@ -1,4 +1,4 @@
-"""Implements gRPC's ClusterService: nodes, the metadata quorum, reassignments, elections, log directories, features."""
+"""Implements gRPC's ClusterService: nodes, the metadata quorum, reassignments, elections, disks, features, history."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ from odradek.node.controller.features import (
     data_version_for,
 )
 from odradek.node.gateway.partition_requests import drained
+from odradek.node.history.recorder import INTERVAL_MS
 from odradek.node.metadata.image import NO_LEADER
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
@@ -395,7 +396,10 @@ async def list_log_dirs(call: GrpcCall, request: pb.ListLogDirsRequest) -> pb.Li
     node_id = request.node_id
     if node_id != call.node.node_id and node_id not in call.node.image.brokers:
         raise refused(ErrorCode.BROKER_ID_NOT_REGISTERED, f"there is no node {node_id}", node_id=str(node_id))
-    response = await call.send_to(node_id, DescribeLogDirsRequest(topics=None))
+    asked = DescribeLogDirsRequest(topics=[] if request.omit_partitions else None)
+    if request.topics and not request.omit_partitions:
+        asked.topics = await run(_all_partitions(call, request.topics))
+    response = await call.send_to(node_id, asked)
     check(response.error_code)
     answer = pb.ListLogDirsResponse()
 
@@ -415,6 +419,38 @@ async def list_log_dirs(call: GrpcCall, request: pb.ListLogDirsRequest) -> pb.Li
                 yield
 
     await run(describe())
+    return answer
+
+
+def _all_partitions(
+    call: GrpcCall, names: Iterable[str]
+) -> Steps[list[DescribeLogDirsRequest.DescribableLogDirTopic]]:
+    found = {}
+    for name in names:
+        if name not in found and (topic := call.node.image.topic(name)) is not None:
+            indexes = list(range(len(topic.partitions)))
+            found[name] = DescribeLogDirsRequest.DescribableLogDirTopic(topic=name, partitions=indexes)
+        yield
+    return list(found.values())
+
+
+async def get_history(call: GrpcCall, request: pb.GetHistoryRequest) -> pb.GetHistoryResponse:
+    _require_describe(call, "the history")
+    samples = await call.node.history.samples(max(0, request.after_ms))
+    if samples is None:
+        raise refused(
+            ErrorCode.POLICY_VIOLATION,
+            "no running node keeps a history: one needs odradek.http.listener, and an odradek.http.api other than off",
+        )
+    answer = pb.GetHistoryResponse(interval_ms=INTERVAL_MS)
+
+    def add_samples() -> Steps[None]:
+        for sample in samples:
+            values = {field.name: getattr(sample, field.name) for field in sample.FIELDS}
+            answer.samples.add(**{name: value for name, value in values.items() if value >= 0})
+            yield
+
+    await run(add_samples())
     return answer
 
 

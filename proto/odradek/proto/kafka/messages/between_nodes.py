@@ -9,6 +9,7 @@ from odradek.proto.kafka.schema import (
     Struct,
     array,
     boolean,
+    float64,
     int8,
     int16,
     int32,
@@ -148,6 +149,8 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     """The ids in its `controller.quorum.voters`."""
     founds_alone: bool = boolean("0+", tag=8)
     """Whether it is a controller whose settings name no other."""
+    reports_traffic: bool = boolean("0+", tag=9)
+    """Whether it serves ReportTraffic. A node that is only a broker sends it too."""
 
 
 class RetireNodeRequest(Message, key=10010, versions="0", flexible="0+"):
@@ -322,6 +325,11 @@ class ManageSharePartitionResponse(Message, key=10006, versions="0", flexible="0
 class ReportOffsetsRequest(Message, key=10007, versions="0", flexible="0+"):
     """Asks a node for the offsets of all partitions and groups that it is responsible for, as metrics show them."""
 
+    omits_groups: bool = boolean("0+", tag=0)
+    omits_topics: bool = boolean("0+", tag=1)
+    topic_ids: list[bytes] = array(uuid, "0+", tag=2)
+    """Only the partitions of these topics. Empty: all."""
+
 
 class ReportOffsetsResponse(Message, key=10007, versions="0", flexible="0+"):
     """The arrays of a topic have one element for each of its `partitions`."""
@@ -350,6 +358,42 @@ class ReportOffsetsResponse(Message, key=10007, versions="0", flexible="0+"):
     error_code: int = int16("0+")
     topics: list[LedTopic] = array("LedTopic", "0+")
     shards: list[LedShard] = array("LedShard", "0+")
+
+
+class ClusterSample(Struct):
+    """One sample of a cluster's history, as `HistorySample` of the gRPC API describes it. -1 is for "absent"."""
+
+    time_ms: int = int64("0+")
+    records_in_rate: float = float64("0+")
+    bytes_in_rate: float = float64("0+")
+    bytes_out_rate: float = float64("0+")
+    produce_p50_ms: float = float64("0+", default=-1.0)
+    produce_p99_ms: float = float64("0+", default=-1.0)
+    lag_records: int = int64("0+", default=-1)
+
+
+class ReportTrafficRequest(Message, key=10012, versions="0", flexible="0+"):
+    """Asks a node how much its clients have written and read since its start, for the cluster's history."""
+
+    samples_after_ms: int = int64("0+", default=-1)
+    """Unless -1, also asks for the samples of its history that are later."""
+
+
+class ReportTrafficResponse(Message, key=10012, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    started_ms: int = int64("0+")
+    """The wall time of its start. With another one, the counters have begun again."""
+    monotonic_ms: int = int64("0+")
+    wall_ms: int = int64("0+")
+    records_in: int = int64("0+")
+    bytes_in: int = int64("0+")
+    bytes_out: int = int64("0+")
+    produce_durations: list[int] = array(int64, "0+")
+    """The counts of a histogram of `common/durations`."""
+    keeps_history: bool = boolean("0+")
+    sample_count: int = int32("0+")
+    """How many samples its history has."""
+    samples: list[ClusterSample] = array(ClusterSample, "0+")
 
 
 class ShardExport(IntEnum):

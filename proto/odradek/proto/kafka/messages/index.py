@@ -112,6 +112,7 @@ class ApiKey(IntEnum):
     RESTORE_METADATA = 10009
     RETIRE_NODE = 10010
     EXPORT_SHARD = 10011
+    REPORT_TRAFFIC = 10012
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -219,4 +220,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10009: ("RestoreMetadata", "between_nodes", 0, 0, 0, False),
     10010: ("RetireNode", "between_nodes", 0, 0, 0, False),
     10011: ("ExportShard", "between_nodes", 0, 0, 0, False),
+    10012: ("ReportTraffic", "between_nodes", 0, 0, 0, False),
 }

@@ -27,7 +27,12 @@ from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
-from odradek.proto.kafka.messages.between_nodes import RetireNodeRequest, RetireNodeResponse
+from odradek.proto.kafka.messages.between_nodes import (
+    ReportTrafficRequest,
+    ReportTrafficResponse,
+    RetireNodeRequest,
+    RetireNodeResponse,
+)
 from odradek.proto.kafka.messages.cluster import (
     DescribeClusterRequest,
     DescribeClusterResponse,
@@ -242,3 +247,9 @@ async def retire_node(
         node.retire()
         return RetireNodeResponse()
     return RetireNodeResponse(error_code=ErrorCode.INVALID_REQUEST, error_message=reason)
+
+
+def report_traffic(
+    node: Node, context: RequestContext, request: ReportTrafficRequest, version: int
+) -> ReportTrafficResponse:
+    return node.history.report(request.samples_after_ms)

@@ -1,4 +1,4 @@
-"""Handles ReportOffsets, with which a node collects the metrics of the whole cluster (`api/http/cluster`).
+"""Handles ReportOffsets, with which a node collects offsets and lag of the cluster (`api/http/cluster`, `history`).
 
 The response has only what is certain. Kafka's APIs would need a request for each type of group, and ListOffsets loads
 every log that it is asked about.
@@ -21,12 +21,15 @@ def report_offsets(
 ) -> Steps[ReportOffsetsResponse]:
     response = ReportOffsetsResponse()
     # Commits come first, so that none of this node is ahead of its high watermarks.
-    for shard in node.coordinators.state_machines():
+    for shard in () if request.omits_groups else node.coordinators.state_machines():
         if shard.is_leading:
             groups = yield from _groups(node, shard.machine(GroupShard))
             if shard.is_leading:
                 response.shards.append(response.LedShard(number=shard.index, groups=groups))
-    for topic in node.image.topics_by_id.values() if node.config.is_broker else ():
+    if request.omits_topics or not node.config.is_broker:
+        return response
+    topics = node.image.topics_by_id
+    for topic in filter(None, map(topics.get, request.topic_ids or topics)):
         led = response.LedTopic(topic_id=topic.topic_id)
         for index, partition in enumerate(topic.partitions):
             is_led = partition.leader == node.node_id and node.lease.is_held()

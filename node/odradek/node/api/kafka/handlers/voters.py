@@ -140,7 +140,7 @@ def find_quorum(
     node: Node, context: RequestContext, request: FindQuorumRequest, version: int
 ) -> FindQuorumResponse:
     response = _quorum_of(node, context)
-    response.release = VERSION
+    response.release, response.reports_traffic = VERSION, True
     listed = {voter.node_id for voter in node.config.quorum_voters}
     response.listed_voters = sorted(
         listed & node.quorum.peers.known.named if node.config.is_controller else listed
