@@ -10,22 +10,18 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Coroutine
-from time import perf_counter_ns
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
-from odradek.common.durations import SUM, new_durations
+from odradek.common.durations import SUM
 from odradek.node.controller.controller import Controller
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.history.lag import measure_lag
 from odradek.node.history.rates import Reports, sample_of
 from odradek.node.history.reports import TrafficReports
 from odradek.node.requests.router import Router, after
-from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.between_nodes import ClusterSample, ReportTrafficResponse
-
-T = TypeVar("T")
 
 INTERVAL_MS: Final = 5_000
 KEPT_MS: Final = 3_600_000
@@ -55,8 +51,6 @@ class HistoryRecorder:
         self._wall_ms = wall_ms
         self._started_ms = wall_ms()
         self._reports = TrafficReports(router, controller.node_id)
-        self._durations = new_durations()
-        """Those of the Produce requests that no Kafka connection has timed."""
         self._samples: deque[ClusterSample] = deque(maxlen=KEPT_MS // INTERVAL_MS)
         self._has_copied = False
         self._lag_records = -1
@@ -74,19 +68,9 @@ class HistoryRecorder:
 
     # -- this node's counters
 
-    def timed(self, answer: Deferred[T]) -> Deferred[T]:
-        """Count the time from now until a Produce request is answered. The result takes the place of `answer`."""
-        started_ns = perf_counter_ns()
-
-        def count(outcome: T) -> T:
-            self._durations[(perf_counter_ns() - started_ns).bit_length()] += 1
-            return outcome
-
-        return answer.map(count)
-
     def report(self, samples_after_ms: int) -> ReportTrafficResponse:
         records_in, bytes_in, bytes_out = self._traffic.of_clients()
-        of_kafka = self._router.durations[ApiKey.PRODUCE]
+        of_kafka, of_others = self._router.durations[ApiKey.PRODUCE], self._traffic.produce_durations
         return ReportTrafficResponse(
             started_ms=self._started_ms,
             monotonic_ms=int(after(0) * 1000),
@@ -94,7 +78,7 @@ class HistoryRecorder:
             records_in=records_in,
             bytes_in=bytes_in,
             bytes_out=bytes_out,
-            produce_durations=[of_kafka[bits] + self._durations[bits] for bits in range(SUM)],
+            produce_durations=[of_kafka[bits] + of_others[bits] for bits in range(SUM)],
             keeps_history=self._recording is not None,
             sample_count=len(self._samples),
             samples=[] if samples_after_ms < 0 else self._later_than(samples_after_ms),

@@ -10,9 +10,12 @@ import gc
 from collections import deque
 from dataclasses import dataclass
 from time import perf_counter_ns, thread_time
-from typing import Final
+from typing import Final, TypeVar
 
 from odradek.common.durations import SUM, Durations, new_durations
+from odradek.node.runtime.deferred import Deferred
+
+T = TypeVar("T")
 
 LAG_PROBE_INTERVAL_S: Final = 0.25
 """How often the event loop's lag is sampled. Shorter stalls are hit in proportion to their share of the time."""
@@ -52,6 +55,20 @@ class Traffic:
     def __init__(self) -> None:
         self.topics: dict[str, TopicTraffic] = {}
         self._deleted = TopicTraffic()
+        self.produce_durations = new_durations()
+        """The times of the Produce requests that did not come over a Kafka connection, such as those of Publish."""
+
+    def timed(self, answer: Deferred[T]) -> Deferred[T]:
+        """Count the time from now until a Produce request is answered. The result takes the place of `answer`."""
+        started_ns = perf_counter_ns()
+
+        def count(outcome: T) -> T:
+            elapsed_ns = perf_counter_ns() - started_ns
+            self.produce_durations[elapsed_ns.bit_length()] += 1
+            self.produce_durations[SUM] += elapsed_ns
+            return outcome
+
+        return answer.map(count)
 
     def of(self, topic: str) -> TopicTraffic:
         """Return the topic's counters, which the caller may keep and increment."""

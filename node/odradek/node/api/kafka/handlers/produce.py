@@ -68,7 +68,7 @@ def produce(node: Node, context: RequestContext, request: ProduceRequest, versio
     node.produce_runs.append_all()
     pending = _PendingProduce(node, context, request, version)
     # A Kafka connection times its requests itself.
-    answer = pending if context.connected_ms is not None else node.history.timed(pending)
+    answer = pending if context.connected_ms is not None else node.replicas.traffic.timed(pending)
     gate = None if request.transactional_id is None else pending.begin_verification(request)
     node.produce.in_order(context.connection_id, pending.guarded(pending.append_all(request)), gate)
     return answer
