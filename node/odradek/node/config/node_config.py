@@ -195,6 +195,7 @@ class NodeConfig:
     open_files_max = _Setting("odradek.storage.open.files.max", int)
 
     grpc_required = _Setting("odradek.grpc.required", bool)
+    http_required = _Setting("odradek.http.required", bool)
     http_metrics_partitions = _Setting("odradek.http.metrics.partitions", bool)
 
     def __init__(

@@ -368,18 +368,29 @@ class Server:
         """host:port of the gRPC listener, once started; None without one."""
         return None if self._grpc is None else self._grpc.address
 
+    @property
+    def http_address(self) -> str | None:
+        """host:port of the HTTP listener, once started; None without one."""
+        return None if self._http is None else self._http.address
+
     # -- parts
 
     async def _open_http_listener(self) -> None:
         if self._config.http_listener is None:
             return
-        # Imported here, because most nodes have no HTTP listener.
+        # Imported here, because many nodes have no HTTP listener.
         from odradek.node.api.http.server import HttpServer
         from odradek.node.api.http.sources import Sources
 
         sources = Sources(self._node, self._cleaner, self._listeners, self._failure, lambda: self._is_joined)
         self._http = HttpServer(sources)
-        await self._http.start(*self._config.http_listener)
+        try:
+            await self._http.start(*self._config.http_listener)
+        except ConfigError as error:
+            if self._config.http_required:
+                raise
+            log.warning("this node starts without the console and metrics: %s", error)
+            self._http = None
 
     def _close_http_listener(self) -> None:
         if self._http is not None:

@@ -47,6 +47,10 @@ class HttpServer:
                 loop.add_reader(watched, has_client.set)
                 watching.callback(loop.remove_reader, watched)
         except OSError as error:
+            self.stop()
+            if port and not node.config.http_required:
+                log.info("the HTTP listener takes a free port in place of %d: %s", port, error.strerror)
+                return await self.start(host, 0)
             raise cannot_listen(format_address(host, port), "odradek.http.listener", error) from None
         self.address = format_address(host, server.sockets[0].getsockname()[1])
         self._on_stop.callback(loop.create_task(self._serve(server, has_client, watching)).cancel)

@@ -98,11 +98,15 @@ ROWS = (
         doc="Whether the node stops when the address of odradek.grpc.listener is taken. If false, it starts without"
         " gRPC."),
     Row("odradek.http.listener", "STRING", "", "", SUPPORTED,
-        doc="Address for metrics and health checks over HTTP, as host:port. Empty means none."),
+        doc="Address for the console, the HTTP API, metrics and health checks, as host:port. Empty means none. A node"
+        " without process.roles listens on 127.0.0.1:9644."),
     Row("odradek.http.metrics.clients", "LIST", "", "", SUPPORTED,
         doc="Metrics that all clients should push to this node every 30 s: prefixes of their names, or * for all."),
     Row("odradek.http.metrics.partitions", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether /metrics has series for every partition. Without them the response stays small."),
+    Row("odradek.http.required", "BOOLEAN", "true", "", SUPPORTED,
+        doc="Whether the node stops when it cannot open odradek.http.listener. If false, as for the default address,"
+        " it takes a free port or else starts without HTTP, and only the first of several processes listens."),
     Row("odradek.log.format", "STRING", "text", "text|json", SUPPORTED,
         doc="Format of the node's log: text, or json for one object a line."),
     Row("odradek.processes", "STRING", "1", "", SUPPORTED,
