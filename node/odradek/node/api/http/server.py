@@ -50,7 +50,8 @@ class HttpServer:
             self.stop()
             if port and not node.config.http_required:
                 log.info("the HTTP listener takes a free port in place of %d: %s", port, error.strerror)
-                return await self.start(host, 0)
+                await self.start(host, 0)
+                return
             raise cannot_listen(format_address(host, port), "odradek.http.listener", error) from None
         self.address = format_address(host, server.sockets[0].getsockname()[1])
         self._on_stop.callback(loop.create_task(self._serve(server, has_client, watching)).cancel)
