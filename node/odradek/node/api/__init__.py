@@ -1,4 +1,5 @@
-"""The protocols that clients speak: `kafka`, `grpc` and `http`.
+"""The protocols that clients speak: `kafka`, `grpc` and `http`, and `console`, which joins the last two.
 
-They only translate, and do not import each other; the rules and the state are in the folder of each feature.
+They only translate, and the first three do not import each other; the rules and the state are in the folder of each
+feature.
 """

@@ -75,6 +75,10 @@ class BrokerAddresses:
         return BrokerAddress(broker_id, address[0], address[1], broker.rack, broker.fenced)
 
     def _address(self, context: RequestContext, broker: BrokerImage) -> tuple[str, int] | None:
+        if context.listener == listeners.HTTP_LISTENER and context.listener not in broker.endpoints:
+            # The HTTP API gives the answers of the gRPC API, and no broker registers its HTTP address.
+            grpc = broker.endpoints.get(GRPC_LISTENER)
+            return None if grpc is None else (grpc.host, grpc.port)
         if broker.broker_id == self._node_id:
             advertised = self._advertised.get(context.listener)
             return self._own_host(context, broker), (advertised and advertised.port) or context.local_port

@@ -8,6 +8,7 @@ import errno
 import os
 import re
 from collections.abc import Mapping, Sequence
+from ipaddress import ip_address
 from typing import Final, NamedTuple
 
 from odradek.proto.kafka.config_types import ConfigError, InvalidValueError, split_list
@@ -26,6 +27,7 @@ PRIVATE_LISTENERS: Final = (PRIVATE_BROKER_LISTENER, PRIVATE_CONTROLLER_LISTENER
 _IPV6: Final = r"\[[0-9a-fA-F:.]*(?:%[\w.-]+)?\]"
 _LISTENER: Final = rf"([^:/\s]+)://({_IPV6}|[\w.-]*):([0-9]{{1,5}})"
 _ADDRESS: Final = rf"({_IPV6}|[\w.-]+):([0-9]{{1,5}})"
+_SITE: Final = rf"(?:https?://)?({_IPV6}|[\w.-]+)(?::([0-9]{{1,5}}))?/?"
 _VOTER: Final = r"([0-9]{1,10})@(.+)"
 _IPV4: Final = r"[0-9]{1,3}(\.[0-9]{1,3}){3}"
 _LISTENER_FORM: Final = "expected a list of NAME://host:port, with each name and each port once"
@@ -73,6 +75,30 @@ def parse_address(name: str, text: str) -> tuple[str, int]:
     if match is None or int(match[2]) > 65535:
         raise InvalidValueError(name, text, "expected host:port, with a port up to 65535")
     return match[1].strip("[]"), int(match[2])
+
+
+def is_loopback(host: str) -> bool:
+    """Whether only this machine can reach a listener at `host`."""
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
+def host_and_port(text: str) -> tuple[str, int | None]:
+    """Splits a `Host` header or an origin into its name, in lower case, and its port. The name is "" if malformed."""
+    if (match := re.fullmatch(_SITE, text.lower(), re.ASCII)) is None:
+        return "", None
+    return match[1].strip("[]").removesuffix("."), int(match[2]) if match[2] else None
+
+
+def parse_http_hosts(elements: Sequence[str]) -> frozenset[str]:
+    """Parses `odradek.http.hosts`. A scheme and a port are ignored. Raises `InvalidValueError`."""
+    names = frozenset(host_and_port(element)[0] for element in elements)
+    if "" in names:
+        expected = "expected a list of host names in ASCII, such as console.example.com, without wildcards"
+        raise InvalidValueError("odradek.http.hosts", ",".join(elements), expected)
+    return names
 
 
 def parse_security_map(text: str) -> dict[str, str]:

@@ -25,6 +25,7 @@ from odradek.node.config.listeners import (
     ListenerConfig,
     Voter,
     parse_address,
+    parse_http_hosts,
     parse_ip_limits,
     parse_listeners,
     parse_security_map,
@@ -196,6 +197,7 @@ class NodeConfig:
 
     grpc_required = _Setting("odradek.grpc.required", bool)
     http_required = _Setting("odradek.http.required", bool)
+    http_api = _Setting("odradek.http.api", str)
     http_metrics_partitions = _Setting("odradek.http.metrics.partitions", bool)
 
     def __init__(
@@ -281,8 +283,9 @@ class NodeConfig:
             "advertised.listeners", self.elements("advertised.listeners"), self.security_map
         )
         http = self._text("odradek.http.listener")
-        #: (host, port) for metrics and health checks; None if HTTP is off.
+        #: (host, port) for the console, metrics and health checks; None if HTTP is off.
         self.http_listener = None if http is None else parse_address("odradek.http.listener", http)
+        self.http_hosts = parse_http_hosts(self.elements("odradek.http.hosts"))
         grpc = self._text("odradek.grpc.listener")
         #: (host, port) for gRPC; None if gRPC is off.
         self.grpc_listener = None if grpc is None else parse_address("odradek.grpc.listener", grpc)

@@ -5,7 +5,6 @@ and only a principal that may see the settings sees them."""
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -14,7 +13,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.node.config import ListenerSecurity, NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
-from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, NON_KAFKA_LISTENERS, PRIVATE_LISTENERS
+from odradek.node.config.listeners import (
+    GRPC_LISTENER,
+    HTTP_LISTENER,
+    NON_KAFKA_LISTENERS,
+    PRIVATE_LISTENERS,
+    is_loopback,
+)
 from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:
@@ -49,7 +54,7 @@ def findings(
     }
     addresses |= {name: address for name, address in own.items() if address is not None}
     listeners = [config.security_of(name) for name in addresses]
-    yield from _open([one for one in listeners if not _is_loopback(addresses[one.name][0])])
+    yield from _open([one for one in listeners if not is_loopback(addresses[one.name][0])])
     for security in listeners:
         if security.uses_sasl:
             yield from _logins(config, security)
@@ -58,13 +63,6 @@ def findings(
     yield from _permissions(
         config, any(one.authenticates_clients for one in listeners if one.name not in NON_KAFKA_LISTENERS)
     )
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
 
 
 def _open(listeners: list[ListenerSecurity]) -> Iterator[SecurityFinding]:

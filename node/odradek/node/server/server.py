@@ -55,6 +55,7 @@ from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.manager.log_dirs import LogDirs
 
 if TYPE_CHECKING:
+    from odradek.node.api.console.app import ConsoleApp
     from odradek.node.api.grpc.methods import Servicer
     from odradek.node.api.grpc.server import GrpcServer
     from odradek.node.api.http.server import HttpServer
@@ -383,7 +384,7 @@ class Server:
         from odradek.node.api.http.sources import Sources
 
         sources = Sources(self._node, self._cleaner, self._listeners, self._failure, lambda: self._is_joined)
-        self._http = HttpServer(sources)
+        self._http = HttpServer(sources, self._load_console)
         try:
             await self._http.start(*self._config.http_listener)
         except ConfigError as error:
@@ -391,6 +392,11 @@ class Server:
                 raise
             log.warning("this node starts without the console and metrics: %s", error)
             self._http = None
+
+    def _load_console(self) -> ConsoleApp:
+        from odradek.node.api.console.app import ConsoleApp
+
+        return ConsoleApp(self._node, lambda: self._is_joined)
 
     def _close_http_listener(self) -> None:
         if self._http is not None:

@@ -46,15 +46,12 @@ class MessageMemory:
         self._waiting_bytes = 0
         self._stalled: set[tuple[str, int]] = set()
 
-    async def receive(self, method: GrpcMethod, data: bytes, claim: MemoryClaim) -> Any:
+    async def receive(self, call: GrpcCall, method: GrpcMethod, data: bytes) -> Any:
         """Reserve memory for a request, then parse and return it. Raises RefusalError."""
-        if method.bytes_max is not None and len(data) > method.bytes_max:
-            message = f"the message has {len(data)} bytes; {method.name} takes at most {method.bytes_max}"
-            raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
         if len(data) > SMALL_BYTES:
-            await self._reserve(method, len(data), claim)
-        parsing = _parse(method, data)
-        return finish(parsing) if len(data) <= SHORT_BYTES else await run(parsing)
+            _check_size(method, data)
+            await self._reserve(method, len(data), call.claim)
+        return await parse_request(call, method, data)
 
     async def _reserve(self, method: GrpcMethod, size: int, claim: MemoryClaim) -> None:
         has_room = asyncio.Event()
@@ -108,6 +105,19 @@ class MessageMemory:
                 return False
             one.shutdown(socket.SHUT_RDWR)
             return True
+
+
+async def parse_request(call: GrpcCall, method: GrpcMethod, data: bytes) -> Any:
+    """Parse the next request of a call. Raises RefusalError."""
+    _check_size(method, data)
+    call.request_bytes, parsing = len(data), _parse(method, data)
+    return finish(parsing) if len(data) <= SHORT_BYTES else await run(parsing)
+
+
+def _check_size(method: GrpcMethod, data: bytes) -> None:
+    if method.bytes_max is not None and len(data) > method.bytes_max:
+        message = f"the message has {len(data)} bytes; {method.name} takes at most {method.bytes_max}"
+        raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
 
 
 def _parse(method: GrpcMethod, data: bytes) -> Steps[Any]:

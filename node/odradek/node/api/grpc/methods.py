@@ -26,6 +26,8 @@ NODE_TIMEOUT_S: Final = 5.0
 ANSWER_S_MAX: Final = 1.0
 ANSWER_PART: Final = 0.2
 """The share of a call's timeout that is kept for sending an error, which would otherwise arrive too late."""
+LATE_REQUEST_S: Final = 1.0
+"""If a client begins a call and sends its request later than this, its login is checked again."""
 RESPONSE_COPIES: Final = 2
 """Until a response is sent, gRPC keeps its bytes and a copy of them."""
 

@@ -22,6 +22,7 @@ RETRY_DELAY_MS: Final = 100
 MESSAGE_BYTES_MAX: Final = 1024
 METADATA_BYTES_MAX: Final = 256
 DETAILS_KEY: Final = "grpc-status-details-bin"
+FAULT: Final = "a fault in the node ended this call; the log of the node has the details"
 _NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
 
 _E = ErrorCode

@@ -16,14 +16,13 @@ import grpc
 import grpc.aio
 from grpc_health.v1 import health, health_pb2
 
-from odradek.common.slices import run
-from odradek.node.api.grpc.large_messages import encode, long_lists
 from odradek.node.api.grpc.message_memory import MessageMemory
-from odradek.node.api.grpc.methods import GrpcCall, GrpcMethod, MethodType, Servicer
-from odradek.node.api.grpc.refusal import DETAILS_KEY, RefusalError, details, invalid, refused
+from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, GrpcMethod, MethodType, Servicer
+from odradek.node.api.grpc.refusal import DETAILS_KEY, FAULT, RefusalError, details, invalid, refused
 from odradek.node.api.grpc.security import GrpcSecurity
 from odradek.node.api.grpc.standard_services import standard_servicers
 from odradek.node.api.grpc.throttle import CallThrottle
+from odradek.node.api.grpc.unary import encoded, serve_unary
 from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.config.listeners import format_address
 from odradek.node.node import Node
@@ -38,9 +37,6 @@ KEEPALIVE_MS: Final = 10_000
 """The server pings a connection that is silent for this long, and closes it after as long again."""
 CALLS_MAX: Final = 50_000
 """The most concurrent calls, streams included. Further ones are refused with RESOURCE_EXHAUSTED."""
-LATE_REQUEST_S = 1.0
-"""If a client begins a call and sends its request later than this, its login is checked again."""
-_FAULT: Final = "a fault in the node ended this call; the log of the node has the details"
 
 T = TypeVar("T")
 
@@ -159,7 +155,7 @@ class GrpcServer:
             if isinstance(error, grpc.aio.InternalError) or context.cancelled() or context.done():
                 return None  # gRPC's way of saying that the client is gone
             log.exception("/%s/%s failed", service, method.name)
-            await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, _FAULT))
+            await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, FAULT))
         finally:
             self._calls.discard(task)
             if call is not None and call.claim.size:  # gRPC sends the response later in this task
@@ -220,7 +216,11 @@ class _Stream:
 
     async def serve(self) -> bytes | None:
         """Run the method and return its encoded response, or None if it has streamed its responses."""
-        if self._method.type is MethodType.UNARY or not self._security.needs_login:
+        if self._method.type is MethodType.UNARY:
+            data = await serve_unary(self._call, self._method, self._sole_request)
+            self._memory.hold(self._call, data, self._call.claim)
+            return data
+        if not self._security.needs_login:
             return await self._serve()
         watching = asyncio.get_running_loop().create_task(self._watch_login())
         try:
@@ -235,7 +235,7 @@ class _Stream:
             self._refusal = await self._security.until_refused(self._context)
         except Exception:  # no caller awaits this task, and a stream must not go on unchecked
             log.exception("the login of a %s stream cannot be checked", self._method.name)
-            self._refusal = refused(ErrorCode.UNKNOWN_SERVER_ERROR, _FAULT)
+            self._refusal = refused(ErrorCode.UNKNOWN_SERVER_ERROR, FAULT)
         if self._interruptible is not None:
             self._interruptible.reschedule(0)
 
@@ -257,7 +257,7 @@ class _Stream:
         return await self._throttle.timed(self._respond())
 
     async def _sole_request(self) -> Any:
-        request = await self._read()
+        request = await self._receive()
         if request is None:
             raise invalid("the call ended before its request")
         if self._security.needs_login and self._call.now_s() - self._began_s > LATE_REQUEST_S:
@@ -266,13 +266,10 @@ class _Stream:
         return request
 
     async def _respond(self) -> bytes | None:
-        given = await self._sole_request() if self._method.type is MethodType.UNARY else self
-        response = await self._method.call(self._call, given)
+        response = await self._method.call(self._call, self)
         if response is None:
             return None
-        if type(response) is not bytes:
-            response = await run(encode(response)) if long_lists(response) else response.SerializeToString()
-        data: bytes = response
+        data = await encoded(response)
         self._memory.hold(self._call, data, self._call.claim)
         self._throttle.on_response(len(data))
         return data
@@ -285,13 +282,13 @@ class _Stream:
     async def _read(self) -> Any | None:
         self._call.claim.release()
         await self._throttle.before_request()
-        data = await self._context.read()
-        if data is grpc.aio.EOF:
-            return None
-        self._call.request_bytes = len(data)
-        request = await self._memory.receive(self._method, data, self._call.claim)
-        await self._throttle.on_request(request, len(data))
+        if (request := await self._receive()) is not None:
+            await self._throttle.on_request(request, self._call.request_bytes)
         return request
+
+    async def _receive(self) -> Any | None:
+        data = await self._context.read()
+        return None if data is grpc.aio.EOF else await self._memory.receive(self._call, self._method, data)
 
     async def write(self, response: Any) -> None:
         claim = MemoryClaim(self._call.node.memory)

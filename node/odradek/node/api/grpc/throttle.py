@@ -24,6 +24,7 @@ _BYTES: Final = {
     "Publish": QuotaType.PRODUCE,
     "PublishStream": QuotaType.PRODUCE,
     "Fetch": QuotaType.FETCH,
+    "ReadRecords": QuotaType.FETCH,
     "Consume": QuotaType.FETCH,
     "Receive": QuotaType.FETCH,
 }

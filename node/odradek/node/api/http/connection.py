@@ -3,6 +3,9 @@
 A connection is closed if a request is not complete `REQUEST_S` after its first byte, if the client has not read the
 response after `RESPONSE_S`, if no request begins for `IDLE_S`, or if a head or a body is too large. Nothing is read
 while a request is answered, so a client that has closed only its own side still gets the response.
+
+The console reads its bodies itself, after it has checked the client, and they may be large. So its transfers get more
+time with each byte. Its calls may wait for long, and are cancelled soon after the client has closed its side.
 """
 
 from __future__ import annotations
@@ -11,6 +14,8 @@ import asyncio
 import logging
 import ssl
 import sys
+from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -23,15 +28,21 @@ from uvicorn.server import ServerState
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config.listeners import HTTP_LISTENER
+from odradek.node.net.liveness import is_established
 from odradek.node.node import Node
 from odradek.node.security.tls.transport import TlsTransport
 
-CONNECTIONS_MAX: Final = 64
+CONNECTIONS_MAX: Final = 512
+CONSOLE_REQUESTS_MAX: Final = CONNECTIONS_MAX - 64
+"""The rest is for health checks and metrics: an idle connection of the console gives way to a new one."""
 HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 4 * 1024
 REQUEST_S: Final = 5.0
 RESPONSE_S: Final = 30.0
 IDLE_S: Final = 120.0
+BYTES_PER_S_MIN: Final = 16 * 1024
+WATCH_S: Final = 1.0
+"""How often the kernel is asked whether the client of a waiting call is still there."""
 
 log = logging.getLogger(__name__)
 _SILENT: Final = logging.Logger("uvicorn", logging.CRITICAL)
@@ -50,11 +61,25 @@ def plain(status: int, text: str, *headers: tuple[str, str]) -> Response:
     return response
 
 
+def is_for_console(scope: Scope) -> bool:
+    path: str = scope["path"]
+    if path in ("/", "/openapi.json"):
+        return scope["method"] in ("GET", "HEAD")
+    return path.startswith(("/console/", "/odradek."))
+
+
 class HttpConnections(ServerState):
     """The open connections of the listener, and uvicorn's settings for them."""
 
-    def __init__(self, app: ASGIApp, node: Node) -> None:
+    def __init__(self, app: ASGIApp, node: Node, load_console: Callable[[], ASGIApp]) -> None:
         super().__init__()
+        self.has_console = node.config.http_api != "off"
+        self.console_requests = 0
+        self.idle_consoles: dict[HttpConnection, None] = {}
+        """The connections whose last request was for the console, with the one that is idle the longest first."""
+        self._load_console = load_console
+        self._console: ASGIApp | None = None
+        self._loading = asyncio.Lock()
         self._node = node
         self.refusals = RateLimitedLog(log)
         self.config = Config(
@@ -85,6 +110,11 @@ class HttpConnections(ServerState):
 
         return TlsTransport(tls, None, connection, lambda der: state.update(certificate=der), on_failure)
 
+    async def console(self) -> ASGIApp:
+        async with self._loading:
+            self._console = self._console or await asyncio.to_thread(self._load_console)
+        return self._console
+
     def abort(self) -> None:
         for connection in list(self.connections):
             connection.transport.abort()
@@ -96,7 +126,7 @@ class HttpConnection(H11Protocol):
     def __init__(self, shared: HttpConnections) -> None:
         super().__init__(shared.config, shared, {"certificate": None})
         self.app, self.logger, self.access_log = self._serve, _SILENT, False
-        self._refusals = shared.refusals
+        self._shared = shared
         self._is_idle = True
         self._task: asyncio.Task[Any] | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -106,14 +136,17 @@ class HttpConnection(H11Protocol):
         self.app_state["peer_host"] = (transport.get_extra_info("peername") or ("",))[0]
         self._abort_in(IDLE_S)
         if len(self.connections) > CONNECTIONS_MAX:
-            self._refusals.warn(
-                "", "HTTP connection rejected: the limit of %d open connections is reached", CONNECTIONS_MAX
-            )
-            self.connections.discard(self)
-            transport.abort()
+            surplus = next(iter(self._shared.idle_consoles), self)
+            if surplus is self:
+                text = "HTTP connection rejected: the limit of %d open connections is reached"
+                self._shared.refusals.warn("", text, CONNECTIONS_MAX)
+            self._shared.idle_consoles.pop(surplus, None)
+            self.connections.discard(surplus)
+            surplus.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(None)  # after an error, uvicorn's timer would keep the connection in memory
+        self._shared.idle_consoles.pop(self, None)
         for pending in self._timer, self._task:
             if pending is not None:
                 pending.cancel()
@@ -127,6 +160,7 @@ class HttpConnection(H11Protocol):
         """Parse what has arrived. uvicorn calls this after each read and after each response."""
         if self._is_idle and self.conn.trailing_data[0]:
             self._is_idle = False
+            self._shared.idle_consoles.pop(self, None)
             self._abort_in(REQUEST_S)
         super().handle_events()
         if self.conn.their_state in (h11.DONE, h11.MUST_CLOSE):
@@ -134,6 +168,8 @@ class HttpConnection(H11Protocol):
 
     def on_response_complete(self) -> None:
         self._is_idle = True
+        if self._shared.has_console and is_for_console(self.scope) and self in self.connections:
+            self._shared.idle_consoles[self] = None
         self._abort_in(RESPONSE_S if self.transport.is_closing() else IDLE_S)
         super().on_response_complete()
 
@@ -155,11 +191,8 @@ class HttpConnection(H11Protocol):
         self.transport.close()
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Read the whole request, then run the application. A bug in it costs a 500 and a line in the log."""
+        """Run the application of a request. A bug in it costs a 500 and a line in the log."""
         self._task, cycle = asyncio.current_task(), self.cycle
-
-        async def receive_again() -> Message:
-            return unread.pop() if unread else await receive()
 
         async def send_if_open(message: Message) -> None:
             cycle.disconnected |= self.transport.is_closing()  # `connection_lost` comes a turn later
@@ -170,18 +203,14 @@ class HttpConnection(H11Protocol):
                     raise
 
         try:
-            message = await receive()
-            body = message.get("body", b"")
-            while message.get("more_body") and len(body) <= BODY_BYTES_MAX:
-                message = await receive()
-                body += message.get("body", b"")
-            if len(body) > BODY_BYTES_MAX:
-                self._refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "a request must not have a body")
-            elif not self.transport.is_closing():
-                self.flow.pause_reading()  # `receive` has resumed it
-                self._abort_in(RESPONSE_S)
-                unread = [{**message, "body": body}]
-                await self.config.loaded_app(scope, receive_again, send_if_open)
+            if not (self._shared.has_console and is_for_console(scope)):
+                await self._serve_small(scope, receive, send_if_open)
+            elif self._shared.console_requests >= CONSOLE_REQUESTS_MAX:
+                self._refuse(
+                    HTTPStatus.SERVICE_UNAVAILABLE, "this node has too many HTTP requests: try again"
+                )
+            else:
+                await self._serve_console(scope, receive, send_if_open)
         except asyncio.CancelledError:
             self.transport.abort()
         except Exception:
@@ -189,7 +218,79 @@ class HttpConnection(H11Protocol):
         finally:
             cycle.disconnected |= self.transport.is_closing()  # or uvicorn would send a 500
 
+    async def _serve_small(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Read the whole request, then run the routes of the metrics and the health checks."""
+
+        async def receive_again() -> Message:
+            return unread.pop() if unread else await receive()
+
+        message = await receive()
+        body = message.get("body", b"")
+        while message.get("more_body") and len(body) <= BODY_BYTES_MAX:
+            message = await receive()
+            body += message.get("body", b"")
+        if len(body) > BODY_BYTES_MAX:
+            self._refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "a request must not have a body")
+        elif not self.transport.is_closing():
+            self.flow.pause_reading()  # `receive` has resumed it
+            self._abort_in(RESPONSE_S)
+            unread = [{**message, "body": body}]
+            await self.config.loaded_app(scope, receive_again, send)
+
+    async def _serve_console(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Run the console. The client's time runs only while the node waits for it."""
+        cycle, request_s, response_s = self.cycle, REQUEST_S, RESPONSE_S
+
+        async def receive_in_time() -> Message:
+            nonlocal request_s
+            self._abort_in(request_s)
+            began_s, message = self.loop.time(), await receive()
+            request_s += len(message.get("body", b"")) / BYTES_PER_S_MIN - (self.loop.time() - began_s)
+            request_s = min(request_s, RESPONSE_S)
+            self._watch_client()
+            return message
+
+        async def send_in_time(message: Message) -> None:
+            nonlocal response_s
+            if cycle.more_body and not cycle.response_started:
+                await self._skip_body(receive)
+            self._abort_in(response_s)
+            began_s = self.loop.time()
+            await send(message)
+            response_s += len(message.get("body", b"")) / BYTES_PER_S_MIN - (self.loop.time() - began_s)
+            response_s = min(response_s, RESPONSE_S)
+
+        self._shared.console_requests += 1
+        try:
+            self._watch_client()
+            await (await self._shared.console())(scope, receive_in_time, send_in_time)
+        finally:
+            self._shared.console_requests -= 1
+
+    async def _skip_body(self, receive: Receive) -> None:
+        """Drop the body of a refused request: many clients read the response only when they have sent all of it."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(REQUEST_S):
+                while not self.cycle.waiting_for_100_continue and (await receive()).get("more_body"):
+                    pass
+        self.flow.pause_reading()
+        self.cycle.keep_alive &= not self.cycle.more_body
+
+    def _watch_client(self) -> None:
+        """Stop reading, and end the connection and its call soon after the client has closed it."""
+        self.flow.pause_reading()
+        self._set_timer(WATCH_S, self._check_client)
+
+    def _check_client(self) -> None:
+        if is_established(self.transport):
+            self._set_timer(WATCH_S, self._check_client)
+        else:
+            self.transport.abort()
+
     def _abort_in(self, seconds: float) -> None:
+        self._set_timer(seconds, self.transport.abort)
+
+    def _set_timer(self, seconds: float, on_due: Callable[[], None]) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = self.loop.call_later(seconds, self.transport.abort)
+        self._timer = self.loop.call_later(seconds, on_due)

@@ -75,6 +75,11 @@ async def _no_route(node: Node, request: Request, error: Exception) -> Response:
             headers.append(("odradek-grpc", format_address(grpc.host, grpc.port)))
         return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", *headers)
     paths = "/metrics, /metrics/node, /metrics/cluster, /healthz/live, /healthz/ready and /healthz/in-sync"
+    paths += (
+        ", and no console (odradek.http.api=off)"
+        if node.config.http_api == "off"
+        else ", and its console at /"
+    )
     return plain(HTTPStatus.NOT_FOUND, f"not found: this node serves {paths}\n")
 
 

@@ -8,11 +8,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.node.api.http.sources import Sources
 from odradek.node.config.listeners import HTTP_LISTENER, cannot_listen, format_address
+
+if TYPE_CHECKING:
+    from starlette.types import ASGIApp
 
 BACKLOG: Final = 1024
 RETRY_S: Final = 5.0
@@ -21,10 +25,13 @@ log = logging.getLogger(__name__)
 
 
 class HttpServer:
-    """Binds the port, and starts to serve when the first client connects."""
+    """Binds the port, and starts to serve when the first client connects.
 
-    def __init__(self, sources: Sources) -> None:
+    `load_console` imports and constructs the console. A thread calls it at the first request for the console."""
+
+    def __init__(self, sources: Sources, load_console: Callable[[], ASGIApp]) -> None:
         self._sources = sources
+        self._load_console = load_console
         self._on_stop = ExitStack()
         self.address = ""
 
@@ -78,4 +85,4 @@ class HttpServer:
         from odradek.node.api.http.connection import HttpConnections
         from odradek.node.api.http.routes import create_app
 
-        self._open = HttpConnections(create_app(self._sources), self._sources.node)
+        self._open = HttpConnections(create_app(self._sources), self._sources.node, self._load_console)

@@ -97,6 +97,12 @@ ROWS = (
     Row("odradek.grpc.required", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether the node stops when the address of odradek.grpc.listener is taken. If false, it starts without"
         " gRPC."),
+    Row("odradek.http.api", "STRING", "auto", "auto|off|read-only|read-write", SUPPORTED,
+        doc="What the console and the HTTP API may do. With auto and no logins, they can change something only on a"
+        " loopback address."),
+    Row("odradek.http.hosts", "LIST", "", "", SUPPORTED,
+        doc="Host names under which the console and the HTTP API are reached, besides IP addresses, localhost and the"
+        " node's own names."),
     Row("odradek.http.listener", "STRING", "", "", SUPPORTED,
         doc="Address for the console, the HTTP API, metrics and health checks, as host:port. Empty means none. A node"
         " without process.roles listens on 127.0.0.1:9644."),

@@ -83,7 +83,7 @@ async def test_routes_and_methods_on_one_connection(connect):
     assert await peer.answer(has_body=False) == (200, "") and "content-length: 3" in peer.head
     assert (await peer.answer())[0] == 405 and "allow: GET, HEAD" in peer.head
     assert (await peer.get("/", method="PUT"))[0] == 405
-    for path in "/", "/metrics/":
+    for path in "/none", "/metrics/":
         status, body = await peer.get(path)
         assert status == 404 and "/metrics" in body and "cache-control: no-store" in peer.head
     _, body = await peer.get("/metrics?name=ignored")

@@ -14,7 +14,7 @@ from typing import Any, cast
 from odradek.common import slices
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
-from odradek.node.cluster.addresses import GRPC_LISTENER
+from odradek.node.config.listeners import NON_KAFKA_LISTENERS
 from odradek.node.dataplane.fetch import FetchOperation
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_RACK, FIRST_WITH_TOPIC_IDS, READ_COMMITTED
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, PIECE_BYTES
@@ -65,7 +65,9 @@ class _PendingFetch(FetchOperation):
         self.run(self._respond())
 
     def _respond(self) -> slices.Steps[None]:
-        takes_regions = self._context.listener == GRPC_LISTENER and self._context.received_by is None
+        context = self._context
+        is_call = context.listener in NON_KAFKA_LISTENERS and context.connected_ms is None
+        takes_regions = is_call and context.received_by is None
         for read in () if takes_regions else self.reads:
             if isinstance(read.records, Region):
                 read.records = yield from _copy(read.records)

@@ -1,0 +1,129 @@
+"""The routes of the console: the page, its login, and each unary method of the gRPC API at its gRPC path.
+
+A request passes `sites`, then the login and `policy`, and only then is its body read.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import ExitStack
+from http import HTTPStatus
+from typing import Any, Final
+
+from grpc import StatusCode
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from odradek.common.slices import run
+from odradek.node.api.console import files, policy, protocol
+from odradek.node.api.console.calls import Calls, Rpc, respond
+from odradek.node.api.console.from_json import to_protobuf
+from odradek.node.api.console.logins import HttpLogins
+from odradek.node.api.console.protocol import HttpRefusalError
+from odradek.node.api.console.sites import OwnSite
+from odradek.node.api.grpc.message_memory import parse_request
+from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, MethodType
+from odradek.node.api.grpc.refusal import FAULT, RefusalError, refused
+from odradek.node.api.http.security import challenges
+from odradek.node.node import Node
+from odradek.proto.kafka.errors import ErrorCode
+
+BODY_BYTES_MAX: Final = 32 * 1024 * 1024
+"""JSON may be twice as large as the largest message of its method, up to this size."""
+_INSTEAD_OF_STREAM: Final = {
+    "PublishStream": "RecordService/Publish",
+    "Consume": "RecordService/ReadRecords",
+    "Receive": "QueueService/PeekQueue to look at messages without taking them",
+}
+
+log = logging.getLogger(__name__)
+
+
+class ConsoleApp:
+    """The ASGI application for the paths of `api/http/connection.is_for_console`."""
+
+    def __init__(self, node: Node, is_joined: Callable[[], bool]) -> None:
+        self._node = node
+        self._site = OwnSite(node)
+        self._calls = Calls(node)
+        self._logins = HttpLogins(node, is_joined)
+        self._actions = {
+            "/console/session": self._logins.describe,
+            "/console/login": self._logins.log_in,
+            "/console/logout": self._logins.log_out,
+        }
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        request = Request(scope, receive)
+        with ExitStack() as until_sent:
+            try:
+                self._site.check(request)
+                response = await self._route(request, until_sent)
+            except RefusalError as refusal:
+                response = self._refusal(request, refusal)
+            except ClientDisconnect:
+                return
+            except Exception:
+                log.exception("bug: HTTP request %s %s failed", request.method, scope["raw_path"].decode())
+                response = protocol.error_response(refused(ErrorCode.UNKNOWN_SERVER_ERROR, FAULT))
+            for name, value in files.SECURITY_HEADERS.items():
+                response.headers.setdefault(name, value)
+            await response(scope, receive, send)
+
+    async def _route(self, request: Request, until_sent: ExitStack) -> Response:
+        path = request.scope["path"]
+        if action := self._actions.get(path):
+            protocol.check_form(request)
+            return protocol.json_response(await action(request))
+        if path.startswith("/odradek."):
+            return await self._call(request, path[1:], until_sent)
+        if request.method not in ("GET", "HEAD"):
+            raise HttpRefusalError(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD", allow="GET, HEAD")
+        if path == "/":
+            return await files.page(request)
+        return await files.static_file(request, path.removeprefix("/console/"))
+
+    async def _call(self, request: Request, name: str, until_sent: ExitStack) -> Response:
+        node, rpc = self._node, self._unary(name)
+        protocol.check_form(request)
+        call = GrpcCall(node, await self._logins.admit(request), protocol.deadline_of(request))
+        until_sent.callback(call.claim.release)
+        policy.check_method(node, name)
+        admitted_s = call.now_s()
+
+        async def receive() -> Any:
+            bytes_max = min(BODY_BYTES_MAX, 2 * (rpc.method.bytes_max or BODY_BYTES_MAX))
+            body = await protocol.read_body(
+                request, call, min(bytes_max, node.config.socket_request_max_bytes)
+            )
+            data = await run(to_protobuf(rpc.descriptor.input_type, body))
+            del body
+            if call.now_s() - admitted_s > LATE_REQUEST_S:
+                await self._logins.admit(request)
+            message = await parse_request(call, rpc.method, data)
+            policy.check_method(node, name, message)
+            return message
+
+        return protocol.MessageResponse(call, await respond(call, rpc, receive))
+
+    def _unary(self, name: str) -> Rpc:
+        if (rpc := self._calls.rpcs.get(name)) is None:
+            raise HttpRefusalError(
+                HTTPStatus.NOT_FOUND, f"there is no method {name}: /openapi.json lists them"
+            )
+        if rpc.method.type is not MethodType.UNARY:
+            instead = _INSTEAD_OF_STREAM.get(rpc.method.name, "another method")
+            message = f"{rpc.method.name} is a stream, which needs gRPC: over HTTP, use {instead}"
+            raise HttpRefusalError(HTTPStatus.NOT_IMPLEMENTED, message)
+        return rpc
+
+    def _refusal(self, request: Request, refusal: RefusalError) -> Response:
+        response = protocol.error_response(refusal)
+        if refusal.status is StatusCode.UNAUTHENTICATED:
+            # For Basic a browser would open a dialog of its own over the page.
+            is_browser = "origin" in request.headers
+            for challenge in ['Session realm="odradek"'] if is_browser else challenges(self._node):
+                response.headers.append("www-authenticate", challenge)
+        return response

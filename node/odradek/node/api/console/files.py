@@ -1,0 +1,75 @@
+"""Serves the files of `static`, which are the page, and has the headers that keep a browser strict with them."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import hashlib
+import re
+from base64 import b64encode
+from http import HTTPStatus
+from pathlib import Path
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from odradek.node.api.http.connection import plain
+
+STATIC: Final = Path(__file__).with_name("static")
+INDEX: Final = "index.html"
+_MEDIA_TYPES: Final = {
+    ".css": "text/css; charset=utf-8",
+    ".js": "text/javascript; charset=utf-8",
+    ".mjs": "text/javascript; charset=utf-8",
+    ".json": "application/json",
+    ".png": "image/png",
+    ".svg": "image/svg+xml",
+}
+"""`mimetypes` would ask the machine, whose answer for JavaScript may be one that browsers refuse."""
+_NAME: Final = re.compile(r"(\w[\w.-]*/)*\w[\w.-]*", re.ASCII)
+"""No part begins with a dot, so a name cannot lead out of the folder."""
+_NO_SUCH_FILE: Final = (errno.ENOENT, errno.ENOTDIR, errno.EISDIR, errno.ENAMETOOLONG)
+_IMPORT_MAP: Final = re.compile(rb'<script type="importmap">(.*?)</script>', re.DOTALL)
+_NOTHING_RUNS: Final = "default-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+SECURITY_HEADERS: Final = {
+    "content-security-policy": _NOTHING_RUNS,
+    "cross-origin-opener-policy": "same-origin",
+    "cross-origin-resource-policy": "same-origin",
+    "referrer-policy": "same-origin",
+    "x-content-type-options": "nosniff",
+    "x-frame-options": "DENY",
+}
+"""Every response of the console has these. Only the page has a policy of its own."""
+
+
+async def page(request: Request) -> Response:
+    html = await asyncio.to_thread((STATIC / INDEX).read_bytes)
+    # A browser hashes the text that it has parsed, in which every line ends with LF.
+    maps = [hashlib.sha256(one.replace(b"\r\n", b"\n")).digest() for one in _IMPORT_MAP.findall(html)]
+    scripts = "".join(f" 'sha256-{b64encode(one).decode()}'" for one in maps)
+    response = cacheable(request, html, "text/html; charset=utf-8")
+    response.headers["content-security-policy"] = (
+        f"{_NOTHING_RUNS}; script-src 'self'{scripts}; style-src 'self'; img-src 'self'; connect-src 'self';"
+        " require-trusted-types-for 'script'"
+    )
+    return response
+
+
+async def static_file(request: Request, name: str) -> Response:
+    """Read the file at each request, so that a change of it shows at the next reload."""
+    if _NAME.fullmatch(name) and (media_type := _MEDIA_TYPES.get(Path(name).suffix)):
+        try:
+            return cacheable(request, await asyncio.to_thread((STATIC / name).read_bytes), media_type)
+        except OSError as error:
+            if error.errno not in _NO_SUCH_FILE:
+                raise
+    return plain(HTTPStatus.NOT_FOUND, "not found: the console is at /\n")
+
+
+def cacheable(request: Request, content: bytes, media_type: str) -> Response:
+    """Build a response that a browser keeps, but asks about before each use: an upgrade replaces the files."""
+    headers = {"etag": f'"{hashlib.sha256(content).hexdigest()[:32]}"', "cache-control": "no-cache"}
+    if headers["etag"] in request.headers.get("if-none-match", ""):
+        return Response(status_code=HTTPStatus.NOT_MODIFIED, headers=headers)
+    return Response(content, headers=headers | {"content-type": media_type})

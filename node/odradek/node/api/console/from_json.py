@@ -1,0 +1,267 @@
+"""Turns the JSON of a request into protobuf's encoding, a value at a time. Pure.
+
+`json` and protobuf's `json_format` work only in one go, and build a tree before they look at a name. Here the
+descriptor leads, so the first thing that does not belong ends the work, however deep or long the rest is.
+Source: RFC 8259, and protobuf.dev/programming-guides/json and /encoding.
+"""
+
+from __future__ import annotations
+
+import binascii
+import json
+import math
+import re
+import struct
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from decimal import Decimal
+from functools import cache
+from typing import Any, Final
+
+from odradek.common.slices import Steps
+from odradek.node.api.console.fields import JsonField, fields_of
+from odradek.node.api.grpc.refusal import RefusalError, invalid
+from odradek.proto.kafka.primitives import uvarint
+
+PIECE_BYTES: Final = 64 * 1024
+_NAME_BYTES_MAX: Final = 1024
+_BLANKS: Final = re.compile(rb"[ \t\r\n]{1,%d}" % PIECE_BYTES)
+_PLAIN: Final = re.compile(rb'[^"\\\x00-\x1f]{1,%d}' % PIECE_BYTES)
+_ESCAPES: Final = re.compile(
+    rb'(?:\\["\\/bfnrt]|\\u(?![dD][89a-fA-F])[0-9a-fA-F]{4}'
+    rb"|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}){1,1000}"
+)
+_WORD: Final = re.compile(rb"[-+.\w]{1,400}")
+_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]{1,3})?")
+_FROM_URL_SAFE: Final = bytes.maketrans(b"-_", b"+/")
+_VARINT, _FIXED_64, _WITH_LENGTH = 0, 1, 2
+_LENGTH: Final = bytes(4)
+"""Room for a length that is not known yet. That of 2 to 256 MiB fits exactly, so a large value is never moved."""
+_EXPECTED: Final = {
+    "bool": "true or false",
+    "bytes": "a string in base64",
+    "double": "a number",
+    "int32": "a whole number of 32 bits",
+    "int64": "a whole number of 64 bits",
+    "string": "a string",
+}
+
+
+def to_protobuf(descriptor: Any, text: bytes | bytearray) -> Steps[bytes]:
+    """Encode the message that `text` has as JSON. No text is the empty message. Raises RefusalError."""
+    if text.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        raise invalid("the request is in UTF-16: send it in UTF-8")
+    reader = _JsonReader(text)
+    if (yield from reader.peek()):
+        yield from reader.message(descriptor)
+    if (yield from reader.peek()):
+        raise reader.unexpected("the end of the request")
+    return bytes(reader.encoded)
+
+
+@cache
+def _by_name(descriptor: Any) -> dict[str, JsonField]:
+    return {name: field for field in fields_of(descriptor) for name in (field.name, field.json_name)}
+
+
+class _JsonReader:
+    """Reads JSON from the front of a text, and appends its protobuf encoding to `encoded`."""
+
+    def __init__(self, text: bytes | bytearray) -> None:
+        self._text = text
+        self._at = len(BOM_UTF8) if text.startswith(BOM_UTF8) else 0
+        self._path: list[str] = []
+        self.encoded = bytearray()
+
+    def message(self, descriptor: Any) -> Steps[None]:
+        fields, given = _by_name(descriptor), dict[str, str]()
+        has_more = yield from self._open("{", "}", "an object")
+        while has_more:
+            name = yield from self._word_in_quotes("the name of a field, in double quotes")
+            if (field := fields.get(name)) is None:
+                known = ", ".join(one.json_name for one in fields_of(descriptor)) or "no fields"
+                raise self._fault(f"unknown field {name[:100]!r}: {descriptor.name} has {known}")
+            yield from self._take(":")
+            self._path.append(f".{name}")
+            if (yield from self.peek()) == "n" and self._text.startswith(b"null", self._at):
+                self._at += 4
+            elif earlier := given.get(field.oneof or field.name):
+                raise self._fault(f"{earlier} is given already")
+            else:
+                given[field.oneof or field.name] = name
+                yield from (self._map if field.is_map else self._list if field.is_repeated else self._value)(
+                    field
+                )
+            self._path.pop()
+            has_more = yield from self._next("}")
+
+    def _list(self, field: JsonField) -> Steps[None]:
+        has_more, index = (yield from self._open("[", "]", "a list")), 0
+        while has_more:
+            self._path.append(f"[{index}]")
+            yield from self._value(field)
+            self._path.pop()
+            has_more, index = (yield from self._next("]")), index + 1
+
+    def _map(self, field: JsonField) -> Steps[None]:
+        key, value = fields_of(field.type)
+        has_more = yield from self._open("{", "}", "an object")
+        while has_more:
+            start = self._begin(field)
+            if (yield from self.peek()) != '"':
+                raise self.unexpected("a key in double quotes")
+            began = self._at
+            yield from self._value(key)
+            name = self._text[began : min(self._at, began + 100)].decode(errors="replace")
+            self._path.append(f"[{name}]")
+            yield from self._take(":")
+            yield from self._value(value)
+            self._path.pop()
+            self._end(start)
+            has_more = yield from self._next("}")
+
+    def _value(self, field: JsonField) -> Steps[None]:
+        is_quoted = (yield from self.peek()) == '"'
+        if field.kind == "message":
+            start = self._begin(field)
+            yield from self.message(field.type)
+            self._end(start)
+        elif field.kind in ("string", "bytes"):
+            data = yield from self._string(_EXPECTED[field.kind])
+            start = self._begin(field)
+            if field.kind == "bytes":
+                yield from self._add_base64(data)
+            else:
+                self._decoded(data)
+                self.encoded += data
+            self._end(start)
+        else:
+            began = self._at
+            word = (yield from self._word_in_quotes("")) if is_quoted else self._word()
+            if (encoded := _scalar(field, word, is_quoted)) is None:
+                self._at = began
+                names = field.type and f"one of {', '.join(one.name for one in field.type.values)}"
+                raise self.unexpected(names or _EXPECTED[field.kind])
+            self.encoded += encoded
+
+    def _add_base64(self, data: bytearray) -> Steps[None]:
+        """Decode either alphabet, with or without padding, and with the line breaks that `base64` writes."""
+        rest = bytearray()
+        try:
+            for start in range(0, len(data), PIECE_BYTES):
+                rest += data[start : start + PIECE_BYTES].translate(_FROM_URL_SAFE, b"\r\n")
+                if whole := max(0, len(rest) - 1) // 4 * 4:  # only the last four may have padding
+                    if rest.find(b"=", 0, whole) >= 0:
+                        raise binascii.Error
+                    self.encoded += binascii.a2b_base64(rest[:whole], strict_mode=True)
+                    del rest[:whole]
+                    yield
+            self.encoded += binascii.a2b_base64(rest + b"=" * (-len(rest) % 4), strict_mode=True)
+        except binascii.Error:
+            raise self._fault('this is not base64, in which "hello" is "aGVsbG8="') from None
+
+    def _begin(self, field: JsonField) -> int:
+        self.encoded += uvarint(field.number << 3 | _WITH_LENGTH) + _LENGTH
+        return len(self.encoded)
+
+    def _end(self, start: int) -> None:
+        self.encoded[start - len(_LENGTH) : start] = uvarint(len(self.encoded) - start)
+
+    # -- the syntax of JSON
+
+    def peek(self) -> Steps[str]:
+        """Skip blanks, and return the next byte as a character; "" at the end."""
+        while blanks := _BLANKS.match(self._text, self._at):
+            self._at = blanks.end()
+            yield
+        return chr(self._text[self._at]) if self._at < len(self._text) else ""
+
+    def _take(self, signs: str, expected: str = "") -> Steps[str]:
+        sign = yield from self.peek()
+        if not sign or sign not in signs:
+            raise self.unexpected(expected or " or ".join(map(repr, signs)))
+        self._at += 1
+        return sign
+
+    def _open(self, opening: str, closing: str, expected: str) -> Steps[bool]:
+        """Enter an object or a list, and return whether it has an element."""
+        yield from self._take(opening, expected)
+        is_empty = (yield from self.peek()) == closing
+        self._at += is_empty
+        return not is_empty
+
+    def _next(self, closing: str) -> Steps[bool]:
+        yield
+        return (yield from self._take("," + closing)) == ","
+
+    def _word(self) -> str:
+        word = _WORD.match(self._text, self._at)
+        self._at = word.end() if word else self._at
+        return word[0].decode() if word else ""
+
+    def _word_in_quotes(self, expected: str) -> Steps[str]:
+        data = yield from self._string(expected)
+        if len(data) > _NAME_BYTES_MAX:
+            raise self._fault(f"a string of {len(data)} bytes is neither a name nor a number")
+        return self._decoded(data)
+
+    def _string(self, expected: str) -> Steps[bytearray]:
+        yield from self._take('"', expected)
+        text, data = self._text, bytearray()
+        while True:
+            if part := _PLAIN.match(text, self._at):
+                data += part[0]
+            elif part := _ESCAPES.match(text, self._at):
+                data += json.loads(b'"%b"' % part[0]).encode()
+            self._at = part.end() if part else self._at
+            if text.startswith(b'"', self._at):
+                self._at += 1
+                return data
+            if not part:
+                if text.startswith(b"\\", self._at):
+                    raise self.unexpected("an escape of JSON that stands for a whole character")
+                raise self.unexpected(r"the end of the string (a line break in it is written \n)")
+            yield
+
+    def _decoded(self, data: bytearray) -> str:
+        try:
+            return data.decode()
+        except UnicodeDecodeError:
+            raise self._fault("the string is not in UTF-8") from None
+
+    def unexpected(self, expected: str) -> RefusalError:
+        found = self._text[self._at : self._at + 24].decode(errors="replace")
+        return self._fault(
+            f"expected {expected} at byte {self._at}, found {repr(found) if found else 'the end'}"
+        )
+
+    def _fault(self, text: str) -> RefusalError:
+        path = "".join(self._path).removeprefix(".")
+        return invalid(f"{path}: {text}", field=path) if path else invalid(text)
+
+
+def _scalar(field: JsonField, word: str, is_quoted: bool) -> bytes | None:
+    """Encode a field that is a number, a bool or an enum. None if `word` is no value of it."""
+    if field.kind == "double":
+        is_named = is_quoted and word in ("NaN", "Infinity", "-Infinity")
+        if is_named or (_NUMBER.fullmatch(word) and math.isfinite(float(word))):
+            return uvarint(field.number << 3 | _FIXED_64) + struct.pack("<d", float(word))
+        return None
+    if field.kind == "bool":
+        number = None if is_quoted else {"false": 0, "true": 1}.get(word)
+    elif field.kind == "enum" and is_quoted and word.isidentifier() and word in field.type.values_by_name:
+        number = field.type.values_by_name[word].number
+    else:
+        number = _whole_number(word, 64 if field.kind == "int64" else 32)
+    return None if number is None else uvarint(field.number << 3 | _VARINT) + _varint(number % 2**64)
+
+
+def _varint(value: int) -> bytes:
+    """Encode up to 64 bits. Kafka's `uvarint` ends at 32."""
+    return uvarint(value) if value < 2**32 else bytes([value & 127 | 128]) + _varint(value >> 7)
+
+
+def _whole_number(word: str, bits: int) -> int | None:
+    if not _NUMBER.fullmatch(word):
+        return None
+    exact = Decimal(word)
+    return int(exact) if -(2 ** (bits - 1)) <= exact < 2 ** (bits - 1) and exact == int(exact) else None

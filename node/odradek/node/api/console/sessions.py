@@ -1,0 +1,56 @@
+"""Keeps the logins of browsers, so that a page stores a random name instead of a password. Pure.
+
+A session stands for the `Authorization` header that began it, which is checked again at every call. So it ends with
+the password or the token. It is known only to this node, and only in memory.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from collections import Counter
+from typing import Final, NamedTuple
+
+SESSIONS_MAX: Final = 2048
+LIFETIME_MS: Final = 12 * 3600 * 1000
+
+
+class _BrowserLogin(NamedTuple):
+    """The header that a session stands for."""
+
+    principal: str
+    authorization: str
+    ends_ms: int
+
+
+class BrowserSessions:
+    """The sessions of one node, oldest first. In a full table, the principal with the most loses its oldest."""
+
+    def __init__(self) -> None:
+        self._logins: dict[bytes, _BrowserLogin] = {}
+
+    def begin(self, principal: str, authorization: str, now_ms: int) -> str:
+        self._expire(now_ms)
+        session = secrets.token_urlsafe(32)
+        self._logins[_key(session)] = _BrowserLogin(principal, authorization, now_ms + LIFETIME_MS)
+        if len(self._logins) > SESSIONS_MAX:
+            ((most, _),) = Counter(one.principal for one in self._logins.values()).most_common(1)
+            del self._logins[next(key for key, one in self._logins.items() if one.principal == most)]
+        return session
+
+    def authorization_of(self, session: str, now_ms: int) -> str | None:
+        self._expire(now_ms)
+        login = self._logins.get(_key(session))
+        return None if login is None else login.authorization
+
+    def end(self, session: str) -> None:
+        self._logins.pop(_key(session), None)
+
+    def _expire(self, now_ms: int) -> None:
+        while self._logins and self._logins[oldest := next(iter(self._logins))].ends_ms <= now_ms:
+            del self._logins[oldest]
+
+
+def _key(session: str) -> bytes:
+    """Hash a session, so that the time of a look-up says nothing about those in the table."""
+    return hashlib.sha256(session.encode()).digest()

@@ -1,0 +1,62 @@
+"""Keeps other sites that a user has open away from the console and the API.
+
+A browser says which site makes a request, in `Origin` and `Sec-Fetch-Site`. A site can also point its own name at the
+node (DNS rebinding), and so become the same origin; but then `Host` has that name. Other clients send only `Host`.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+from ipaddress import ip_address
+
+from starlette.requests import Request
+
+from odradek.node.api.console.policy import denied
+from odradek.node.config.listeners import host_and_port
+from odradek.node.node import Node
+
+
+class OwnSite:
+    """The names under which a browser may reach this node."""
+
+    def __init__(self, node: Node) -> None:
+        self._node, config = node, node.config
+        names = [one.host for one in (*config.listeners, *config.advertised_listeners.values())]
+        names += [
+            one[0] for one in (config.http_listener, config.grpc_listener, config.grpc_advertised) if one
+        ]
+        names += [voter.host for voter in config.quorum_voters if voter.node_id == config.node_id]
+        self._names = {
+            name.lower() for name in (*names, *config.http_hosts, "localhost", socket.gethostname())
+        }
+
+    def check(self, request: Request) -> None:
+        """Raise RefusalError if the request is for another host, or comes from a page of another origin."""
+        headers = request.headers
+        host, port = host_and_port(headers.get("host", ""))
+        if not self._is_own(host):
+            raise denied(
+                f"this node does not know itself as {host or headers.get('host', '')!r}: use its IP address, or add"
+                " the name to odradek.http.hosts"
+            )
+        is_link = request.method == "GET" and headers.get("sec-fetch-dest") == "document"
+        if headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link:
+            raise denied("pages of other sites may not use the console and the HTTP API")
+        if (origin := headers.get("origin")) is None:
+            return
+        # The schemes are not compared, because a proxy may have ended TLS. It may also replace Host, or drop its port.
+        name, origin_port = host_and_port(origin)
+        is_proxy = name in self._node.config.http_hosts and (name != host or port is None)
+        if "://" not in origin or not ((name, origin_port) == (host, port) or is_proxy):
+            raise denied(
+                f"a page of {origin} may not use the console and the HTTP API: if that is a proxy in front of this"
+                " node, add its name to odradek.http.hosts"
+            )
+
+    def _is_own(self, host: str) -> bool:
+        with suppress(ValueError):
+            return bool(ip_address(host))
+        broker = self._node.broker(self._node.node_id)  # it may have registered the machine's full name
+        registered = [one.host.lower() for one in broker.endpoints.values()] if broker else []
+        return bool(host) and (host in self._names or host in registered)
