@@ -1,0 +1,93 @@
+// Calls the node's HTTP API. Requests and responses are those of proto/odradek/v1, with names in lowerCamelCase.
+// 64-bit numbers arrive as strings, and bytes in base64.
+
+const SESSION_KEY = "odradek.session";
+const TIMEOUT_MS = 15_000;
+const PAGE_SIZE = 1000;
+
+/** Sends "login-needed" when the node asks for a login, and "changed" after the user has changed something. */
+export const events = new EventTarget();
+
+/** A failed call. `code` is gRPC's status in lower case, or "unreachable". `reason` is Kafka's name of the error. */
+export class ApiError extends Error {
+  constructor({ code = "unknown", message, reason = "" }) {
+    super(message);
+    Object.assign(this, { code, reason });
+  }
+}
+
+export async function post(path, request = {}, { signal, authorization } = {}) {
+  const session = localStorage.getItem(SESSION_KEY);
+  const headers = { "content-type": "application/json", "client-id": "odradek-console", "connect-timeout-ms": TIMEOUT_MS };
+  if (authorization ?? session) headers.authorization = authorization ?? `Session ${session}`;
+  const timeout = AbortSignal.timeout(2 * TIMEOUT_MS);
+  let response, text;
+  try {
+    // With its own credentials, the browser would answer a 401 with its login dialog. Client certificates need them.
+    const credentials = headers.authorization ? "omit" : "same-origin";
+    const either = signal ? AbortSignal.any([signal, timeout]) : timeout;
+    response = await fetch(path, { method: "POST", headers, body: JSON.stringify(request), credentials, signal: either });
+    text = await response.text();
+  } catch {
+    signal?.throwIfAborted();
+    throw new ApiError({ code: "unreachable", message: `the node at ${location.host} does not answer` });
+  }
+  if (response.ok) return JSON.parse(text);
+  if (response.status === 401 && !authorization) events.dispatchEvent(new Event("login-needed"));
+  const isJson = response.headers.get("content-type")?.startsWith("application/json");
+  throw new ApiError(isJson ? JSON.parse(text) : { message: `HTTP ${response.status}: ${text.slice(0, 300)}` });
+}
+
+/** Calls a method such as "TopicService/GetTopic". */
+export const call = (method, request, options) => post(`odradek.v1.${method}`, request, options);
+
+/**
+ * Returns `field` of all pages of a list. `options.show` gets the items so far after each page.
+ * The result has `errors` too: one for each coordinator whose items are missing.
+ */
+export async function list(method, field, request, { signal, show } = {}) {
+  let items = [];
+  let pageToken = "";
+  const errors = new Set();
+  do {
+    const page = await call(method, { ...request, pageSize: PAGE_SIZE, pageToken }, { signal });
+    for (const error of page.errors ?? []) errors.add(error.message);
+    items = Object.assign(items.concat(page[field]), { errors: [...errors] });
+    pageToken = page.nextPageToken;
+    if (pageToken) show?.(items);
+  } while (pageToken);
+  return items;
+}
+
+/** Returns the offset at a position in each of the partitions, in their order; undefined where no leader answered. */
+export async function offsetsAt(partitions, position, options) {
+  if (!partitions.length) return [];
+  const asked = partitions.map(({ topic, partition }) => ({ topic, partition, position }));
+  const response = await call("LogService/ListOffsets", { partitions: asked, askLeaders: true }, options);
+  return response.partitions.map((one) => (one.error ? undefined : Number(one.offset)));
+}
+
+/** Maps the items with a few calls at a time. The result of an item whose call fails is undefined. */
+export async function callEach(items, ask) {
+  const results = Array.from(items, () => undefined);
+  const waiting = items.entries();
+  const work = async () => {
+    for (const [index, item] of waiting) results[index] = await ask(item).catch(orNothing);
+  };
+  await Promise.all([work(), work(), work()]);
+  return results;
+}
+
+/** For `catch`: turns a failed call into undefined, where a page can do without its answer. */
+export function orNothing(error) {
+  if (!(error instanceof ApiError)) throw error;
+}
+
+export async function logIn(authorization) {
+  localStorage.setItem(SESSION_KEY, (await post("console/login", {}, { authorization })).session);
+}
+
+export async function logOut() {
+  await post("console/logout").catch(orNothing);
+  localStorage.removeItem(SESSION_KEY);
+}

@@ -1,0 +1,98 @@
+// Reads the records of a topic for the Messages page, with repeated calls of ReadRecords: pages, searches and the tail.
+
+import { call, events } from "./api.js";
+import { pause } from "./load.js";
+import { useEffect, useRef, useState } from "./preact.js";
+
+export const PAGE_RECORDS = 50;
+/** The list has keys, values and headers up to this length. A row that is opened loads more. */
+const LIST_FIELD_BYTES = 1024;
+/** A tail that has more than this begins again with the newest page, so that the list is bounded and has no gap. */
+const TAIL_RECORDS_MAX = 500;
+/** Short, because a browser has only six connections to a node for all its tabs. */
+const TAIL_WAIT_MS = 1000;
+const TAIL_PAUSE_MS = 250;
+const RETRY_MS = 2000;
+
+/**
+ * Reads a page for `request`, a ReadRecordsRequest. While `isLive`, a backward read also gets the new records.
+ * Returns the `items`, the progress, and the functions `more` and `stop`.
+ */
+export function useReading(request, isLive) {
+  const [round, setRound] = useState(0);
+  const [, redraw] = useState();
+  const current = useRef(null);
+  const id = JSON.stringify([request, round]);
+  if (current.current?.id !== id) current.current = { id, items: [], unread: [], scanned: 0, scannedBytes: 0, isBusy: true };
+  const reading = current.current;
+  const update = (changes) => redraw({ ...Object.assign(reading, changes) });
+  const restart = () => setRound((one) => one + 1);
+  const read = (fields, signal) => call("RecordService/ReadRecords", { ...request, maxFieldBytes: LIST_FIELD_BYTES, ...fields }, { signal });
+
+  const more = async () => {
+    const { signal } = (reading.paging = new AbortController());
+    update({ isBusy: true, error: undefined });
+    try {
+      let missing = PAGE_RECORDS;
+      do {
+        const page = await read({ pageToken: reading.token, limit: missing }, signal);
+        missing -= page.records.length;
+        update({
+          items: [...reading.items, ...page.records],
+          token: page.nextPageToken,
+          tailToken: reading.tailToken ?? page.reversePageToken,
+          remaining: Number(page.remainingOffsets),
+          scanned: reading.scanned + Number(page.scannedOffsets),
+          scannedBytes: reading.scannedBytes + Number(page.scannedBytes),
+          unread: page.unread,
+        });
+      } while (missing > 0 && reading.remaining > 0);
+      update({ isBusy: false });
+    } catch (error) {
+      update({ isBusy: false, error: signal.aborted ? undefined : error });
+    }
+  };
+  useEffect(() => {
+    more();
+    return () => reading.paging.abort();
+  }, [id]);
+  useEffect(() => {
+    events.addEventListener("changed", restart);
+    return () => events.removeEventListener("changed", restart);
+  }, []);
+
+  const tail = async (signal) => {
+    while (!signal.aborted) {
+      try {
+        const page = await read({ backward: false, pageToken: reading.tailToken, waitMs: TAIL_WAIT_MS, limit: TAIL_RECORDS_MAX }, signal);
+        const isBehind = !request.filter && page.remainingOffsets > TAIL_RECORDS_MAX;
+        const items = [...page.records.reverse(), ...reading.items];
+        if (isBehind || (page.records.length && items.length > TAIL_RECORDS_MAX)) return pause(TAIL_WAIT_MS, signal).then(() => signal.aborted || restart());
+        update({ items, tailToken: page.nextPageToken, unread: page.unread, tailError: undefined });
+        await pause(TAIL_PAUSE_MS, signal);
+      } catch (error) {
+        if (!signal.aborted) update({ tailError: error });
+        await pause(RETRY_MS, signal);
+      }
+    }
+  };
+  const tails = isLive && reading.tailToken !== undefined;
+  useEffect(() => {
+    const tailing = new AbortController();
+    if (tails) tail(tailing.signal);
+    return () => tailing.abort();
+  }, [id, tails]);
+
+  return { ...reading, error: reading.error ?? (tails ? reading.tailError : undefined), more, stop: () => reading.paging.abort() };
+}
+
+/** Returns the record at an offset, or undefined if the partition has none there. `maxFieldBytes` 0 cuts nothing. */
+export async function readOne(topic, partition, offset, maxFieldBytes, options) {
+  const request = { topic, partitions: [partition], start: { offset }, limit: 1, includeMarkers: true, maxFieldBytes };
+  for (let pageToken; ; ) {
+    const page = await call("RecordService/ReadRecords", { ...request, pageToken }, options);
+    if (page.unread.length) throw new Error(page.unread[0].error.message);
+    if (page.records.length || page.remainingOffsets === "0") return page.records.find((one) => one.record.offset === offset);
+    pageToken = page.nextPageToken;
+  }
+}

@@ -1,0 +1,6 @@
+// Gives components the answer of /console/session: who the user is, and what this node lets them do.
+
+import { createContext, useContext } from "./preact.js";
+
+export const Session = createContext();
+export const useSession = () => useContext(Session);

@@ -1,0 +1,104 @@
+// One queue: its messages in each state, its workers and its settings.
+
+import { DeleteQueue, PurgeQueue, Redrive } from "../changes/queues.js";
+import { call } from "../lib/api.js";
+import { count, duration, partitionList, plural, time } from "../lib/format.js";
+import { useLoad } from "../lib/load.js";
+import { html } from "../lib/preact.js";
+import { link } from "../lib/route.js";
+import { ChangeButton } from "../ui/change.js";
+import { Empty, Figures, Loaded, Name, Notice, Page, Tabs } from "../ui/parts.js";
+import { Record, RecordList } from "../ui/records.js";
+import { Settings } from "../ui/settings.js";
+import { Table } from "../ui/table.js";
+import { CLIENT_COLUMNS } from "./group.js";
+import { describe } from "./queues.js";
+
+const PEEKED_MAX = 50;
+const DELIVERIES = { title: "Deliveries", isMinor: true, show: (item) => item.deliveryCount };
+const DUE = { title: "Due", isWide: true, show: (item) => time(item.dueMs) };
+/** By the word in the address: the label, the field of QueueCounts, the MessageState, and further columns. */
+const STATES = {
+  ready: ["Ready", "ready", "MESSAGE_STATE_READY", [DELIVERIES]],
+  "in-progress": ["In progress", "inProgress", "MESSAGE_STATE_IN_PROGRESS", [DELIVERIES]],
+  delayed: ["Delayed", "delayed", "MESSAGE_STATE_DELAYED", [DUE]],
+  "backing-off": ["Backing off", "backingOff", "MESSAGE_STATE_BACKING_OFF", [DUE, DELIVERIES]],
+  dead: ["Dead", "dead", "MESSAGE_STATE_DEAD", [{ title: "Reason", isWide: true, show: (item) => html`<${Name} text=${item.reason} />` }, DELIVERIES]],
+};
+const TABS = { ...Object.fromEntries(Object.entries(STATES).map(([tab, [label]]) => [tab, label])), workers: "Workers", settings: "Settings" };
+
+export function Queue({ name, rest: [word] }) {
+  const state = useLoad((options) => describe(name, options), [name], 2000);
+  const queue = state.data;
+  const tab = Object.hasOwn(TABS, word) ? word : "ready";
+  const actions = () => html`
+    <${ChangeButton} label="Purge" dialog=${PurgeQueue} queue=${queue} isDeadFirst=${tab === "dead"} />
+    <${ChangeButton} label="Delete" dialog=${DeleteQueue} queue=${queue} />
+    <${ChangeButton} label="Redrive" kind=${queue.counts.dead > 0 ? "primary" : ""} dialog=${Redrive} queue=${queue} />
+  `;
+  const workers = [...CLIENT_COLUMNS, { title: "Assignment", show: (one) => partitionList(one.partitions) }];
+  const content = () => html`
+    <${Problems} queue=${queue} />
+    <${Figures} figures=${figuresOf(queue)} />
+    <${Tabs} path=${["queues", name]} tabs=${TABS} current=${tab} />
+    ${tab in STATES && html`<${Peek} key=${tab} name=${name} tab=${tab} total=${queue.counts[STATES[tab][1]]} />`}
+    ${tab === "workers" &&
+    html`<${Table} label="Workers" columns=${workers} rows=${queue.workers} empty=${html`<${Empty} title="No workers">Messages wait until one starts.<//>`} />`}
+    ${tab === "settings" && html`<${Settings} type="group" name=${name} />`}
+  `;
+  return html`
+    <${Page} title=${name} parent="Queues" about=${queue && about(queue)} actions=${queue && actions()}>
+      <${Loaded} state=${state}>${content}<//>
+    <//>
+  `;
+}
+
+function about({ topics, maxDeliveries, deadLetterTopic }) {
+  const topicLink = (topic) => html`<${Name} text=${topic} to=${["topics", topic]} />`;
+  const source = ({ topic, bindings }, at) => html`${at > 0 && ", "}${topicLink(topic)}${bindings.length > 0 && html` (<${Name} text=${bindings.join(", ")} />)`}`;
+  return html`
+    ${topics.length > 0 ? html`Takes messages from ${topics.map(source)}` : "Has no topic"}
+    ${maxDeliveries > 0 && ` · at most ${count(maxDeliveries)} ${maxDeliveries === 1 ? "delivery" : "deliveries"}`}
+    ${deadLetterTopic && html` · dead letters in ${topicLink(deadLetterTopic)}`}
+  `;
+}
+
+const figuresOf = ({ counts, workers }) => [
+  ...Object.values(STATES).map(([label, field]) => [label, count(counts[field]), field === "dead" && counts.dead > 0 && "critical"]),
+  ["Oldest ready", duration(counts.ready > 0 ? counts.oldestReadyAgeMs : undefined)],
+  ["Workers", count(workers.length)],
+];
+
+function Problems({ queue: { partitions, counts } }) {
+  const silent = partitions.filter((one) => one.error);
+  const stuck = partitions.find((one) => one.deadLetterError);
+  return html`
+    ${silent.length > 0 && html`<${Notice} tone="warning">These numbers lack ${partitionList(silent)}: ${silent[0].error.message}.<//>`}
+    ${stuck && html`<${Notice} tone="warning">Dead letters cannot be written (waiting: ${count(counts.deadPending)}): <${Name} text=${stuck.deadLetterError} /><//>`}
+    ${counts.lost > 0 && html`<${Notice}>Retention or a purge of the topic has deleted ${plural(counts.lost, "unfinished message")}.<//>`}
+  `;
+}
+
+function Peek({ name, tab, total }) {
+  const [label, , state, columns] = STATES[tab];
+  const load = async (options) => (await call("QueueService/PeekQueue", { queue: name, state, limit: PEEKED_MAX }, options)).messages;
+  const unfolded = (item) => {
+    const facts = [
+      item.reason && ["Reason", html`<${Name} text=${item.reason} />`],
+      ["Deliveries", item.deliveryCount],
+      item.dueMs > 0 && ["Due", time(item.dueMs)],
+      item.memberId && ["Worker", html`<${Name} text=${item.memberId} />`],
+      ["Topic", html`<${Name} text=${item.topic} />`],
+    ];
+    const original = link(["topics", item.topic, "messages", item.partition, item.record.offset]);
+    return html`<${Record} item=${item} facts=${facts} actions=${html`<a class="button" href=${original}>Show in its topic</a>`} />`;
+  };
+  const content = (items) =>
+    items.length
+      ? html`<div class="card">
+          <${RecordList} ...${{ items, columns, unfolded }} />
+          ${total > items.length && html`<p class="table-end muted">${count(items.length)} of ${plural(total, "message")}</p>`}
+        </div>`
+      : html`<${Empty} title="No messages are ${label.toLowerCase()}" />`;
+  return html`<${Loaded} state=${useLoad(load, [name, state], 3000)}>${content}<//>`;
+}

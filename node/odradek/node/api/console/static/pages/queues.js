@@ -1,0 +1,45 @@
+// The list of queues.
+
+import { call, callEach, list } from "../lib/api.js";
+import { command } from "../lib/command.js";
+import { count, duration } from "../lib/format.js";
+import { useLoad } from "../lib/load.js";
+import { html } from "../lib/preact.js";
+import { useSession } from "../lib/session.js";
+import { Badge, Empty, Loaded, Name, Page } from "../ui/parts.js";
+import { Table } from "../ui/table.js";
+
+export const describe = async (queue, options) => (await call("QueueService/DescribeQueue", { queue }, options)).queue;
+
+const number = (title, show, isMinor) => ({ title, isMinor, isNumber: true, show: (_, queue) => queue && show(queue.counts, queue) });
+const COLUMNS = [
+  {
+    title: "Queue",
+    value: (name) => name,
+    show: (name, queue) => html`
+      <${Name} text=${name} to=${["queues", name]} /> ${queue?.partitions.some((one) => one.error) && html`<${Badge} tone="warning">numbers incomplete<//>`}
+    `,
+  },
+  number("Ready", (counts) => count(counts.ready)),
+  number("In progress", (counts) => count(counts.inProgress)),
+  number("Delayed", (counts) => count(counts.delayed), true),
+  number("Backing off", (counts) => count(counts.backingOff), true),
+  number("Dead", ({ dead }) => html`<span class=${dead > 0 ? "critical strong" : ""}>${count(dead)}</span>`),
+  number("Oldest ready", (counts) => (counts.ready > 0 ? duration(counts.oldestReadyAgeMs) : undefined), true),
+  number("Workers", (_, queue) => count(queue.workers.length), true),
+];
+
+export function Queues() {
+  const state = useLoad((options) => list("QueueService/ListQueues", "queues", {}, options), []);
+  const details = (names, { signal }) => callEach(names, (name) => describe(name, { signal }));
+  const empty = html`<${Empty} title="No queues" command=${command(useSession(), "queue create", ["mails"])}>
+    A queue gives each message to one worker, with retries, delays and dead letters. It is listed for users who may describe its group.
+  <//>`;
+  return html`
+    <${Page} title="Queues">
+      <${Loaded} state=${state}>
+        ${(rows) => html`<${Table} label="Queues" columns=${COLUMNS} isSearchable isPartial=${state.isPartial} ...${{ rows, details, empty }} />`}
+      <//>
+    <//>
+  `;
+}

@@ -1,0 +1,105 @@
+// A table that searches, sorts and pages its rows in the browser. Only one page of rows is in the document.
+
+import { UNKNOWN, count } from "../lib/format.js";
+import { useLoad } from "../lib/load.js";
+import { html, useMemo, useState } from "../lib/preact.js";
+import { Icon } from "./icons.js";
+
+const PAGE_ROWS = 50;
+const collator = new Intl.Collator("en", { numeric: true });
+
+/**
+ * A column is {title, value, show, isNumber, isMinor}. `value(row)` is what it sorts and searches by, and
+ * `show(row, detail)` what it shows, if that is something else. Phones leave minor columns out.
+ *
+ * `details(rows, options)` loads what needs calls for each row, for the rows of the current page only. It returns
+ * one detail for each. The first column's value identifies a row.
+ */
+export function Table({ label, columns, rows, details, empty, isSearchable = rows.length > 12, isPartial, tools }) {
+  const [search, setSearch] = useState("");
+  const [order, setOrder] = useState({});
+  const [wanted, setPage] = useState(0);
+  const found = useMemo(() => sorted(matching(rows, columns, search), columns[order.by], order.isDown), [rows, search, order]);
+  const page = Math.max(0, Math.min(wanted, Math.ceil(found.length / PAGE_ROWS) - 1));
+  const shown = found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS);
+  const loaded = useLoad(async (options) => details?.(shown, options), details ? shown.map(columns[0].value) : []);
+  if (!rows.length) return empty;
+
+  const sortBy = (by) => {
+    setOrder({ by, isDown: by === order.by ? !order.isDown : columns[by].isNumber });
+    setPage(0);
+  };
+  const onSearch = (event) => {
+    setSearch(event.target.value);
+    setPage(0);
+  };
+  const head = (column, by) => html`
+    <th scope="col" class=${classOf(column)} aria-sort=${by === order.by ? (order.isDown ? "descending" : "ascending") : undefined}>
+      ${column.value && rows.length > 1
+        ? html`<button onClick=${() => sortBy(by)}>
+            ${column.title}${by === order.by && html`<${Icon} name=${order.isDown ? "down" : "up"} />`}
+          </button>`
+        : column.title || html`<span class="unseen">Actions</span>`}
+    </th>
+  `;
+  const cell = (column, row, detail) => html`
+    <td class=${classOf(column)}>${(column.show ?? column.value)(row, detail) ?? UNKNOWN}</td>
+  `;
+  return html`
+    <div class="card">
+      ${isSearchable &&
+      html`<div class="toolbar">
+        <${Search} label="Search ${label.toLowerCase()}" value=${search} onInput=${onSearch} />
+        ${tools}
+        <span class="muted push" role="status">
+          ${search && `${count(found.length)} of `}${count(rows.length)}${isPartial ? " so far" : search ? "" : " in all"}
+        </span>
+      </div>`}
+      <div class="scroll" tabindex="0" role="group" aria-label=${label}>
+        <table aria-label=${label}>
+          <thead><tr>${columns.map(head)}</tr></thead>
+          <tbody>
+            ${shown.map((row, at) => html`<tr key=${keyOf(row, at, columns)}>${columns.map((one) => cell(one, row, loaded.data?.[at]))}</tr>`)}
+          </tbody>
+        </table>
+      </div>
+      ${!found.length && html`<p class="table-end muted">Nothing matches this search.</p>`}
+      ${found.length > PAGE_ROWS && html`<${Pager} page=${page} total=${found.length} setPage=${setPage} />`}
+    </div>
+  `;
+}
+
+export const Search = ({ label, ...input }) => html`
+  <span class="search">
+    <${Icon} name="search" />
+    <input type="search" aria-label=${label} placeholder=${label} spellcheck=${false} autocapitalize="off" ...${input} />
+  </span>
+`;
+
+function Pager({ page, total, setPage }) {
+  const last = Math.min(total, (page + 1) * PAGE_ROWS);
+  return html`
+    <div class="table-end row">
+      <span class="muted push">${count(page * PAGE_ROWS + 1)}–${count(last)} of ${count(total)}</span>
+      <button aria-label="Previous page" disabled=${page === 0} onClick=${() => setPage(page - 1)}><${Icon} name="left" /></button>
+      <button aria-label="Next page" disabled=${last === total} onClick=${() => setPage(page + 1)}><${Icon} name="right" /></button>
+    </div>
+  `;
+}
+
+/** An open dialog in a row must stay with that row when the rows move. */
+const keyOf = (row, at, [first]) => (first.isId ? first.value(row) : at);
+
+const classOf = (column) => `${column.isNumber ? "number" : ""} ${column.isMinor ? "minor" : ""}`;
+
+function matching(rows, columns, search) {
+  const needle = search.trim().toLowerCase();
+  const searched = columns.filter((column) => column.value && !column.isNumber);
+  return needle ? rows.filter((row) => searched.some((one) => String(one.value(row)).toLowerCase().includes(needle))) : rows;
+}
+
+function sorted(rows, column, isDown) {
+  if (!column) return rows;
+  const compare = column.isNumber ? (a, b) => Number(a ?? -1) - Number(b ?? -1) : collator.compare;
+  return rows.toSorted((a, b) => (isDown ? -1 : 1) * compare(column.value(a), column.value(b)));
+}
