@@ -148,6 +148,18 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     # For a follower that gets records from below it: the fields of `storage/log/purge_point`.
     "FetchResponse.PartitionData": [
         {"name": "PurgePoint", "type": "[]int64", "versions": "12+", "taggedVersions": "12+", "tag": 10_000},
+        # Only with `IncludeOutcomes`.
+        {
+            "name": "OpenTransactions",
+            "type": "[]OpenTransaction",
+            "versions": "12+",
+            "taggedVersions": "12+",
+            "tag": 10_001,
+            "fields": [
+                {"name": "ProducerId", "type": "int64", "versions": "12+"},
+                {"name": "FirstOffset", "type": "int64", "versions": "12+"},
+            ],
+        },
     ],
     # For the gRPC API. The responses have these fields only on request, so no Kafka client gets them.
     "DescribeGroupsRequest": [
@@ -229,6 +241,25 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "taggedVersions": "6+",
             "tag": 10_000,
             "default": "-1",
+        },
+        # Asks for the first time ("earliest") or the largest ("latest") in the header of the batch with this offset.
+        {
+            "name": "BatchAt",
+            "type": "int64",
+            "versions": "6+",
+            "taggedVersions": "6+",
+            "tag": 10_001,
+            "default": "-1",
+        },
+    ],
+    # Asks for `AbortedTransactions` at any isolation level, and for `OpenTransactions`.
+    "FetchRequest": [
+        {
+            "name": "IncludeOutcomes",
+            "type": "bool",
+            "versions": "12+",
+            "taggedVersions": "12+",
+            "tag": 10_000,
         },
     ],
     # For the share consumers that a node runs itself: see `share/sessions` in the node.

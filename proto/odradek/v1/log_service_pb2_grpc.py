@@ -84,7 +84,7 @@ class LogServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListOffsets(self, request, context):
-        """Offsets by time, and the ends of partitions. Ask the leader.
+        """Offsets by time, and the ends of partitions. Ask the leader, or any node with `ask_leaders`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -1,3 +1,4 @@
+from odradek.v1 import error_pb2 as _error_pb2
 from odradek.v1 import record_pb2 as _record_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -20,6 +21,21 @@ class OffsetReset(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     OFFSET_RESET_EARLIEST: _ClassVar[OffsetReset]
     OFFSET_RESET_LATEST: _ClassVar[OffsetReset]
     OFFSET_RESET_NONE: _ClassVar[OffsetReset]
+
+class RecordKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    RECORD_KIND_UNSPECIFIED: _ClassVar[RecordKind]
+    RECORD_KIND_DATA: _ClassVar[RecordKind]
+    RECORD_KIND_COMMIT_MARKER: _ClassVar[RecordKind]
+    RECORD_KIND_ABORT_MARKER: _ClassVar[RecordKind]
+
+class RecordOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    RECORD_OUTCOME_UNSPECIFIED: _ClassVar[RecordOutcome]
+    RECORD_OUTCOME_OPEN: _ClassVar[RecordOutcome]
+    RECORD_OUTCOME_COMMITTED: _ClassVar[RecordOutcome]
+    RECORD_OUTCOME_ABORTED: _ClassVar[RecordOutcome]
+    RECORD_OUTCOME_UNKNOWN: _ClassVar[RecordOutcome]
 GROUP_PROTOCOL_UNSPECIFIED: GroupProtocol
 GROUP_PROTOCOL_CLASSIC: GroupProtocol
 GROUP_PROTOCOL_CONSUMER: GroupProtocol
@@ -27,6 +43,15 @@ OFFSET_RESET_UNSPECIFIED: OffsetReset
 OFFSET_RESET_EARLIEST: OffsetReset
 OFFSET_RESET_LATEST: OffsetReset
 OFFSET_RESET_NONE: OffsetReset
+RECORD_KIND_UNSPECIFIED: RecordKind
+RECORD_KIND_DATA: RecordKind
+RECORD_KIND_COMMIT_MARKER: RecordKind
+RECORD_KIND_ABORT_MARKER: RecordKind
+RECORD_OUTCOME_UNSPECIFIED: RecordOutcome
+RECORD_OUTCOME_OPEN: RecordOutcome
+RECORD_OUTCOME_COMMITTED: RecordOutcome
+RECORD_OUTCOME_ABORTED: RecordOutcome
+RECORD_OUTCOME_UNKNOWN: RecordOutcome
 
 class PublishRequest(_message.Message):
     __slots__ = ("topic", "records", "producer_name", "sequence", "acks", "transaction")
@@ -386,3 +411,87 @@ class Reset(_message.Message):
     partition: int
     offset: int
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class ReadRecordsRequest(_message.Message):
+    __slots__ = ("topic", "partitions", "start", "backward", "limit", "filter", "page_token", "wait_ms", "max_field_bytes", "isolation_level", "include_markers")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    BACKWARD_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    MAX_FIELD_BYTES_FIELD_NUMBER: _ClassVar[int]
+    ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_MARKERS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    start: _record_pb2.Position
+    backward: bool
+    limit: int
+    filter: RecordFilter
+    page_token: str
+    wait_ms: int
+    max_field_bytes: int
+    isolation_level: _record_pb2.IsolationLevel
+    include_markers: bool
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[_record_pb2.Position, _Mapping]] = ..., backward: _Optional[bool] = ..., limit: _Optional[int] = ..., filter: _Optional[_Union[RecordFilter, _Mapping]] = ..., page_token: _Optional[str] = ..., wait_ms: _Optional[int] = ..., max_field_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_record_pb2.IsolationLevel, str]] = ..., include_markers: _Optional[bool] = ...) -> None: ...
+
+class RecordFilter(_message.Message):
+    __slots__ = ("key", "text", "header_key", "header_value")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    HEADER_KEY_FIELD_NUMBER: _ClassVar[int]
+    HEADER_VALUE_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    text: str
+    header_key: str
+    header_value: bytes
+    def __init__(self, key: _Optional[bytes] = ..., text: _Optional[str] = ..., header_key: _Optional[str] = ..., header_value: _Optional[bytes] = ...) -> None: ...
+
+class ReadRecordsResponse(_message.Message):
+    __slots__ = ("records", "next_page_token", "remaining_offsets", "scanned_offsets", "scanned_bytes", "unread", "reverse_page_token")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    SCANNED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    SCANNED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_FIELD_NUMBER: _ClassVar[int]
+    REVERSE_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[FoundRecord]
+    next_page_token: str
+    remaining_offsets: int
+    scanned_offsets: int
+    scanned_bytes: int
+    unread: _containers.RepeatedCompositeFieldContainer[UnreadPartition]
+    reverse_page_token: str
+    def __init__(self, records: _Optional[_Iterable[_Union[FoundRecord, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., remaining_offsets: _Optional[int] = ..., scanned_offsets: _Optional[int] = ..., scanned_bytes: _Optional[int] = ..., unread: _Optional[_Iterable[_Union[UnreadPartition, _Mapping]]] = ..., reverse_page_token: _Optional[str] = ...) -> None: ...
+
+class UnreadPartition(_message.Message):
+    __slots__ = ("partition", "error")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    error: _error_pb2.Error
+    def __init__(self, partition: _Optional[int] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ...) -> None: ...
+
+class FoundRecord(_message.Message):
+    __slots__ = ("partition", "record", "kind", "key_bytes", "value_bytes", "is_cut", "producer_id", "transaction")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    KEY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    IS_CUT_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    record: _record_pb2.ConsumedRecord
+    kind: RecordKind
+    key_bytes: int
+    value_bytes: int
+    is_cut: bool
+    producer_id: int
+    transaction: RecordOutcome
+    def __init__(self, partition: _Optional[int] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., kind: _Optional[_Union[RecordKind, str]] = ..., key_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., is_cut: _Optional[bool] = ..., producer_id: _Optional[int] = ..., transaction: _Optional[_Union[RecordOutcome, str]] = ...) -> None: ...

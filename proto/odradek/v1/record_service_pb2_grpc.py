@@ -39,6 +39,11 @@ class RecordServiceStub:
                 request_serializer=odradek_dot_v1_dot_record__service__pb2.ConsumeRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_record__service__pb2.ConsumeResponse.FromString,
                 _registered_method=True)
+        self.ReadRecords = channel.unary_unary(
+                '/odradek.v1.RecordService/ReadRecords',
+                request_serializer=odradek_dot_v1_dot_record__service__pb2.ReadRecordsRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_record__service__pb2.ReadRecordsResponse.FromString,
+                _registered_method=True)
 
 
 class RecordServiceServicer:
@@ -97,6 +102,18 @@ class RecordServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadRecords(self, request, context):
+        """Reads one page of a topic's records, forward or backward, and all of them or those that match a filter. It needs no
+        group and changes nothing. Call it again with `next_page_token`, at any node: no record is skipped or repeated.
+
+        NOT_FOUND: the topic or a partition does not exist (UNKNOWN_TOPIC_OR_PARTITION), or the token is of a topic that
+        was deleted and created again (UNKNOWN_TOPIC_ID). INVALID_ARGUMENT: a field is out of bounds, or the token belongs
+        to another request.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RecordServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -114,6 +131,11 @@ def add_RecordServiceServicer_to_server(servicer, server):
                     servicer.Consume,
                     request_deserializer=odradek_dot_v1_dot_record__service__pb2.ConsumeRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_record__service__pb2.ConsumeResponse.SerializeToString,
+            ),
+            'ReadRecords': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadRecords,
+                    request_deserializer=odradek_dot_v1_dot_record__service__pb2.ReadRecordsRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_record__service__pb2.ReadRecordsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -205,6 +227,33 @@ class RecordService:
             '/odradek.v1.RecordService/Consume',
             odradek_dot_v1_dot_record__service__pb2.ConsumeRequest.SerializeToString,
             odradek_dot_v1_dot_record__service__pb2.ConsumeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadRecords(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.RecordService/ReadRecords',
+            odradek_dot_v1_dot_record__service__pb2.ReadRecordsRequest.SerializeToString,
+            odradek_dot_v1_dot_record__service__pb2.ReadRecordsResponse.FromString,
             options,
             channel_credentials,
             insecure,

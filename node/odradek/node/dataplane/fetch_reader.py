@@ -86,6 +86,8 @@ class PartitionRead:
     preferred_read_replica: int = -1
     aborted: Sequence[tuple[int, int]] = ()
     """For read_committed: producer id and first offset of the aborted transactions that reach into the records."""
+    undecided: Sequence[tuple[int, int]] = ()
+    """With `include_outcomes`: the same of the open transactions."""
     purge_point: PurgePoint | None = None
     """For a follower: up to where compaction has removed tombstones and markers, if that is past its fetch offset."""
     behind_gap: int = -1
@@ -262,7 +264,13 @@ class FetchReader:
             read.behind_gap = end
             return read
         # librdkafka defaults to read_committed, so skip the cost of `next_offset` in logs without aborts.
-        if is_committed and records and partition.log.producers.aborts.runs:
+        if fetch.request.include_outcomes and records and not is_committed:
+            read.undecided = partition.log.producers.state.open_transactions(read.end_offset)
+        if (
+            (is_committed or fetch.request.include_outcomes)
+            and records
+            and partition.log.producers.aborts.runs
+        ):
             end = next_offset(records)
             aborted = aborted_transactions(partition.log, offset, read.end_offset if end < 0 else end)
             if isinstance(aborted, ErrorCode):

@@ -1,5 +1,5 @@
 """The producer, the consumer and the share consumer that a node runs on behalf of gRPC clients.
 
 They send Kafka requests through the router, as any client would.
-Start with `publish`, `consume/consumer` and `queue/worker`.
+Start with `publish`, `consume/consumer` and `queue/worker`. `browse/reader` reads pages of a topic.
 """

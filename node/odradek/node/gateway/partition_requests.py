@@ -26,6 +26,7 @@ FEW: Final = 8
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """The most bytes read from a log without yielding. A response of the usual size needs one read, and no second copy."""
 
+AskedOffset = ListOffsetsRequest.ListOffsetsPartition
 ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
 T = TypeVar("T")
 
@@ -54,32 +55,54 @@ async def list_offsets(
     `ask(leader, request)` may raise NoAnswerError, which affects only the partitions of that leader.
     `unread_from` has an offset for each partition, and asks for the first record from there on.
     """
+
+    def leader_of(topic: str, index: int) -> int | None:
+        partition_image = image.partition(topic, index)
+        return None if partition_image is None else partition_image.leader
+
+    asked = (
+        (
+            key[0],
+            AskedOffset(
+                partition_index=key[1],
+                timestamp=timestamp,
+                unread_from=unread_from[key] if unread_from else -1,
+            ),
+        )
+        for key, timestamp in timestamps
+    )
     partitions_max = SEARCHES_MAX if unread_from else PARTITIONS_MAX
+    return await ask_leaders(ask, leader_of, asked, isolation_level, partitions_max)
+
+
+async def ask_leaders(
+    ask: Callable[[int, ListOffsetsRequest], Awaitable[Any]],
+    leader_of: Callable[[str, int], int | None],
+    partitions: Iterable[tuple[str, AskedOffset]],
+    isolation_level: int,
+    partitions_max: int,
+) -> dict[tuple[str, int], ListedOffset]:
+    """Like `list_offsets`, for any question. `leader_of` returns None for a partition that does not exist."""
     found: dict[tuple[str, int], ListedOffset] = {}
     requests: dict[int, list[ListOffsetsRequest]] = {}
 
     def divide() -> Steps[None]:
-        for key, timestamp in timestamps:
-            partition_image = image.partition(*key)
-            if partition_image is None:
+        for topic, partition in partitions:
+            leader = leader_of(topic, partition.partition_index)
+            if leader is None:
                 error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            elif partition_image.leader == NO_LEADER:
+            elif leader == NO_LEADER:
                 error = ErrorCode.LEADER_NOT_AVAILABLE
             else:
                 # The result unless the leader answers. A client would take REQUEST_TIMED_OUT for its own deadline.
                 error = ErrorCode.NETWORK_EXCEPTION
-                asked = requests.setdefault(partition_image.leader, [])
+                asked = requests.setdefault(leader, [])
                 if not asked or len(asked[-1].topics) == partitions_max:
                     asked.append(ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level))
-                partition = ListOffsetsRequest.ListOffsetsPartition(
-                    partition_index=key[1],
-                    timestamp=timestamp,
-                    unread_from=unread_from[key] if unread_from else -1,
-                )
                 asked[-1].topics.append(
-                    ListOffsetsRequest.ListOffsetsTopic(name=key[0], partitions=[partition])
+                    ListOffsetsRequest.ListOffsetsTopic(name=topic, partitions=[partition])
                 )
-            found[key] = ListedOffset(error_code=error, offset=-1)
+            found[topic, partition.partition_index] = ListedOffset(error_code=error, offset=-1)
             yield
 
     async def ask_leader(leader: int) -> None:

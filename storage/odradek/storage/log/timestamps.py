@@ -55,6 +55,11 @@ def search_unread(log: PartitionLog, offset: int, end_offset: int) -> Steps[Foun
     return _search(log, lambda local, start: _find_unread(log, local, max(start, offset), end_offset))
 
 
+def search_batch(log: PartitionLog, offset: int, *, is_largest: bool) -> Steps[Found]:
+    """The first or the largest timestamp of the batch that holds `offset`, from its header alone; -1 if not there."""
+    return _search(log, lambda local, start: _find_batch(local, max(start, offset), is_largest))
+
+
 def _search(log: PartitionLog, find: Callable[[LocalLog, int], Steps[Found]]) -> Steps[Found]:
     if log.is_blank and not log.is_offline:
         return None
@@ -146,6 +151,21 @@ def _find_unread(
                     return found if found.offset < end_offset else None
             skipped += 1
             yield
+    return None
+
+
+def _find_batch(local: LocalLog, offset: int, is_largest: bool) -> Steps[TimestampOffset | None]:
+    yield
+    segment = local.segments[local.segments.number_of(offset)]
+    local.segments.use(segment)
+    for _, header in _scan(local, segment, max(offset, segment.base_offset)):
+        if is_largest or header.is_log_append_time:
+            timestamp = header.max_timestamp
+        else:
+            timestamp = (
+                NO_TIMESTAMP if header.has_delete_horizon or header.is_control else header.base_timestamp
+            )
+        return TimestampOffset(timestamp, offset, header.partition_leader_epoch)
     return None
 
 

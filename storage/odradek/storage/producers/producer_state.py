@@ -267,6 +267,10 @@ class ProducerState:
         """First offset of the oldest transaction without a marker."""
         return next(iter(self._open), None)
 
+    def open_transactions(self, end: int) -> list[tuple[int, int]]:
+        """Producer id and first offset of each transaction without a marker that begins before `end`."""
+        return [(producer_id, first) for first, producer_id in self._open.items() if first < end]
+
     def first_unstable_offset(self, high_watermark: int) -> int | None:
         """First offset of the oldest transaction whose marker is missing or not yet below the high watermark.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, later, release, run
@@ -10,13 +11,23 @@ from odradek.node.api.grpc.log_messages import ProduceBatches, encode_fetched
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
-from odradek.node.gateway.partition_requests import PARTITIONS_MAX, drained, fetch_within_limit, work_on
+from odradek.node.gateway.partition_requests import (
+    PARTITIONS_MAX,
+    SEARCHES_MAX,
+    ask_leaders,
+    drained,
+    fetch_within_limit,
+    work_on,
+)
 from odradek.node.gateway.publish import INTERNAL_TOPIC
+from odradek.node.metadata.image import TopicImage
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.partition.replica import LED_ELSEWHERE
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.transactions import InitProducerIdRequest
@@ -30,6 +41,7 @@ TIGHT_BYTES_MAX: Final = 256 * 1024
 """Replaces `RESPONSE_BYTES_MAX` while the node is short of memory."""
 FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
 FETCH_WAIT_MS_MAX: Final = 60_000
+LEADER_TIMEOUT_S: Final = 2.0
 ACKS: Final = {record_pb2.ACKS_UNSPECIFIED: -1, record_pb2.ACKS_ALL: -1, record_pb2.ACKS_LEADER: 1}
 
 
@@ -236,10 +248,51 @@ async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.Lis
             yield
 
     requests = await run(_to_list(request))
+    silent: set[int] = set()
     for asked in drained(requests):
-        adding = add_results(await call.handle_locally(asked))
+        response = await (
+            _from_leaders(call, asked, silent) if request.ask_leaders else call.handle_locally(asked)
+        )
+        adding = add_results(response)
         await (later(adding) if requests else run(adding))  # yield, even if each request is short
     return answer
+
+
+async def _from_leaders(call: GrpcCall, request: ListOffsetsRequest, silent: set[int]) -> ListOffsetsResponse:
+    """Answer a request of `_to_list` by asking the leaders. `silent` collects those that are not asked again."""
+    node = call.node
+
+    @cache
+    def visible(name: str) -> TopicImage | None:
+        is_allowed = node.access.allows(call.context, Operation.DESCRIBE, Resource.TOPIC, name)
+        return (node.image.topic(name) or node.internal_topics.topic(name)) if is_allowed else None
+
+    def leader_of(name: str, index: int) -> int:
+        topic = visible(name)  # this node refuses the others, without telling whether a hidden topic exists
+        return (
+            topic.partitions[index].leader if topic and 0 <= index < len(topic.partitions) else node.node_id
+        )
+
+    async def ask(leader: int, part: ListOffsetsRequest) -> Any:
+        if leader == node.node_id:
+            return await call.handle_locally(part)
+        if leader in silent:
+            raise NoAnswerError(ErrorCode.NETWORK_EXCEPTION, f"node {leader} does not answer")
+        silent.add(leader)
+        deadline = min(after(LEADER_TIMEOUT_S), call.give_up_s)
+        response = await node.router.attempt(call.context, part, deadline, to=leader)
+        silent.remove(leader)
+        return response
+
+    asked = [(topic.name, topic.partitions[0]) for topic in request.topics]
+    most = SEARCHES_MAX if any(one.timestamp >= 0 for _, one in asked) else PARTITIONS_MAX
+    found = await ask_leaders(ask, leader_of, asked, request.isolation_level, most)
+    response = ListOffsetsResponse()
+    for name, one in asked:
+        listed = found[name, one.partition_index]
+        listed.partition_index = one.partition_index
+        response.topics.append(response.ListOffsetsTopicResponse(name=name, partitions=[listed]))
+    return response
 
 
 def _to_list(request: pb.ListOffsetsRequest) -> Steps[list[ListOffsetsRequest]]:

@@ -17,7 +17,7 @@ from operator import itemgetter
 from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps
-from odradek.node.api.grpc.refusal import invalid
+from odradek.node.api.grpc.refusal import RefusalError, invalid
 from odradek.node.gateway.partition_requests import drained
 
 PAGE_SIZE: Final = 100
@@ -44,7 +44,7 @@ class Paging:
             raise invalid(f"page_size {page_size}: 1 to {PAGE_SIZE_MAX} are allowed, and 0 for {PAGE_SIZE}")
         self._scope = json.dumps([name, *filters]).encode()
         self.size = min(page_size or PAGE_SIZE, PAGE_SIZE_MAX)
-        self.after: Key | None = self._open(page_token) if page_token else None
+        self.after: Key | None = tuple(json.loads(opened(self._scope, page_token))) if page_token else None
 
     def take(
         self, items: Iterable[T], key: Callable[[T], Key], is_wanted: Callable[[T], object] | None = None
@@ -73,21 +73,32 @@ class Paging:
         return (yield from self.take(entries, lambda entry: entry[:2]))
 
     def token(self, key: Key) -> str:
-        body = json.dumps(key).encode()
-        return base64.urlsafe_b64encode(self._seal(body) + body).decode()
+        return sealed(self._scope, json.dumps(key).encode())
 
-    def _open(self, token: str) -> Key:
-        try:
-            sealed = base64.b64decode(token.encode("ascii"), b"-_", validate=True)
-        except (binascii.Error, UnicodeEncodeError):
-            sealed = b""
-        seal, body = sealed[:_SEAL_BYTES], sealed[_SEAL_BYTES:]
-        if seal != self._seal(body):
-            raise invalid(
-                "page_token does not belong to this request:"
-                " use the next_page_token of the answer to the same request with the same filters"
-            )
-        return tuple(json.loads(body))
 
-    def _seal(self, body: bytes) -> bytes:
-        return blake2b(self._scope + b"\0" + body, digest_size=_SEAL_BYTES).digest()
+def sealed(scope: bytes, body: bytes) -> str:
+    """Return a token that holds `body`, and is valid only for the request that `scope` describes."""
+    return base64.urlsafe_b64encode(_seal(scope, body) + body).decode()
+
+
+def opened(scope: bytes, token: str) -> bytes:
+    """Return the body of a token. The seal finds mistakes, but has no secret: a client can make up any body."""
+    try:
+        data = base64.b64decode(token.encode("ascii"), b"-_", validate=True)
+    except (binascii.Error, UnicodeEncodeError):
+        data = b""
+    seal, body = data[:_SEAL_BYTES], data[_SEAL_BYTES:]
+    if seal != _seal(scope, body):
+        raise foreign_token()
+    return body
+
+
+def foreign_token() -> RefusalError:
+    return invalid(
+        "page_token does not belong to this request:"
+        " use the next_page_token of the answer to the same request with the same filters"
+    )
+
+
+def _seal(scope: bytes, body: bytes) -> bytes:
+    return blake2b(scope + b"\0" + body, digest_size=_SEAL_BYTES).digest()

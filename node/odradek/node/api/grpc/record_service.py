@@ -1,4 +1,4 @@
-"""Implements gRPC's RecordService (Publish and Consume at any node) by translating its calls for `gateway`."""
+"""Implements gRPC's RecordService (writing and reading at any node) by translating its calls for `gateway`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final
 
 from odradek.common.slices import Steps, in_order, run
-from odradek.node.api.grpc import consume_stream
+from odradek.node.api.grpc import consume_stream, record_pages
 from odradek.node.api.grpc.arguments import RECORDS_MAX, put_transaction, records_of, transaction_of
 from odradek.node.api.grpc.log_service import acks_of
 from odradek.node.api.grpc.methods import GrpcCall, Stream
@@ -87,6 +87,7 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
 
 
 consume = consume_stream.serve
+read_records = record_pages.serve
 
 
 def _command_of(

@@ -10,6 +10,7 @@ from odradek.proto.kafka.schema import (
     Message,
     Struct,
     array,
+    boolean,
     int8,
     int16,
     int32,
@@ -34,6 +35,7 @@ class FetchRequest(Message, key=1, versions="4-18", flexible="12+"):
     topics: list[FetchRequest.FetchTopic] = array("FetchTopic", "0+")
     forgotten_topics_data: list[FetchRequest.ForgottenTopic] = array("ForgottenTopic", "7+")
     rack_id: str = string("11+")
+    include_outcomes: bool = boolean("12+", tag=10000)
 
     class ReplicaState(Struct):
         replica_id: int = int32("15+", default=-1)
@@ -93,6 +95,7 @@ class FetchResponse(Message, key=1, versions="4-18", flexible="12+"):
         preferred_read_replica: int = int32("11+", default=-1)
         records: Buffer | None = record_batches("0+", nullable="0+")
         purge_point: list[int] = array(int64, "12+", tag=10000)
+        open_transactions: list[FetchResponse.OpenTransaction] = array("OpenTransaction", "12+", tag=10001)
 
     class EpochEndOffset(Struct):
         epoch: int = int32("12+", default=-1)
@@ -109,3 +112,7 @@ class FetchResponse(Message, key=1, versions="4-18", flexible="12+"):
     class AbortedTransaction(Struct):
         producer_id: int = int64("4+")
         first_offset: int = int64("4+")
+
+    class OpenTransaction(Struct):
+        producer_id: int = int64("12+")
+        first_offset: int = int64("12+")

@@ -32,6 +32,7 @@ class ListOffsetsRequest(Message, key=2, versions="1-11", flexible="6+"):
         current_leader_epoch: int = int32("4+", default=-1)
         timestamp: int = int64("0+")
         unread_from: int = int64("6+", default=-1, tag=10000)
+        batch_at: int = int64("6+", default=-1, tag=10001)
 
 
 class ListOffsetsResponse(Message, key=2, versions="1-11", flexible="6+"):

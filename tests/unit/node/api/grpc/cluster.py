@@ -23,7 +23,7 @@ from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
 
 RPCS = {
     rpc.name: (module, service.name)
-    for name in ("topic", "config", "group", "cluster", "log")
+    for name in ("topic", "config", "group", "cluster", "log", "record")
     for module in [import_module(f"odradek.v1.{name}_service_pb2")]
     for service in module.DESCRIPTOR.services_by_name.values()
     for rpc in service.methods

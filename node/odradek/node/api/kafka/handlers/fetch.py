@@ -122,6 +122,12 @@ def _fill(
             records=cast(Buffer, read.records),  # the encoder passes a Region on by its length
         )
         topics[-1].partitions.append(answer)
+        if done.request.include_outcomes:
+            answer.aborted_transactions = aborted
+            answer.open_transactions = [
+                FetchResponse.OpenTransaction(producer_id=producer_id, first_offset=first_offset)
+                for producer_id, first_offset in read.undecided
+            ]
         if read.purge_point is not None:
             answer.purge_point = list(read.purge_point)
         if read.diverging is not None:
@@ -206,6 +212,8 @@ class _FetchReply(FetchOperation, Reply):
         """Pack a response that has only offsets and records. Returns None for any other.
 
         No array has more than 126 elements, so each element increments the last byte of its array's count."""
+        if self.request.include_outcomes:
+            return None
         version = self.version
         is_flexible = version >= _FIRST_FLEXIBLE
         aborted = 0 if self.request.isolation_level == READ_COMMITTED else -1

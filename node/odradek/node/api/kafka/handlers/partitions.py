@@ -24,7 +24,7 @@ from odradek.proto.kafka.messages.list_offsets import (
 )
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
 from odradek.proto.kafka.messages.transactions import DescribeProducersRequest, DescribeProducersResponse
-from odradek.storage.log.timestamps import Found, search_newest, search_timestamp, search_unread
+from odradek.storage.log.timestamps import Found, search_batch, search_newest, search_timestamp, search_unread
 
 _CONSUMER, _DEBUGGER = -1, -2
 """Special values of a request's replica id. A debugging client may ask any replica, not only the leader."""
@@ -117,6 +117,9 @@ def _look_up(
     log, epoch, timestamp = partition.log, partition.replica.leader_epoch, at.timestamp
     if at.unread_from >= 0:
         return (yield from _searched(partition, search_unread(log, at.unread_from, end), end))
+    if at.batch_at >= 0:
+        search = search_batch(log, at.batch_at, is_largest=timestamp == _LATEST)
+        return (yield from _searched(partition, search, end))
     if timestamp == _LATEST:
         return _Listed(offset=end, leader_epoch=epoch)
     if timestamp in (_EARLIEST, _EARLIEST_LOCAL):

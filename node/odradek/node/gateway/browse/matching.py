@@ -1,0 +1,81 @@
+"""Decides whether a record matches a filter, and whether encoded records may hold one that does. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from re import Pattern
+from typing import Any, Final
+
+from odradek.common.slices import Steps
+from odradek.node.runtime.regex import compile_pattern
+from odradek.proto.kafka.schema import Buffer
+
+STEP_BYTES: Final = 256 * 1024
+_NEEDLE_BYTES_MAX: Final = 256
+_PATTERN_BYTES_MAX: Final = 1 << 20
+
+RawHeader = tuple[Buffer, Buffer | None]
+
+
+class Matcher:
+    """A filter for records, with at least one condition. All that is given must hold.
+
+    Whatever a condition asks for is also in the bytes of the record. So one quick search for that *needle* rules out
+    whole batches, and only the records around a hit are decoded."""
+
+    def __init__(self, key: bytes | None, text: str, header_key: bytes, header_value: bytes | None) -> None:
+        self._key = key
+        self._header_key = header_key
+        self._header_value = header_value
+        self._text_length = len(text)
+        self._text: Pattern[Any] | None = None
+        if text:
+            literal = "".join(
+                one if one.isalnum() or not one.isascii() else f"\\x{ord(one):02x}" for one in text
+            )
+            self._text = compile_pattern(f"(?i){literal}", _PATTERN_BYTES_MAX)
+        longest = max(key or b"", header_key, header_value or b"", key=len)[:_NEEDLE_BYTES_MAX]
+        self._needle = longest if len(longest) >= len(text) else None  # None: the text
+
+    def find(self, data: Buffer, start: int, end: int) -> Steps[int]:
+        """Return the first position from `start` on at which the needle begins, or `end` if it is not there."""
+        return self._find(self._needle, data, start, end)
+
+    def _find(self, needle: bytes | None, data: Buffer, start: int, end: int) -> Steps[int]:
+        view, overlap = memoryview(data), 4 * self._text_length if needle is None else len(needle)
+        step = 4096  # it grows, so that a near hit costs no large copy
+        while start < end:
+            piece = view[start : min(start + step + overlap, end)]
+            if needle is not None:
+                at = piece.tobytes().find(needle)
+            else:
+                assert self._text is not None
+                at = found.start() if (found := self._text.search(piece)) else -1
+            if at >= 0:
+                return start + at
+            start, step = start + step, STEP_BYTES
+            yield
+        return end
+
+    def matches(self, key: Buffer | None, value: Buffer | None, headers: Iterable[RawHeader]) -> Steps[bool]:
+        if self._key is not None and key != self._key:
+            return False
+        has_text = (
+            self._text is None or (yield from self._has_text(key)) or (yield from self._has_text(value))
+        )
+        has_header = not self._header_key and self._header_value is None
+        for name, content in headers:
+            if has_text and has_header:
+                break
+            has_header = has_header or (
+                (not self._header_key or name == self._header_key)
+                and (self._header_value is None or content == self._header_value)
+            )
+            has_text = has_text or (yield from self._has_text(name)) or (yield from self._has_text(content))
+            yield
+        return has_text and has_header
+
+    def _has_text(self, field: Buffer | None) -> Steps[bool]:
+        if field is None or len(field) < self._text_length:
+            return False
+        return (yield from self._find(None, field, 0, len(field))) < len(field)
