@@ -104,9 +104,11 @@ class Admin:
 
     # -- topics
 
-    async def list_topics(self, name_pattern: str = "") -> AsyncIterator[Topic]:
-        """Yield the topics by name, without their configs; with `name_pattern`, those whose whole name matches."""
-        request = topic_pb.ListTopicsRequest(name_pattern=name_pattern)
+    async def list_topics(
+        self, name_pattern: str = "", *, include_configs: bool = False
+    ) -> AsyncIterator[Topic]:
+        """Yield the topics by name; with `name_pattern`, those whose whole name matches."""
+        request = topic_pb.ListTopicsRequest(name_pattern=name_pattern, include_configs=include_configs)
         async for page in self._pages(_LIST_TOPICS, request):
             for message in page.topics:
                 yield topic_of(message)
@@ -441,8 +443,9 @@ class Admin:
         request = cluster_pb.ElectLeadersRequest(type=kind, partitions=_partitions(partitions))
         return [outcome_of(one) for one in (await self._call(_ELECT_LEADERS, request)).outcomes]
 
-    async def list_log_dirs(self, node_id: int) -> AsyncIterator[LogDir]:
-        answer = await self._call(_LIST_LOG_DIRS, cluster_pb.ListLogDirsRequest(node_id=node_id))
+    async def list_log_dirs(self, node_id: int, *, omit_partitions: bool = False) -> AsyncIterator[LogDir]:
+        request = cluster_pb.ListLogDirsRequest(node_id=node_id, omit_partitions=omit_partitions)
+        answer = await self._call(_LIST_LOG_DIRS, request)
         for message in answer.log_dirs:
             yield log_dir_of(message)
 

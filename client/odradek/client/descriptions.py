@@ -17,16 +17,23 @@ from odradek.client.errors import OdradekError, from_proto
 ValueT = TypeVar("ValueT")
 
 
-class Topic(NamedTuple):
-    """A topic with its partition count, replication factor and config overrides."""
+class _TopicItems(NamedTuple):
+    """The items of a `Topic` as a tuple."""
 
     name: str
     topic_id: bytes
     partition_count: int
     #: The number of replicas of partition 0.
     replication_factor: int
-    #: The configs that were set for this topic; empty in `list_topics`.
+    #: The configs that were set for this topic; `list_topics` has them only with `include_configs`.
     configs: Mapping[str, str]
+
+
+class Topic(_TopicItems):
+    """A topic with its partition count, replication factor and config overrides."""
+
+    #: With `include_configs`: min.insync.replicas, or -1 if the user may not read it. 0 from an earlier release.
+    min_in_sync_replicas: int = 0
 
 
 class Partition(NamedTuple):

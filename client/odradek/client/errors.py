@@ -271,6 +271,12 @@ def from_proto(error: Error) -> OdradekError:
     return from_reason(error.reason, error.message, error.code, error.retriable)
 
 
+def from_status(status: str, reason: str, message: str) -> OdradekError:
+    """Build the exception for a call that was refused with this gRPC status, without a connection in between."""
+    cls = _BY_REASON.get(reason) or _BY_STATUS.get(status, OdradekError)
+    return cls(reason, message, code_of(reason), status=status)
+
+
 def from_rpc(failed: AioRpcError) -> OdradekError:
     """Convert a failed gRPC call to an exception. Its class depends on Kafka's error name, or else on the status."""
     from odradek.proto.kafka.errors import ErrorCode

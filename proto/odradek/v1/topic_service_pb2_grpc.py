@@ -71,7 +71,7 @@ class TopicServiceServicer:
     """
 
     def ListTopics(self, request, context):
-        """Topics by name, without their configs.
+        """Topics by name. They have their configs only with `include_configs`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

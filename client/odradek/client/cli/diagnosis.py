@@ -3,18 +3,21 @@
 A finding is critical where something does not work now, a warning where it works and is at risk, and a note where one
 should only know. Each says what is wrong and what to do.
 
-A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one."""
+A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one. Advice has
+commands in backquotes, which the console offers to copy: a name that a client chose gets there only by `_command`."""
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import TYPE_CHECKING, Final, Literal
 
 from odradek.client.cli.quantities import format_duration_ms, format_size
 from odradek.client.cli.rendering import printable
+from odradek.common.slices import Steps, finish
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import NodeStatus
@@ -33,6 +36,8 @@ LITTLE_SPACE: Final = 0.10
 NO_SPACE: Final = 0.03
 #: A group that rebalances this often while it is watched gets a warning.
 FLAPS: Final = 2
+#: So does one whose last five rebalances, all that a coordinator keeps, are this recent, and show as many returns.
+RECENT_MS: Final = 60_000
 #: So does one that waits this long for a member. A few heartbeat intervals are normal.
 LONG_WAIT_MS: Final = 30_000
 #: The age of a group's first unread record, and of a queue's oldest ready message, from which they are reported.
@@ -134,6 +139,10 @@ class GroupSample:
     #: The member that a rebalance in progress waits for, and since how long.
     waited_for: str = ""
     waited_ms: int = 0
+    #: How long that rebalance has lasted.
+    rebalancing_ms: int = 0
+    #: The causes of the rebalances of the last `RECENT_MS`, as far as the coordinator keeps them.
+    recent_causes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -194,11 +203,15 @@ class Facts:
     #: The samples of all groups, oldest first.
     groups: tuple[GroupSample, ...] = ()
     watched_ms: int = 0
+    #: The groups that were too many to look at.
+    skipped_groups: tuple[str, ...] = ()
     lags: tuple[LagFact, ...] = ()
     queues: tuple[Queue, ...] = ()
     log_dirs: tuple[LogDirFact, ...] = ()
     storage: tuple[StorageFact, ...] = ()
     clocks: tuple[ClockFact, ...] = ()
+    #: The node whose clock they are compared with. None for that of this machine.
+    clock_node_id: int | None = None
     #: By node id, why the node runs in pure Python and what to do; empty if it has the compiled core.
     why_not_compiled: Mapping[int, str] = field(default_factory=dict)
     #: The directory of the fsync probe, and the duration of each fsync; empty without --data.
@@ -209,37 +222,49 @@ class Facts:
     unknown: tuple[str, ...] = ()
 
 
+_Found = Iterator[DoctorFinding | None]
+"""The findings of a rule whose work grows with the cluster. At None it may pause."""
+
+
 def diagnose(facts: Facts) -> list[DoctorFinding]:
     """Apply all rules to the facts, and return the findings, the most severe first."""
-    found = [
-        *_nodes(facts),
-        *_quorum(facts),
-        *outdated_settings(facts.statuses, {one.node_id for one in facts.statuses if one.is_voter}),
-        *_listeners(facts),
-        *_partitions(facts),
-        *_replication(facts),
-        *_unfinished(facts),
-        *_groups(facts),
-        *_lags(facts),
-        *_queues(facts),
-        *_log_dirs(facts),
-        *_storage(facts),
-        *_fsync(facts),
-        *_clocks(facts),
-        *_cores(facts),
-        *facts.security,
-        *(
-            DoctorFinding(
-                "note",
-                "unknown",
-                "-",
-                sentence,
-                "Run `odradek doctor` again when the node can be reached, as a user who may see this.",
-            )
-            for sentence in facts.unknown
-        ),
-    ]
-    return sorted(found, key=lambda finding: SEVERITIES.index(finding.severity))
+    return finish(diagnose_in_steps(facts))
+
+
+def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
+    """Do the work of `diagnose` as a generator for `common/slices`."""
+    again = "Run `odradek doctor` again when the node can be reached, as a user who may see this."
+    found: dict[Severity, list[DoctorFinding]] = {severity: [] for severity in SEVERITIES}
+    for finding in chain(
+        _nodes(facts),
+        _quorum(facts),
+        outdated_settings(facts.statuses, {one.node_id for one in facts.statuses if one.is_voter}),
+        _listeners(facts),
+        _partitions(facts),
+        _replication(facts),
+        _unfinished(facts),
+        _groups(facts),
+        _lags(facts),
+        _queues(facts),
+        _log_dirs(facts),
+        _storage(facts),
+        _fsync(facts),
+        _clocks(facts),
+        _cores(facts),
+        facts.security,
+        (DoctorFinding("note", "unknown", "-", sentence, again) for sentence in facts.unknown),
+    ):
+        if finding is not None:
+            found[finding.severity].append(finding)
+        yield
+    return list(chain(*found.values()))
+
+
+def _command(words: str, group_id: str) -> str:
+    """Return a command for a group in backquotes. An id that quoting cannot make safe there is left to the user."""
+    if "`" in group_id or "\\" in group_id or not group_id.isprintable():  # fish obeys backslashes in quotes
+        return f"`odradek {words} GROUP`"
+    return f"`odradek {words} {'-- ' if group_id.startswith('-') else ''}{shlex.quote(group_id)}`"
 
 
 def tls_failure(subject: str, message: str) -> DoctorFinding:
@@ -427,16 +452,23 @@ def few(names: Sequence[str]) -> str:
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
-def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
-    leaderless = [one for one in facts.partitions if one.leader_id < 0]
-    rest = [one for one in facts.partitions if one.leader_id >= 0]
-    below = [
-        one for one in rest if one.min_in_sync is not None and len(one.in_sync_replicas) < one.min_in_sync
-    ]
-    under = [one for one in rest if one.missing and one not in below]
+def _partitions(facts: Facts) -> _Found:
+    """Group partitions by their out-of-sync brokers, so that one broken broker gives one finding. A leaderless
+    partition is grouped by its last ISR, because only those brokers can become its leader."""
+    leaderless: dict[tuple[int, ...], list[str]] = defaultdict(list)
+    below: dict[tuple[int, ...], list[str]] = defaultdict(list)
+    under: dict[tuple[int, ...], list[str]] = defaultdict(list)
+    for one in facts.partitions:
+        if one.leader_id < 0:
+            leaderless[one.in_sync_replicas or one.replicas].append(one.name)
+        elif one.min_in_sync is not None and len(one.in_sync_replicas) < one.min_in_sync:
+            below[one.missing].append(one.name)
+        elif one.missing:
+            under[one.missing].append(one.name)
+        yield None
     for missing, some in _by_missing(leaderless):
         yield DoctorFinding(
-            "critical", "partition", few([one.name for one in some]),
+            "critical", "partition", few(some),
             f"{_count(some)} no leader and can neither be read nor written: the replicas that may lead are on"
             f" {missing}.",
             f"Start {missing}. {AFTER_LOSS}",
@@ -444,7 +476,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
         )  # fmt: skip
     for missing, some in _by_missing(below):
         yield DoctorFinding(
-            "critical", "partition", few([one.name for one in some]),
+            "critical", "partition", few(some),
             f"{_count(some)} fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
             f" Missing: {missing}.",
             f"Bring {missing} back and let it catch up.",
@@ -452,7 +484,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
         )  # fmt: skip
     for missing, some in _by_missing(under):
         yield DoctorFinding(
-            "warning", "partition", few([one.name for one in some]),
+            "warning", "partition", few(some),
             f"{_count(some)} fewer in-sync replicas than replicas: they are under-replicated. Missing: {missing}.",
             f"Bring {missing} back. If it runs, it is too slow: look at its disk and network"
             " (replica.lag.time.max.ms).",
@@ -477,14 +509,23 @@ def _unfinished(facts: Facts) -> Iterator[DoctorFinding]:
         )  # fmt: skip
 
 
-def _replication(facts: Facts) -> Iterator[DoctorFinding]:
+def _replication(facts: Facts) -> _Found:
     """Find topics with too few replicas to survive the loss of a node. A single host is not checked."""
     hosts = {node.node_id: min((node.node_id, *node.same_host_ids)) for node in facts.nodes}
     if len(set(hosts.values())) < 2:
         return
-    single = sorted({one.topic for one in facts.partitions if len(one.replicas) == 1})
-    tight = sorted({one.topic for one in facts.partitions if 1 < len(one.replicas) <= (one.min_in_sync or 1)})
-    if single:
+    topics: dict[str, dict[str, None]] = defaultdict(dict)
+    for one in facts.partitions:
+        if len(one.replicas) == 1:
+            topics["single"][one.topic] = None
+        elif len(one.replicas) <= (one.min_in_sync or 1):
+            topics["tight"][one.topic] = None
+        if len({hosts.get(replica, replica) for replica in one.replicas}) < len(one.replicas):
+            topics["together"][one.topic] = None
+        if one.min_in_sync is None:
+            topics["hidden"][one.topic] = None
+        yield None
+    if single := sorted(topics["single"]):
         yield DoctorFinding(
             "warning", "replication", few(single),
             f"{_topics(single)} partitions with one replica: they are offline while its node is down, and lost with"
@@ -492,27 +533,20 @@ def _replication(facts: Facts) -> Iterator[DoctorFinding]:
             "Give them more replicas with `odradek topic set-replicas TOPIC N`, and new topics with"
             " default.replication.factor.",
         )  # fmt: skip
-    if tight:
+    if tight := sorted(topics["tight"]):
         yield DoctorFinding(
             "warning", "replication", few(tight),
             f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
             " rejected while one of their nodes is down.",
             "Give them more replicas with `odradek topic set-replicas TOPIC N`, or lower min.insync.replicas.",
         )  # fmt: skip
-    together = sorted(
-        {
-            one.topic
-            for one in facts.partitions
-            if len({hosts.get(replica, replica) for replica in one.replicas}) < len(one.replicas)
-        }
-    )
-    if together:
+    if together := sorted(topics["together"]):
         yield DoctorFinding(
             "warning", "replication", few(together),
             f"{_topics(together)} partitions with several replicas on one host, which fail together.",
             "Spread them over the hosts with `odradek cluster reassign`, unless they are being moved.",
         )  # fmt: skip
-    if hidden := sorted({one.topic for one in facts.partitions if one.min_in_sync is None}):
+    if hidden := sorted(topics["hidden"]):
         yield DoctorFinding(
             "note", "unknown", few(hidden),
             "Could not look at min.insync.replicas: writes with acks=all may be rejected now, or when a node stops.",
@@ -524,35 +558,34 @@ def _topics(names: Sequence[str]) -> str:
     return f"Topic {names[0]} has" if len(names) == 1 else f"{len(names)} topics have"
 
 
-def _count(partitions: Sequence[PartitionFact]) -> str:
+def _count(partitions: Sequence[str]) -> str:
     return "1 partition has" if len(partitions) == 1 else f"{len(partitions)} partitions have"
 
 
-def _by_missing(partitions: Iterable[PartitionFact]) -> Iterator[tuple[str, list[PartitionFact]]]:
-    """Group partitions by their out-of-sync brokers, so that one broken broker gives one finding. A leaderless
-    partition is grouped by its last ISR, because only those brokers can become its leader."""
-    grouped: dict[tuple[int, ...], list[PartitionFact]] = defaultdict(list)
-    for one in partitions:
-        grouped[(one.in_sync_replicas or one.replicas) if one.leader_id < 0 else one.missing].append(one)
+def _by_missing(grouped: Mapping[tuple[int, ...], list[str]]) -> Iterator[tuple[str, list[str]]]:
     for nodes, some in sorted(grouped.items()):
         yield ("node " if len(nodes) == 1 else "nodes ") + ", ".join(map(str, nodes)), some
 
 
-def _groups(facts: Facts) -> Iterator[DoctorFinding]:
+def _groups(facts: Facts) -> _Found:
     samples: dict[str, list[GroupSample]] = defaultdict(list)
     for sample in facts.groups:
         samples[sample.group_id].append(sample)
     watched = format_duration_ms(facts.watched_ms)
     for group_id, seen in sorted(samples.items()):
+        yield None
+        name = printable(group_id)
         joined = {member for sample in seen for member in sample.members}
         steady = frozenset.intersection(*(sample.members for sample in seen))
         flaps, last = _changes(seen), seen[-1]
         member = f"member {printable(last.waited_for)}" if last.waited_for else "a member"
-        if flaps >= FLAPS:
+        if flaps >= FLAPS or (len(last.recent_causes) >= 5 and _returns(last) >= FLAPS):
+            often = f"about {flaps} times in {watched} ({len(joined)} members seen, {len(steady)} of them all the time)"
+            if flaps < FLAPS:
+                often = f"{len(last.recent_causes)} times or more in the last {format_duration_ms(RECENT_MS)}"
             yield DoctorFinding(
-                "warning", "group", group_id,
-                f"Group {group_id} rebalanced about {flaps} times in {watched}"
-                f" ({len(joined)} members seen, {len(steady)} of them all the time)."
+                "warning", "group", name,
+                f"Group {name} rebalanced {often}."
                 + (" It reads little during a rebalance." if last.type == "classic" else ""),
                 "Either members crash and restart (read their logs), or they take longer for the records of a poll than"
                 " max.poll.interval.ms allows: let them fetch fewer, or raise the limit. With group.instance.id a"
@@ -560,24 +593,41 @@ def _groups(facts: Facts) -> Iterator[DoctorFinding]:
             )  # fmt: skip
         elif len(seen) > 2 and all("rebalance" in sample.state for sample in seen):
             yield DoctorFinding(
-                "warning", "group", group_id,
-                f"Group {group_id} has been rebalancing for {watched}: {member} does not rejoin.",
+                "warning", "group", name,
+                f"Group {name} has been rebalancing for {watched}: {member} does not rejoin.",
                 "Find the member that is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
                 "OdradekRebalanceStuck",
             )  # fmt: skip
         elif last.waited_ms >= LONG_WAIT_MS:
             yield DoctorFinding(
-                "warning", "group", group_id,
-                f"A rebalance of group {group_id} has waited {format_duration_ms(last.waited_ms)} for {member}.",
+                "warning", "group", name,
+                f"A rebalance of group {name} has waited {format_duration_ms(last.waited_ms)} for {member}.",
                 "See whether that member is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
                 "OdradekRebalanceStuck",
             )  # fmt: skip
-        elif len(seen) > 2 and all(sample.state == "not_ready" for sample in seen):
+        elif (len(seen) > 2 or last.rebalancing_ms >= LONG_WAIT_MS) and all(
+            one.state == "not_ready" for one in seen
+        ):
             yield DoctorFinding(
-                "warning", "group", group_id,
-                f"Streams group {group_id} gets no tasks: topics are missing, or have the wrong number of partitions.",
-                f"`odradek group describe {group_id}` lists its source topics. The application's log names the cause.",
+                "warning", "group", name,
+                f"Streams group {name} gets no tasks: topics are missing, or have the wrong number of partitions.",
+                f"{_command('group describe', group_id)} lists its source topics. The application's log names the"
+                " cause.",
             )  # fmt: skip
+    if facts.skipped_groups:
+        yield DoctorFinding(
+            "note", "unknown", printable(few(facts.skipped_groups)),
+            f"There are too many groups to look at all: left out {len(facts.skipped_groups)}.",
+            "Look at one with `odradek doctor --group GROUP`.",
+        )  # fmt: skip
+
+
+def _returns(sample: GroupSample) -> int:
+    """Estimate from a running group's recent rebalances how often a member has gone and come back."""
+    joins = sample.recent_causes.count("member_joined")
+    losses = sum(map(sample.recent_causes.count, ("member_left", "session_timeout", "rebalance_timeout")))
+    # A member that is removed during a rebalance begins none of its own.
+    return max(min(joins, losses), joins - len(sample.members)) if sample.members else 0
 
 
 def _changes(seen: Sequence[GroupSample]) -> int:
@@ -593,10 +643,11 @@ def _changes(seen: Sequence[GroupSample]) -> int:
     return max(members, began)
 
 
-def _lags(facts: Facts) -> Iterator[DoctorFinding]:
+def _lags(facts: Facts) -> _Found:
     """Find groups that are far behind. One without members is only a note: it may be a job that runs once a day."""
     has_members = {sample.group_id: bool(sample.members) for sample in facts.groups}
     for one in facts.lags:
+        yield None
         if one.behind_ms < GROUP_BEHIND_MS:
             continue
         name, is_running = printable(one.group_id), has_members.get(one.group_id, False)
@@ -604,14 +655,16 @@ def _lags(facts: Facts) -> Iterator[DoctorFinding]:
             "warning" if is_running else "note", "lag", name,
             f"Group {name} has a lag of {one.records} in {one.topic}, and its first unread record is"
             f" {format_duration_ms(one.behind_ms)} old.",
-            "`odradek group describe` names the member of each partition: see whether it hangs, fails or is too slow."
-            if is_running else "Start its consumers. If they are gone for good, `odradek group delete` removes it.",
+            f"{_command('group describe', one.group_id)} names the member of each partition: see whether it hangs,"
+            " fails or is too slow." if is_running else
+            f"Start its consumers. If they are gone for good, {_command('group delete', one.group_id)} removes it.",
             "OdradekGroupStalled",
         )  # fmt: skip
 
 
-def _queues(facts: Facts) -> Iterator[DoctorFinding]:
+def _queues(facts: Facts) -> _Found:
     for queue in facts.queues:
+        yield None
         name, counts = printable(queue.name), queue.counts
         if counts.oldest_ready_age_ms > QUEUE_BEHIND_MS:
             yield DoctorFinding(
@@ -703,6 +756,7 @@ def _cores(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _clocks(facts: Facts) -> Iterator[DoctorFinding]:
+    other = "here" if facts.clock_node_id is None else f"of node {facts.clock_node_id}"
     for one in facts.clocks:
         away = abs(one.ahead_ms) - one.uncertainty_ms
         if away < CLOCK_SKEW_MS:
@@ -710,7 +764,7 @@ def _clocks(facts: Facts) -> Iterator[DoctorFinding]:
         direction = "ahead of" if one.ahead_ms > 0 else "behind"
         yield DoctorFinding(
             "critical" if away >= CLOCK_SKEW_CRITICAL_MS else "warning", "clock", f"node {one.node_id}",
-            f"The clock of node {one.node_id} is {format_duration_ms(abs(one.ahead_ms))} {direction} the clock here:"
-            " timestamps, retention by time and offsets by time are off by as much.",
-            "Run an NTP client (chrony, systemd-timesyncd) on that machine and on this one.",
+            f"The clock of node {one.node_id} is {format_duration_ms(abs(one.ahead_ms))} {direction} the clock"
+            f" {other}: timestamps, retention by time and offsets by time are off by as much.",
+            "Run an NTP client (chrony, systemd-timesyncd) on both machines.",
         )  # fmt: skip

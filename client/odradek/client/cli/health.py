@@ -116,7 +116,7 @@ def _voters_of(probe: QuorumProbe) -> _Voters:
 
 async def _partitions(admin: Admin, cluster: Cluster) -> tuple[PartitionFact, ...]:
     """Look up all partitions. Raises AccessDeniedError if ACLs hide some, since the report would be incomplete."""
-    found = await partition_facts(admin)
+    found, _ = await partition_facts(admin)
     # Fetch the partition count again: topics may have been deleted in the meantime.
     if len(found) < cluster.partition_count and len(found) < (await admin.get_cluster()).partition_count:
         raise AccessDeniedError("TOPIC_AUTHORIZATION_FAILED", "this user lacks Describe on some topics")

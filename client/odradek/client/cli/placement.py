@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import AsyncIterator, Iterable
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
     from odradek.client.cli.diagnosis import PartitionFact
-    from odradek.client.descriptions import Cluster
+    from odradek.client.descriptions import Cluster, Topic
+
+T = TypeVar("T")
 
 _TOPICS_AT_ONCE: Final = 16
+_ITEMS_A_TURN: Final = 50
 
 
 def cluster_counts(cluster: Cluster) -> dict[str, Any]:
@@ -50,25 +53,45 @@ async def min_in_sync_of(admin: Admin, topics: Iterable[str]) -> dict[str, int]:
     return found
 
 
-async def partition_facts(admin: Admin) -> tuple[PartitionFact, ...]:
-    """Look up all partitions. As on the nodes, min.insync.replicas is capped at the replicas before any move."""
-    from odradek.client.cli.diagnosis import PartitionFact
+async def partition_facts(admin: Admin) -> tuple[tuple[PartitionFact, ...], list[Topic]]:
+    """Look up all partitions, and all topics with their configs, as far as the node's release lists these.
 
-    partitions = [one async for one in admin.list_partitions()]
-    replicated = {one.topic for one in partitions if len(one.replicas) > 1}
-    needed = {one.topic: 1 for one in partitions if one.topic not in replicated}
-    needed |= await min_in_sync_of(admin, replicated)
-    return tuple(
-        PartitionFact(
-            one.topic,
-            one.partition,
-            one.leader_id,
-            one.replicas,
-            one.in_sync_replicas,
-            min(needed[one.topic], len(one.replicas) - len(one.adding_replicas))
-            if one.topic in needed
-            else None,
-            one.adding_replicas,
-        )
-        for one in partitions
-    )
+    As on the nodes, min.insync.replicas is capped at the replicas before any move."""
+    from odradek.client.cli.diagnosis import PartitionFact
+    from odradek.common.slices import Steps, release, run
+
+    partitions = await all_of(admin.list_partitions())
+    topics = await all_of(admin.list_topics(include_configs=True))
+    needed = {one.name: one.min_in_sync_replicas for one in topics}
+    if 0 in needed.values():  # from an earlier release
+        replicated = {one.topic for one in partitions if len(one.replicas) > 1}
+        needed = dict.fromkeys(replicated, -1) | await min_in_sync_of(admin, replicated)
+    found = []
+
+    def convert() -> Steps[None]:
+        for one in partitions:
+            least = needed.get(one.topic, 1) if len(one.replicas) > 1 else 1
+            capped = None if least < 0 else min(least, len(one.replicas) - len(one.adding_replicas))
+            found.append(
+                PartitionFact(
+                    one.topic, one.partition, one.leader_id, one.replicas, one.in_sync_replicas, capped,
+                    one.adding_replicas,
+                )
+            )  # fmt: skip
+            yield
+        yield from release(partitions)
+
+    await run(convert())
+    return tuple(found), topics
+
+
+async def all_of(items: AsyncIterator[T]) -> list[T]:
+    """Collect one of the admin client's lists. The event loop, which may be a node's, gets turns within a page too."""
+    import asyncio
+
+    found = []
+    async for item in items:
+        found.append(item)
+        if len(found) % _ITEMS_A_TURN == 0:
+            await asyncio.sleep(0)
+    return found

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
-from odradek.common.slices import Steps
+from odradek.common.slices import Steps, collect
 from odradek.node.metadata.image import UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
@@ -74,8 +74,12 @@ class LogDirsService:
             for name, index, _ in log_dir.partitions:
                 known[name].add(index)
                 yield
-        for topic in self._topics():
-            for index, partition_image in enumerate(topic.partitions):
+        names = None if wanted is None else set((yield from collect(name for name, _ in wanted)))
+        for topic in self._topics() if names is None or names else ():
+            yield
+            for index, partition_image in enumerate(
+                topic.partitions if names is None or topic.name in names else ()
+            ):
                 key = (topic.name, index)
                 if (
                     self._replicas.node_id in partition_image.replicas

@@ -1,34 +1,20 @@
-"""`odradek doctor`: collects facts from the cluster and this machine, and prints the findings of `diagnosis`.
-
-The checks are independent: one that fails becomes a note, and the others continue."""
+"""`odradek doctor`: adds what this machine sees to `fact_finding`'s facts, and prints what `diagnosis` finds."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
-import json
 import os
 import time
-from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
-from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.diagnosis import (
-    CERTIFICATE_ALERT,
     ClockFact,
     DialedListener,
     DoctorFinding,
     Facts,
-    GroupSample,
-    LagFact,
-    LogDirFact,
-    NodeFact,
-    StorageFact,
-    VoterFact,
     diagnose,
     tls_failure,
 )
@@ -42,22 +28,12 @@ from odradek.client.cli.main import (
     show,
     target_of,
 )
-from odradek.client.cli.placement import partition_facts
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.descriptions import Cluster, Listener, NodeStatus
-    from odradek.client.queue_descriptions import Queue
-
-T = TypeVar("T")
+    from odradek.client.descriptions import Cluster, Listener
 
 DIAL_TIMEOUT_S: Final = 3.0
-SAMPLE_PERIOD_S: Final = 0.5
-_SECURITY_FINDINGS: Final = "odradek.security.findings"
-_WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
-_STORAGE_PROBLEMS: Final = "odradek.storage.problems"
-_MAX_GROUPS: Final = 200
-_CALLS_AT_ONCE: Final = 16
 _FSYNCS: Final = 50
 _FSYNC_BYTES: Final = 4096
 
@@ -96,7 +72,7 @@ async def _doctor(options: argparse.Namespace) -> int:
 
     try:
         async with open_admin(options) as admin:
-            facts = await collect(admin, servers, options.watch, options.group)
+            facts = await _collect(admin, servers, options.watch, options.group)
     except AuthenticationError as error:
         if error.reason != "TLS_FAILED":
             raise
@@ -160,61 +136,18 @@ def _looked_at(facts: Facts) -> dict[str, int]:
     }
 
 
-async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) -> Facts:
-    """Collect all facts about the cluster. Raises OdradekError if even GetCluster fails."""
+async def _collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) -> Facts:
+    """Collect the facts about the cluster, and how it looks from here. Raises OdradekError if even GetCluster fails."""
+    from odradek.client.cli.fact_finding import find_facts
+
     cluster = await admin.get_cluster()
-    unknown: list[str] = []
-
-    async def asked(what: str, question: Awaitable[T], otherwise: T) -> T:
-        from odradek.client.errors import OdradekError
-
-        try:
-            return await question
-        except OdradekError as error:
-            unknown.append(f"Could not look at {what}: {error.message or error.reason}.")
-            return otherwise
-
     refusals: list[DoctorFinding] = []
-    (listeners, clocks), partitions, voters, log_dirs, samples, queues = await asyncio.gather(
-        asyncio.gather(_dial_all(cluster), _clocks(admin, cluster, refusals)),
-        asked("the partitions", partition_facts(admin), ()),
-        asked("the quorum", _voters(admin), ()),
-        asked("the log directories", _log_dirs(admin, cluster, unknown), ()),
-        asked("the groups", _watch_groups(admin, watch_ms, groups), ()),
-        asked("the queues", _queues(admin), ()),
+    facts, listeners, clocks = await asyncio.gather(
+        find_facts(admin, cluster, watch_ms, groups), _dial_all(cluster), _clocks(admin, cluster, refusals)
     )
-    running = {node.node_id for node in cluster.nodes if node.alive}
-    running |= {voter.node_id for voter in voters or () if voter.current}
-    # At the same time, because each call to a node that hangs lasts until its timeout.
-    security, cores, storage, lags, statuses, restoring = await asyncio.gather(
-        asyncio.gather(
-            *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
-        ),
-        asyncio.gather(*(_report(admin, one, _WHY_NOT_COMPILED) for one in running)),
-        asyncio.gather(*(_storage(admin, one) for one in sorted(running))),
-        asked("the lag of the groups", _lags(admin, samples), ()),
-        asked("the settings of the controllers", _statuses(admin), ()),
-        asked("the settings of the topics", _restoring(admin, {one.topic for one in partitions}), ()),
-    )
-    return Facts(
-        server=servers.partition(",")[0],
-        controller_id=cluster.controller_id,
-        nodes=tuple(NodeFact(node.node_id, node.alive, node.same_host_ids) for node in cluster.nodes),
-        listeners=listeners,
-        partitions=partitions,
-        voters=voters,
-        statuses=statuses,
-        restoring=restoring,
-        groups=samples,
-        watched_ms=watch_ms,
-        lags=lags,
-        queues=queues,
-        log_dirs=log_dirs,
-        storage=tuple(filter(None, storage)),
-        clocks=clocks,
-        why_not_compiled={node_id: why for node_id, why in zip(running, cores) if why is not None},
-        security=tuple(chain(refusals, *security)),
-        unknown=tuple(unknown),
+    security = (*refusals, *facts.security)
+    return replace(
+        facts, server=servers.partition(",")[0], listeners=listeners, clocks=clocks, security=security
     )
 
 
@@ -271,147 +204,6 @@ async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding])
         if answer.time_ms:
             found.append(ClockFact(node.node_id, answer.time_ms - (before + after) / 2, (after - before) / 2))
     return tuple(found)
-
-
-async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
-    """Fetch a node's own security findings. Only the node knows all its listeners and certificates."""
-    from odradek.client.descriptions import ConfigResource
-
-    return [
-        DoctorFinding(
-            one["severity"],
-            one["check"],
-            f"node {node_id} {one['subject']}",
-            one["problem"],
-            one["advice"],
-            CERTIFICATE_ALERT if one["check"] == "certificate" else "",
-        )
-        async for config in admin.list_configs(ConfigResource.node(node_id), [_SECURITY_FINDINGS])
-        for one in json.loads(config.value or "[]")
-    ]
-
-
-async def _report(admin: Admin, node_id: int, name: str) -> str | None:
-    """Read what a node reports as a setting. None if its release has no such report, or it does not answer."""
-    from odradek.client.descriptions import ConfigResource
-    from odradek.client.errors import OdradekError
-
-    with suppress(OdradekError):  # `_security` has met the same error, and the user is told of it
-        async for config in admin.list_configs(ConfigResource.node(node_id), [name]):
-            return config.value or ""
-    return None
-
-
-async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
-    found = json.loads(await _report(admin, node_id, _STORAGE_PROBLEMS) or "{}")
-    return StorageFact(node_id, found["unwritable"], found["uncompacted"]) if found else None
-
-
-async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, ...]:
-    """Look up how far behind the watched groups are in each of their topics."""
-
-    async def look_up(name: str) -> list[LagFact]:
-        topics = defaultdict(list)
-        async for one in admin.list_group_offsets(name, include_lag_ms=True):
-            topics[one.topic].append(one)
-        return [
-            LagFact(name, topic, sum(one.lag or 0 for one in some), max(one.lag_ms or 0 for one in some))
-            for topic, some in topics.items()
-        ]
-
-    names = sorted({one.group_id for one in samples if one.type != "share"})
-    return tuple(chain(*await _for_each(names, look_up)))
-
-
-async def _queues(admin: Admin) -> tuple[Queue, ...]:
-    return tuple(await _for_each([name async for name in admin.list_queues()], admin.describe_queue))
-
-
-async def _for_each(names: Sequence[str], look_up: Callable[[str], Awaitable[T]]) -> list[T]:
-    """Look up groups or topics, a few at a time, and leave out those that were deleted meanwhile."""
-    from odradek.client.errors import UnknownGroupError, UnknownTopicError
-
-    found = []
-    for first in range(0, len(names), _CALLS_AT_ONCE):
-        some = map(look_up, names[first : first + _CALLS_AT_ONCE])
-        for one in await asyncio.gather(*some, return_exceptions=True):
-            if not isinstance(one, BaseException):
-                found.append(one)
-            elif not isinstance(one, UnknownGroupError | UnknownTopicError):
-                raise one
-    return found
-
-
-async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:
-    from odradek.client.errors import CallTimeoutError, NodeUnavailableError
-
-    try:
-        quorum = await admin.get_quorum()
-    except (NodeUnavailableError, CallTimeoutError):
-        return None
-    return tuple(VoterFact(one.node_id, one.last_heard_ms, one.current) for one in quorum.voters)
-
-
-async def _statuses(admin: Admin) -> tuple[NodeStatus, ...]:
-    return tuple(await admin.list_nodes())
-
-
-async def _restoring(admin: Admin, names: set[str]) -> tuple[str, ...]:
-    from odradek.client.backup.settings import RESTORE_ID
-
-    topics = await _for_each(sorted(names), admin.get_topic)
-    return tuple(sorted(one.name for one in topics if RESTORE_ID in one.configs))
-
-
-async def _log_dirs(admin: Admin, cluster: Cluster, unknown: list[str]) -> tuple[LogDirFact, ...]:
-    from odradek.client.errors import OdradekError
-
-    found = []
-    for node in cluster.nodes:
-        if not node.alive:
-            continue
-        try:
-            async for one in admin.list_log_dirs(node.node_id):
-                error = "" if one.error is None else str(one.error)
-                found.append(LogDirFact(node.node_id, one.path, one.total_bytes, one.usable_bytes, error))
-        except OdradekError as failed:
-            unknown.append(
-                f"Could not look at the disks of node {node.node_id}: {failed.message or failed.reason}."
-            )
-    return tuple(found)
-
-
-async def _watch_groups(admin: Admin, watch_ms: int, only: list[str]) -> tuple[GroupSample, ...]:
-    """Sample the state and members of groups repeatedly for `watch_ms`."""
-    from odradek.client.errors import OdradekError
-
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + watch_ms / 1000
-    names = only or [
-        group.group_id
-        async for group in admin.list_groups()
-        if group.protocol_type in ("consumer", "share", "streams", "")
-    ]
-    samples: list[GroupSample] = []
-    while names:
-        for name in names[:_MAX_GROUPS]:
-            try:
-                group = await admin.get_group(name)
-            except OdradekError as error:
-                # A group that is not classic is hidden from those who may not describe all of its topics.
-                if only or error.reason not in ("GROUP_ID_NOT_FOUND", "TOPIC_AUTHORIZATION_FAILED"):
-                    raise
-                continue
-            members = frozenset(member.member_id for member in group.members)
-            sample = GroupSample(name, group.state, members, group.generation, group.type)
-            if group.rebalances and (last := group.rebalances[-1]).is_in_progress and last.waited_for:
-                waited_for = f"{last.waited_for} ({last.waited_client})"
-                sample = replace(sample, waited_for=waited_for, waited_ms=last.waited_ms)
-            samples.append(sample)
-        if loop.time() + SAMPLE_PERIOD_S >= deadline:
-            break
-        await asyncio.sleep(SAMPLE_PERIOD_S)
-    return tuple(samples)
 
 
 def probe_fsync(directory: str) -> list[float]:

@@ -38,8 +38,21 @@ async def list_topics(call: GrpcCall, request: pb.ListTopicsRequest) -> pb.ListT
         )
 
     page, token = await run(paging.take(by_name, lambda name: (name,), is_wanted))
-    topics = await run(collect(_topic(by_name[name]) for name in page))
-    return pb.ListTopicsResponse(topics=topics, next_page_token=token)
+    answer = pb.ListTopicsResponse(next_page_token=token)
+
+    def describe() -> Steps[None]:
+        for name in page:
+            topic = _topic(by_name[name])
+            if request.include_configs and is_allowed(call, Operation.DESCRIBE_CONFIGS, name):
+                topic.configs.update(call.node.image.config(ResourceType.TOPIC, name))
+                topic.min_in_sync_replicas = call.node.log_config(name).min_insync_replicas
+            elif request.include_configs:
+                topic.min_in_sync_replicas = -1
+            answer.topics.append(topic)
+            yield
+
+    await run(describe())
+    return answer
 
 
 async def get_topic(call: GrpcCall, request: pb.GetTopicRequest) -> pb.GetTopicResponse:
