@@ -1,0 +1,133 @@
+"""The findings of `odradek doctor`, as a node finds them for the console."""
+
+import asyncio
+import time
+
+import pytest
+from tests.support.in_process.handlers import Kafka
+from tests.support.security.grpc_permissions import START, call
+from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
+from tests.unit.node.api.grpc.cluster import Cluster
+
+from odradek.node.api.console import findings
+from odradek.node.api.console.calls import Calls
+from odradek.node.api.console.findings import Findings
+from odradek.node.requests.context import RequestContext
+from odradek.testing import Broker
+
+
+class Console:
+    def __init__(self, node):
+        self.called, self._calls = [], Calls(node)
+        self.findings = Findings(node, self._invoke)
+
+    async def _invoke(self, context, name, request, timeout_s):
+        self.called.append(name.partition("/")[2])
+        return await self._calls.invoke(context, name, request, timeout_s)
+
+    async def found(self, user="ANONYMOUS"):
+        context = RequestContext("test", f"User:{user}", "HTTP", "127.0.0.1", 1, "c", "127.0.0.1")
+        return (await self.findings.of(context))["findings"]
+
+
+async def lagging(node, group, topic):
+    await call(node, {}, "CreateTopic", {"name": topic})
+    await call(node, {}, "SetGroupOffsets", {"group_id": group, "positions": [START | {"topic": topic}]})
+    await call(node, {}, "Publish", {"topic": topic, "records": [{"value": "dg==", "timestamp_ms": 1000}]})
+
+
+def of_check(found, check):
+    return [one for one in found if one["check"] == check]
+
+
+@pytest.fixture
+async def node():
+    async with Broker(settings=AUTHORIZER, grpc=False) as broker:
+        yield Kafka(broker, 0).node
+
+
+async def test_users_see_only_their_own_and_cause_no_denials(node):
+    await lagging(node, "mine", "t")
+    await lagging(node, "secret", "secret")
+    await grant(node, "admin", "ALL CLUSTER", "ALL TOPIC *", "ALL GROUP *")
+    await grant(node, "alice", "READ TOPIC t", "READ GROUP mine")
+    console = Console(node)
+    of_admin, of_alice, of_nobody = [await console.found(user) for user in ("admin", "alice", "nobody")]
+    assert [one["subject"] for one in of_check(of_admin, "lag")] == ["mine", "secret"]
+    assert of_check(of_admin, "quorum") and not of_check(of_admin, "unknown")
+    assert [one["subject"] for one in of_check(of_alice, "lag")] == ["mine"]
+    assert "secret" not in str(of_alice)
+    assert {one["check"] for one in of_nobody} == {"unknown"} and "mine" not in str(of_nobody)
+    assert not node.access.denials
+    await revoke(node, "alice")
+    assert "mine" not in str(await console.found("alice"))
+
+
+async def test_pages_share_a_run_that_does_not_ask_for_each_topic(node, monkeypatch):
+    for number in range(3):
+        await call(node, {}, "CreateTopic", {"name": f"t{number}"})
+    await grant(node, "admin", "ALL CLUSTER", "ALL TOPIC *")
+    console = Console(node)
+    first = asyncio.create_task(console.found("admin"))
+    others = asyncio.gather(*(console.found("admin") for _ in range(50)))
+    await asyncio.sleep(0)
+    first.cancel()
+    assert all(await others) and await console.found("admin")
+    assert console.called.count("GetCluster") == 1 and "GetTopic" not in console.called
+    monkeypatch.setattr(findings, "USERS_MAX", 2)
+    for user in "a", "b", "admin":
+        await console.found(user)
+    assert console.called.count("GetCluster") == 4
+
+
+async def test_a_result_is_kept_by_its_cost(node, monkeypatch):
+    monkeypatch.setattr(findings, "FRESH_S", 0)
+    for share, runs in (float("inf"), 2), (1e-6, 1):
+        monkeypatch.setattr(findings, "CPU_SHARE", share)
+        console = Console(node)
+        await console.found()
+        await asyncio.sleep(0.01)
+        await console.found()
+        assert console.called.count("GetCluster") == runs
+
+
+async def test_too_many_findings_are_counted(node, monkeypatch):
+    monkeypatch.setattr(findings, "FINDINGS_MAX", 1)
+    first, more = await Console(node).found("nobody")
+    assert (first["check"], more["problem"]) == ("unknown", "There are more findings: 3.")
+
+
+async def test_a_cluster_with_a_wrong_clock_a_frozen_node_and_a_lost_one(monkeypatch):
+    monkeypatch.setattr(findings, "FRESH_S", 60)
+    async with Cluster({"controlled.shutdown.enable": "true"}) as cluster, asyncio.timeout(60):
+        nodes = {node_id: client.node for node_id, client in cluster.clients.items()}
+        here = nodes[1].controller.active_controller_id
+        ill = next(one for one in nodes if one != here)
+        await cluster.topic([here, ill])
+        monkeypatch.setattr(nodes[ill].history, "_wall_ms", lambda: nodes[here].wall_ms() + 90_000)
+        console = Console(nodes[here])
+        (clock,) = of_check(await console.found(), "clock")
+        assert clock["severity"] == "critical" and f"ahead of the clock of node {here}" in clock["problem"]
+
+        async def frozen(context, name, request, timeout_s):
+            if name.endswith("/GetGroup"):
+                await asyncio.sleep(min(timeout_s, 0.9 * findings.WAIT_S))
+            return await Calls(nodes[here]).invoke(context, name, request, 5)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(findings, "WAIT_S", 0.3)
+            patch.setattr(findings, "_STALLED_S", 0.1)
+            patch.setattr("odradek.client.cli.fact_finding._CALLS_AT_ONCE", 1)
+            topic = await cluster.topic([here])
+            for number in range(20):
+                positions = [START | {"topic": topic}]
+                await cluster.clients[here].ask("SetGroupOffsets", group_id=f"g{number}", positions=positions)
+            slow, began = Console(nodes[here]), time.monotonic()
+            slow.findings = Findings(nodes[here], frozen)
+            assert "Could not look at the groups" in str(await slow.found())
+            assert time.monotonic() - began < 3
+
+        await cluster.brokers.pop(ill - 1).stop()
+        await cluster.everywhere(lambda _: nodes[here].image.brokers[ill].fenced)
+        alerts = {one["alert"] for one in await console.found()}
+        assert {"OdradekBrokerDown", "OdradekVoterDown", "OdradekPartitionsUnderReplicated"} <= alerts
