@@ -210,7 +210,7 @@ class Server:
             self._quorum.on_joined()
         self._is_joined = True
         node.authenticator.start()
-        if config.http_listener and config.http_api != "off" and config.host_id == config.node_id:
+        if self._http is not None and config.http_api != "off" and config.host_id == config.node_id:
             node.history.start()
 
     def _claim_directories(self) -> NodeIdentity:
