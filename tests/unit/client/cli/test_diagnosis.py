@@ -1,3 +1,5 @@
+import shlex
+
 import pytest
 
 from odradek.client.cli.diagnosis import (
@@ -5,11 +7,13 @@ from odradek.client.cli.diagnosis import (
     DialedListener,
     Facts,
     GroupSample,
+    LagFact,
     LogDirFact,
     NodeFact,
     PartitionFact,
     VoterFact,
     diagnose,
+    diagnose_in_steps,
 )
 from odradek.client.descriptions import NodeStatus
 
@@ -280,3 +284,47 @@ def test_a_controller_that_was_just_killed_and_a_cordon_are_found(changed, said)
     ]
     statuses[2] = statuses[2]._replace(**changed)
     assert said in _only(_with(statuses=tuple(statuses))).problem
+
+
+@pytest.mark.parametrize(
+    ("causes", "members", "is_flapping"),
+    [
+        ("joined left joined left joined", "a", True),
+        ("joined joined joined joined joined", "ab", True),
+        ("joined joined joined joined joined", "abcde", False),
+        ("left left left left left", "a", False),
+        ("left joined left joined left", "", False),
+        ("joined left joined", "a", False),
+    ],
+)
+def test_recent_rebalances_show_a_flapping_group_at_one_look(causes, members, is_flapping):
+    causes = tuple(f"member_{one}" for one in causes.split())
+    found = diagnose(_with(groups=(GroupSample("g", "stable", frozenset(members), recent_causes=causes),)))
+    assert ["rebalanced 5 times or more" in one.problem for one in found] == [True] * is_flapping
+
+
+@pytest.mark.parametrize(
+    ("group_id", "words"),
+    [
+        ("billing", ["billing"]),
+        ("a b; rm -rf $HOME 'x'", ["a b; rm -rf $HOME 'x'"]),
+        ("--all", ["--", "--all"]),
+        ("x` or `odradek topic delete orders", ["GROUP"]),
+        ("x\nodradek topic delete orders", ["GROUP"]),
+        ("x\\'; ls", ["GROUP"]),
+    ],
+)
+def test_a_group_id_is_one_word_of_one_command(group_id, words):
+    sample = GroupSample(group_id, "not_ready", frozenset("a"), 1, "streams", rebalancing_ms=31_000)
+    found = diagnose(_with(groups=(sample,), lags=(LagFact(group_id, "t", 1, 10**9),)))
+    commands = [shlex.split(command) for one in found for command in one.advice.split("`")[1::2]]
+    assert commands == [["odradek", "group", "describe", *words]] * 2
+
+
+def test_groups_that_were_left_out_are_named():
+    assert _only(_with(skipped_groups=("x", "y"))).subject == "x, y"
+
+
+def test_the_rules_pause_at_each_partition():
+    partitions = tuple(PartitionFact("t", index, 1, (1, 2, 3), (1,), 1 + index % 2) for index in range(2000))
+    assert len(list(diagnose_in_steps(_with(partitions=partitions)))) > 2 * len(partitions)

@@ -75,6 +75,7 @@ async def test_listings_have_only_what_the_client_may_describe(node):
     user = await grant(node, "alice", READ_T, READ_G, "DESCRIBE TRANSACTIONAL_ID y", "DESCRIBE GROUP q")
     for name, fields, visible, hidden in [
         ("ListTopics", {}, '"t"', "secret"),
+        ("ListTopics", {"include_configs": True}, "min_in_sync_replicas: -1", "987654"),
         ("ListPartitions", {}, '"t"', "secret"),
         ("Metadata", {}, '"t"', "secret"),
         ("GetTopic", {"name": "t"}, '"t"', "987654"),

@@ -308,6 +308,19 @@ async def test_log_directories_list_future_replicas_last(cluster, client, staged
     assert not online.HasField("error") and offline.error.reason == "KAFKA_STORAGE_ERROR"
 
 
+async def test_log_directories_list_only_the_partitions_that_are_wanted(cluster, client):
+    other = client.node_id % 3 + 1
+    written, empty = await cluster.topic([other], records=1), await cluster.topic([other], [other])
+    for asked, expected in [
+        ({"topics": [written, "no", written]}, [(written, 0, len(batch()))]),
+        ({"topics": [empty]}, [(empty, 0, 0), (empty, 1, 0)]),
+        ({"topics": ["no"]}, []),
+        ({"topics": [written], "omit_partitions": True}, []),
+    ]:
+        (log_dir,) = (await client.ask("ListLogDirs", node_id=other, **asked)).log_dirs
+        assert fields(log_dir.partitions, "topic partition size_bytes") == expected and log_dir.total_bytes
+
+
 # -- the log
 
 
