@@ -28,7 +28,7 @@ EXIT_USAGE: Final = 2
 
 _START_EXAMPLES: Final = """\
 examples:
-  odradek start                                 one node on 127.0.0.1:9092, data in ./data
+  odradek start                                 one node on 127.0.0.1:9092, its console on port 9644, data in ./data
   odradek start --processes auto                a broker for each core
   odradek start --config server.properties      a configuration of Apache Kafka 4 (KRaft)
   odradek start --listen 0.0.0.0:9092 --data /var/lib/odradek --set num.partitions=3
@@ -47,6 +47,10 @@ class RunnableServer(Protocol):
     @property
     def grpc_address(self) -> str | None:
         """host:port of the gRPC listener, once started; None if there is none."""
+
+    @property
+    def http_address(self) -> str | None:
+        """host:port of the HTTP listener, once started; None if there is none."""
 
     async def start(self) -> None:
         """Start the node, and return once it serves clients. Raises ConfigError for an unusable configuration."""
@@ -206,28 +210,41 @@ def _run_processes(configs: Sequence[NodeConfig], options: argparse.Namespace) -
 
     def announce(serving: Sequence[Listening]) -> None:
         ports = [one.addresses[0].rpartition(":")[2] for one in serving]
-        _announce(configs[0], *serving[0], options.parent, ports)
+        _announce(configs[0], serving[0], options.parent, ports)
 
     return EXIT_CLEAN if HostProcesses(configs, run, announce).run() else EXIT_FAILED
 
 
 def _announce(
-    config: NodeConfig,
-    addresses: Sequence[str],
-    grpc: str | None,
-    parent: Parent | None,
-    ports: Sequence[str] = (),
+    config: NodeConfig, listening: Listening, parent: Parent | None, ports: Sequence[str] = ()
 ) -> None:
     """Tell the supervisor, or else the user, that clients can connect."""
     from odradek.node.runtime.log import in_log_format
     from odradek.node.runtime.output import STDOUT, NonBlockingOutput
 
     if parent is None:
-        NonBlockingOutput(STDOUT).write(in_log_format(announcement(config, addresses, grpc, ports), "INFO"))
+        addresses, grpc, console = listening
+        texts = [announcement(config, addresses, grpc, ports, console)]
+        if config.value("odradek.log.format") == "json":
+            texts = texts[0].splitlines(keepends=True)
+        NonBlockingOutput(STDOUT).write("".join(in_log_format(text, "INFO") for text in texts))
     else:
-        from odradek.node.runtime.reports import Listening
+        parent.send(listening)
 
-        parent.send(Listening(addresses, grpc))
+
+def console_url(config: NodeConfig, address: str | None) -> str | None:
+    """Return the URL at which a browser on this machine finds the console of the HTTP listener at `address`."""
+    from odradek.node.config.listeners import HTTP_LISTENER
+
+    if address is None or config.http_api == "off":
+        return None
+    return f"{'https' if config.security_of(HTTP_LISTENER).uses_tls else 'http'}://{_reachable(address)}/"
+
+
+def _reachable(address: str) -> str:
+    """Replace a wildcard host, to which a client cannot connect."""
+    host, _, port = address.rpartition(":")
+    return f"localhost:{port}" if host in _EVERYWHERE else address
 
 
 def _refuse(reason: str, parent: Parent | None) -> int:
@@ -284,6 +301,7 @@ async def _live(
     from odradek.node.config import ConfigError
     from odradek.node.runtime.garbage import GarbageCollector
     from odradek.node.runtime.long_turns import LongTurns
+    from odradek.node.runtime.reports import Listening
     from odradek.node.runtime.signals import StopSignals
     from odradek.storage.disk.port import DiskError
 
@@ -300,7 +318,8 @@ async def _live(
             if started.done():
                 started.result()
                 collector.on_started()
-                _announce(config, node.addresses, node.grpc_address, parent)
+                console = console_url(config, node.http_address)
+                _announce(config, Listening(node.addresses, node.grpc_address, console), parent)
             with LongTurns(loop):
                 done, _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             code, text = next(iter(done)).result()
@@ -347,17 +366,18 @@ def _program() -> str:
 
 
 def announcement(
-    config: NodeConfig, addresses: Sequence[str], grpc: str | None = None, ports: Sequence[str] = ()
+    config: NodeConfig,
+    addresses: Sequence[str],
+    grpc: str | None = None,
+    ports: Sequence[str] = (),
+    console: str | None = None,
 ) -> str:
     """Build the text that is printed when clients can connect: the addresses, and commands to try. With several
     processes, `ports` has the first port of each."""
     from odradek.common.native import WHY_NOT_COMPILED
 
     core = f"pure Python, slower: {WHY_NOT_COMPILED}" if WHY_NOT_COMPILED else "compiled core"
-    where = addresses[0] if addresses else "nowhere"
-    host, _, port = where.rpartition(":")
-    # A client cannot connect to a wildcard address.
-    server = f"localhost:{port}" if host in _EVERYWHERE else where
+    server = _reachable(addresses[0]) if addresses else "nowhere"
     listed = ", ".join(ports if len(ports) < 5 else [*ports[:2], "...", ports[-1]])
     first = (
         f"odradek {VERSION} ({core}): node {config.node_id} is listening on {', '.join(addresses)}"
@@ -365,6 +385,8 @@ def announcement(
         f" data in {', '.join(os.path.abspath(directory) for directory in config.log_dirs)}"
         f"{f', with {len(ports)} processes on the ports {listed}' if ports else ''}\n"
     )
+    if console:
+        first += f"Console: {console}\n"
     if not config.is_broker or config.value("odradek.log.format") == "json":
         return first
     if config.client_listeners[0].protocol != "PLAINTEXT":

@@ -94,8 +94,9 @@ class Odradek:
     def command(self, folder: Path, port: int, properties: Mapping[str, str]) -> list[str]:
         program = Path(sys.executable).parent / "odradek"
         command = [str(program), "start", "--listen", f"{HOST}:{port}", "--data", str(folder / "data")]
-        # Without a word a node takes the one port that gRPC has by default; many run at once here.
-        for name, value in ({"odradek.grpc.listener": ""} | dict(properties)).items():
+        # Without a word a node takes the default ports of gRPC and HTTP; many run at once here.
+        closed = {"odradek.grpc.listener": "", "odradek.http.listener": ""}
+        for name, value in (closed | dict(properties)).items():
             command += ["--set", f"{name}={value}"]
         return command
 

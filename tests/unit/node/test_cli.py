@@ -10,7 +10,7 @@ from importlib.metadata import version
 
 import pytest
 
-from odradek.node.cli import EXIT_CLEAN, EXIT_FAILED, EXIT_USAGE, announcement, main
+from odradek.node.cli import EXIT_CLEAN, EXIT_FAILED, EXIT_USAGE, announcement, console_url, main
 from odradek.node.config import NodeConfig
 
 _CHILD = """
@@ -22,6 +22,7 @@ from odradek.storage.disk.port import DiskError
 class Quiet:
     addresses = ["127.0.0.1:9092"]
     grpc_address = "127.0.0.1:50051"
+    http_address = None
     async def start(self): pass
     async def stop(self): print("flushed", flush=True)
     async def failed(self): return await asyncio.get_running_loop().create_future()
@@ -217,6 +218,28 @@ def test_the_announcement_says_where_grpc_is_spoken():
     assert "odradek produce" not in without and "start with --grpc" in without
 
 
+@pytest.mark.parametrize(
+    ("settings", "address", "url"),
+    [
+        ({}, "127.0.0.1:9644", "http://127.0.0.1:9644/"),
+        ({}, "[::1]:80", "http://[::1]:80/"),
+        ({}, "0.0.0.0:7", "http://localhost:7/"),
+        ({}, ":7", "http://localhost:7/"),
+        ({"listeners": "SSL://:9092"}, "a:7", "https://a:7/"),
+        ({"odradek.http.api": "off"}, "a:7", None),
+        ({}, None, None),
+    ],
+)
+def test_the_url_of_the_console_is_one_that_a_browser_opens(settings, address, url):
+    assert console_url(NodeConfig(settings), address) == url
+
+
+def test_the_console_adds_a_line_to_the_announcement_and_changes_none():
+    first, *rest = announcement(NodeConfig(), ["a:9092"], "a:1").splitlines()
+    text = announcement(NodeConfig(), ["a:9092"], "a:1", console="http://a:2/")
+    assert text.splitlines() == [first, "Console: http://a:2/", *rest]
+
+
 def test_the_announcement_names_a_program_that_is_found(monkeypatch, tmp_path):
     program = tmp_path / "bin" / "odradek"
     program.parent.mkdir()
@@ -238,7 +261,7 @@ import asyncio, os, sys
 from odradek.node import cli
 
 class Opening:
-    addresses, grpc_address = ["127.0.0.1:9092"], None
+    addresses, grpc_address, http_address = ["127.0.0.1:9092"], None, None
     async def start(self):
         with open(sys.argv[1], "w") as file:
             print(file.fileno(), "is the first", file=file)

@@ -16,7 +16,13 @@ from odradek.node.config import jvm
 from odradek.node.config.definitions import definition_of, is_password
 from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
 from odradek.node.config.ignored import StartupNote, notes_on_ignored
-from odradek.node.config.listeners import NON_KAFKA_LISTENERS, ListenerConfig, format_address, parse_address
+from odradek.node.config.listeners import (
+    HTTP_LISTENER,
+    NON_KAFKA_LISTENERS,
+    ListenerConfig,
+    format_address,
+    parse_address,
+)
 from odradek.node.config.locations import GivenSetting, hints, with_locations
 from odradek.node.config.mistakes import super_user_warnings
 from odradek.node.config.node_config import NodeConfig
@@ -26,6 +32,8 @@ from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
 
 _GRPC_SETTING: Final = "odradek.grpc.listener"
 GRPC_PORT: Final = 50051
+_HTTP_SETTING: Final = "odradek.http.listener"
+HTTP_PORT: Final = 9644
 _DOTTED_NAME: Final = r"[\w-]+(\.[\w-]+)+|listeners"
 #: Invisible characters that get pasted along with a value. No setting has a use for them.
 _INVISIBLE: Final = "[\xad\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069\ufeff]"
@@ -57,7 +65,7 @@ def load_config(
 
     `file` is the path of a server.properties, and `assignments` are name=value, of which the last for a name wins.
     `data` replaces log.dirs, `listen` (host:port) the client listeners, `grpc` odradek.grpc.listener, and `processes`
-    odradek.processes. A node without process.roles serves gRPC by default, on the host of its first client listener."""
+    odradek.processes. A node without process.roles serves gRPC and the console by default."""
     notes: list[StartupNote] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
@@ -83,10 +91,8 @@ def load_config(
         for name, one in given.items():
             _check_text(name, one)
         settings = {name: one.text for name, one in given.items()}
-        if "process.roles" not in settings and _GRPC_SETTING not in settings:
-            settings[_GRPC_SETTING] = _default_grpc_address(NodeConfig(settings).client_listeners)
-            # The default port may be in use, for example by a second node, and that must not stop the start.
-            settings.setdefault("odradek.grpc.required", "false")
+        if "process.roles" not in settings:
+            settings = _default_listeners(NodeConfig(settings)) | settings
         of_jvm = {name: one.text for name, one in properties.items()}
         config = NodeConfig(settings, jvm=of_jvm, alternative_passwords=alternative_passwords)
         if any(protocol.endswith("SSL") for protocol in _protocols_in_use(config)):
@@ -203,6 +209,34 @@ def _listeners(listen: str, given: Mapping[str, GivenSetting]) -> str:
     client = next((name for name, _ in by_name if name not in controllers), "PLAINTEXT")
     kept = [element for name, element in by_name if name in controllers]
     return ",".join([f"{client}://{format_address(host, port)}", *kept])
+
+
+def _default_listeners(config: NodeConfig) -> dict[str, str]:
+    """Returns the settings of the gRPC and HTTP listeners that a standalone node has without asking for them.
+
+    They are not required: a default port may be in use, for example by a second node, and that must not stop the start.
+    """
+    settings = {}
+    if not config.is_set(_GRPC_SETTING):
+        settings[_GRPC_SETTING] = _default_grpc_address(config.client_listeners)
+        settings["odradek.grpc.required"] = "false"
+    if not config.is_set(_HTTP_SETTING):
+        settings[_HTTP_SETTING] = _default_http_address(config)
+        settings["odradek.http.required"] = "false"
+    return settings
+
+
+def _default_http_address(config: NodeConfig) -> str:
+    """Returns the default of odradek.http.listener. It is for this machine only, wherever the clients' listener is."""
+    # A Kafka listener named HTTP would lend the console its security, although another may be stricter.
+    if config.http_api == "off" or any(one.name == HTTP_LISTENER for one in config.listeners):
+        return ""
+    # Binding would not notice the node's own listeners, which begin to listen later.
+    taken = [one.port for one in config.listeners] + (
+        [config.grpc_listener[1]] if config.grpc_listener else []
+    )
+    is_usual = HTTP_PORT not in taken and all(one.port for one in config.client_listeners[:1])
+    return format_address("127.0.0.1", HTTP_PORT if is_usual else 0)
 
 
 def _default_grpc_address(clients: Sequence[ListenerConfig]) -> str:

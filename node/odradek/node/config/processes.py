@@ -15,7 +15,7 @@ from __future__ import annotations
 import os
 import secrets
 import socket
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final, cast
 
 from odradek.node.config.listeners import (
@@ -59,10 +59,12 @@ def process_count(config: NodeConfig, cpus: int, memory_bytes: int) -> int:
 
 def process_configs(config: NodeConfig, count: int) -> list[NodeConfig]:
     """Returns the configuration of each process, and binds their private listeners, if any. Raises `ConfigError`."""
-    _check_ports(config, count)
+    taken = _check_ports(config, count)
     ids = tuple(config.node_id + number * ID_STEP for number in range(count))
     # gRPC clients are sent to the leader of a partition, so no process may go without its listener.
     shared = config.static_settings() | {"odradek.grpc.required": "true"}
+    if config.http_listener and not config.http_required and config.http_listener[1] in taken:
+        shared["odradek.http.listener"] = format_address(config.http_listener[0], 0)
     controller = {}
     if config.is_standalone:
         controller[PRIVATE_CONTROLLER_LISTENER] = socket.create_server((_LOOPBACK, 0))
@@ -138,16 +140,23 @@ def _of_broker(config: NodeConfig, node_id: int, number: int) -> dict[str, str]:
         "metadata.log.dir": _folder(config.metadata_log_dir, node_id),
         "odradek.grpc.listener": config.grpc_listener and address(*config.grpc_listener),
         "odradek.grpc.advertised.listener": config.grpc_advertised and address(*config.grpc_advertised),
-        "odradek.http.listener": config.http_listener and address(*config.http_listener),
     }
-    return {name: text for name, text in settings.items() if text}
+    http = _http_of_all(config)
+    return {name: text for name, text in settings.items() if text} | {
+        "odradek.http.listener": address(*http) if http else ""
+    }
 
 
-def _check_ports(config: NodeConfig, count: int) -> None:
-    """Raises `ConfigError` if two processes would listen on one port, or a port would be too high."""
+def _http_of_all(config: NodeConfig) -> tuple[str, int] | None:
+    """Returns the HTTP listener if every process has one. The default one is for the console, and one is enough."""
+    return config.http_listener if config.http_required else None
+
+
+def _check_ports(config: NodeConfig, count: int) -> Collection[int]:
+    """Returns the ports that the processes need. Raises `ConfigError` if two would share one, or one is too high."""
     step = port_offset(config, 1)
     own = [one.port for one in config.client_listeners]
-    own += [address[1] for address in (config.grpc_listener, config.http_listener) if address]
+    own += [address[1] for address in (config.grpc_listener, _http_of_all(config)) if address]
     taken = {one.port: one.port for one in config.controller_listeners}
     for first in filter(None, own):
         for port in range(first, first + count * step, step):
@@ -157,3 +166,4 @@ def _check_ports(config: NodeConfig, count: int) -> None:
                     f"with {count} processes and {_PORT_STEP}={step}, the listener at port {first} needs port"
                     f" {port}, which {why}: choose another step, or other ports"
                 )
+    return taken

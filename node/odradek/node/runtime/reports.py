@@ -15,6 +15,7 @@ class Listening(NamedTuple):
 
     addresses: Sequence[str]
     grpc_address: str | None
+    console_url: str | None = None
 
 
 class Refused(NamedTuple):

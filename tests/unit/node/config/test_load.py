@@ -201,6 +201,30 @@ def test_importing_makes_no_table():
     assert child.returncode == 0, child.stderr
 
 
+@pytest.mark.parametrize(
+    ("given", "address"),
+    [
+        ({}, ("127.0.0.1", 9644)),
+        ({"data": "x", "listen": "0.0.0.0:9092"}, ("127.0.0.1", 9644)),
+        ({"environ": {"KAFKA_NUM_PARTITIONS": "3", "KAFKA_ODRADEK_GRPC_LISTENER": ""}}, ("127.0.0.1", 9644)),
+        ({"listen": "127.0.0.1:0"}, ("127.0.0.1", 0)),
+        ({"listen": "0.0.0.0:9644"}, ("127.0.0.1", 0)),
+        ({"grpc": "localhost:9644"}, ("127.0.0.1", 0)),
+        ({"assignments": ["odradek.http.api=off"]}, None),
+        ({"assignments": ["listeners=HTTP://:9092", "listener.security.protocol.map=HTTP:PLAINTEXT"]}, None),
+    ],
+)
+def test_a_standalone_node_has_a_console_for_this_machine_that_is_in_nobodys_way(given, address):
+    config = load_config(**given).config
+    assert (config.http_listener, config.http_required) == (address, False)
+
+
+@pytest.mark.parametrize(("text", "address"), [("0.0.0.0:9644", ("0.0.0.0", 9644)), ("", None)])
+def test_a_chosen_http_listener_replaces_the_default_and_is_required(text, address):
+    config = load_config(environ={"KAFKA_ODRADEK_HTTP_LISTENER": text}).config
+    assert (config.http_listener, config.http_required) == (address, True)
+
+
 def test_grpc_is_spoken_beside_the_clients_unless_somebody_says_otherwise():
     alone = load_config().config
     assert (alone.grpc_listener, alone.grpc_required) == (("127.0.0.1", 50051), False)

@@ -243,7 +243,8 @@ def test_the_inter_broker_listener_counts_only_where_the_others_are_open(listene
         ]
     )
     assert [loaded.config.security_of(name).names[-1] for name in ("GRPC", "HTTP")] == [followed] * 2
-    (note,) = loaded.notes
+    note, of_http = loaded.notes
+    assert of_http == note._replace(text=note.text.replace("GRPC", "HTTP"))
     assert f"GRPC listener is secured like the listener {followed}" in note.text
     assert note.is_warning == (followed == "NODES")
 

@@ -140,3 +140,16 @@ def test_each_process_is_told_the_private_addresses_of_this_start(standalone):
     own = {one.node_id: one.process.sockets["ODRADEK_BROKERS"].getsockname() for one in configs}
     assert [one.process.addresses for one in configs] == [own, own]
     assert not standalone("inter.broker.listener.name=PLAINTEXT")[0].process.addresses
+
+
+@pytest.mark.parametrize(
+    ("setting", "ports"),
+    [
+        ("num.partitions=1", [9644, None]),
+        ("listeners=PLAINTEXT://:9634", [0, None]),
+        ("listeners=PLAINTEXT://:9654", [9644, None]),
+        ("odradek.http.listener=127.0.0.1:9644", [9644, 9654]),
+    ],
+)
+def test_the_default_console_is_of_the_first_process_and_yields_its_port(standalone, setting, ports):
+    assert [one.http_listener and one.http_listener[1] for one in standalone(setting)] == ports
