@@ -21,7 +21,7 @@ help: ## list these commands
 start: $(VENV)/.installed ## run one node with its data in ./data (DATA=dir, ARGS="--config file"); installs into .venv if needed
 	@exec $(VENV)/bin/odradek start $(if $(DATA),--data '$(DATA)') $(ARGS)
 
-cluster: $(VENV)/.installed ## run three nodes on 127.0.0.1:9092-9094 with their data in ./data/cluster (DATA=dir); Ctrl-C stops all
+cluster: $(VENV)/.installed ## run three nodes on 127.0.0.1:9092-9094 (consoles: 9644-9646) with their data in ./data/cluster (DATA=dir); Ctrl-C stops all
 	@exec $(PY) deploy/cluster.py $(if $(DATA),--data '$(DATA)') $(ARGS)
 
 test: $(VENV)/.installed-test ## run the tests, with real clients against real nodes: about 7 minutes on 2 cores

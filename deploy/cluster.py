@@ -26,12 +26,16 @@ def say(text: str) -> None:
     sys.stdout.flush()
 
 
-def show(nodes: Mapping[str, Sequence[str]], addresses: Mapping[str, str], pids: Mapping[str, int]) -> None:
+def show(
+    nodes: Mapping[str, Sequence[str]], serving: Mapping[str, Listening], pids: Mapping[str, int]
+) -> None:
     """Print the addresses, and commands to try."""
-    servers = ",".join(addresses[name] for name in nodes)
+    servers = ",".join(serving[name].addresses[0] for name in nodes)
     say(f"\n{len(nodes)} nodes are one cluster:")
     for name in nodes:
-        say(f"  {name}  {addresses[name]}  pid {pids[name]}")
+        say(f"  {name}  {serving[name].addresses[0]}  pid {pids[name]}")
+    if consoles := [url for name in nodes if (url := serving[name].console_url)]:
+        say(f"Console: {'  '.join(consoles)}")
     victim = list(nodes)[-1]
     again = [part.removeprefix(f"{ROOT}/") for part in (PROGRAM, *nodes[victim])]
     say(
@@ -47,18 +51,18 @@ def show(nodes: Mapping[str, Sequence[str]], addresses: Mapping[str, str], pids:
 
 def live(supervisor: Supervisor, nodes: Mapping[str, Sequence[str]]) -> None:
     """Start a node for each list of arguments. Returns when all have ended, or one before all serve."""
-    addresses: dict[str, str] = {}
+    serving: dict[str, Listening] = {}
     for name, arguments in nodes.items():
         supervisor.start(name, partial(cli.main, arguments))
     while supervisor.pids:
         match supervisor.next_event():
-            case name, Listening([address, *_]):
-                addresses[name] = address
-                if len(addresses) == len(nodes):
-                    show(nodes, addresses, supervisor.pids)
+            case name, Listening() as listening:
+                serving[name] = listening
+                if len(serving) == len(nodes):
+                    show(nodes, serving, supervisor.pids)
             case name, Refused(reason):
                 say(f"{name}: {reason}")
-            case name, Exited(status) if len(addresses) < len(nodes):
+            case name, Exited(status) if len(serving) < len(nodes):
                 say(f"{name} ended with status {status}: stopping the others")
                 return
             case name, Exited(status):

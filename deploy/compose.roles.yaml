@@ -5,6 +5,7 @@
 # From the host:            localhost:29092,localhost:39092,localhost:49092
 # From another container:   broker-1:19092,broker-2:19092,broker-3:19092 (in the network odradek-roles_default)
 # gRPC, from the host:      localhost:50051,localhost:50052,localhost:50053
+# Console:                  http://localhost:19644, :29644, :39644 (also /metrics, /healthz/ready)
 
 name: odradek-roles
 
@@ -31,6 +32,8 @@ x-broker: &broker
   KAFKA_PROCESS_ROLES: broker
   KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9092
   KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
+  # The console may change things, as every Kafka client may here. Remove this line if others can reach port 9644.
+  KAFKA_ODRADEK_HTTP_API: read-write
 
 services:
   controller-1:
@@ -71,6 +74,7 @@ services:
     ports:
       - "127.0.0.1:29092:9092"
       - "127.0.0.1:50051:50051"
+      - "127.0.0.1:19644:9644"
     environment:
       <<: *broker
       KAFKA_NODE_ID: 1
@@ -85,6 +89,7 @@ services:
     ports:
       - "127.0.0.1:39092:9092"
       - "127.0.0.1:50052:50051"
+      - "127.0.0.1:29644:9644"
     environment:
       <<: *broker
       KAFKA_NODE_ID: 2
@@ -99,6 +104,7 @@ services:
     ports:
       - "127.0.0.1:49092:9092"
       - "127.0.0.1:50053:50051"
+      - "127.0.0.1:39644:9644"
     environment:
       <<: *broker
       KAFKA_NODE_ID: 3

@@ -9,7 +9,7 @@
 # From the host:            localhost:29092,localhost:39092,localhost:49092 (SASL_SSL, SCRAM-SHA-512)
 # From another container:   odradek-1:19092,odradek-2:19092,odradek-3:19092 (in the network odradek-secure_default)
 # gRPC, from the host:      localhost:50051,localhost:50052,localhost:50053
-# Metrics and health:       https://localhost:19644, :29644, :39644
+# Console:                  https://localhost:19644, :29644, :39644 (log in as admin; also /metrics, /healthz/ready)
 
 name: odradek-secure
 

@@ -5,7 +5,7 @@
 # From the host:            localhost:29092,localhost:39092,localhost:49092
 # From another container:   odradek-1:19092,odradek-2:19092,odradek-3:19092 (in the network deploy_default)
 # gRPC, from the host:      localhost:50051,localhost:50052,localhost:50053
-# Metrics and health:       http://localhost:19644, :29644, :39644 (/metrics, /healthz/ready)
+# Console:                  http://localhost:19644, :29644, :39644 (also /metrics, /healthz/ready)
 
 x-node: &node
   image: ${ODRADEK_IMAGE:-odradek}
@@ -24,6 +24,8 @@ x-environment: &environment
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@odradek-1:9093,2@odradek-2:9093,3@odradek-3:9093
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  # The console may change things, as every Kafka client may here. Remove this line if others can reach port 9644.
+  KAFKA_ODRADEK_HTTP_API: read-write
 
 services:
   odradek-1:

@@ -15,6 +15,8 @@ separateRoles: false
 settings:
   default.replication.factor: 3
   min.insync.replicas: 2
+  # Without `auth`, the console on port 9644 is read-only. read-write allows changes, and "off" leaves only the metrics.
+  # odradek.http.api: read-write
 
 tls:
   # A secret with the certificate of the nodes. If it is named, every listener uses TLS.

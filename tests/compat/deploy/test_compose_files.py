@@ -10,6 +10,7 @@ import yaml
 from tests.compat.deploy.compose import Compose, why_not
 from tests.support.places import ROOT
 from tests.support.processes.clusters import until
+from tests.support.security.logins import basic
 from tests.support.security.pki import PASSWORD, Authority
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
@@ -26,6 +27,14 @@ consumer.subscribe(["t"])
 print(consumer.poll(60).value().decode(), len(consumer.list_topics(timeout=30).brokers))
 consumer.close()
 """
+CREATE_TOPIC = """
+import json, ssl, sys, urllib.request
+url, headers, ca = json.load(sys.stdin)
+headers |= {"content-type": "application/json", "origin": url}
+request = urllib.request.Request(f"{url}/odradek.v1.TopicService/CreateTopic", b'{"name": "new"}', headers)
+handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=ca))
+print(urllib.request.build_opener(*handlers).open(request).status)
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -41,6 +50,11 @@ def of_deploy(name: str, folder: Path) -> Compose:
 def assert_round_trip(cluster: Compose, settings: dict[str, str]) -> None:
     done = cluster.on_host("python", "-c", ROUND_TRIP, text=json.dumps(settings))
     assert done.stdout == "hello 3\n", done.stderr
+
+
+def assert_the_console_may_write(cluster: Compose, url: str, ca: str | None = None, **headers: str) -> None:
+    done = cluster.on_host("python", "-c", CREATE_TOPIC, text=json.dumps([url, headers, ca]))
+    assert done.stdout == "200\n", done.stderr
 
 
 def doctor(cluster: Compose, *options: str) -> list[tuple[str, str]]:
@@ -73,6 +87,8 @@ def test_the_secured_cluster(tmp_path):
             "sasl.password": password.read_text(),
         }
         assert_round_trip(cluster, settings)
+        login = basic("admin", password.read_text())
+        assert_the_console_may_write(cluster, "https://localhost:19644", str(ca), authorization=login)
         assert (
             doctor(cluster, "--tls-ca", str(ca), "--username", "admin", "--password-file", str(password))
             == []
@@ -90,6 +106,7 @@ def test_the_cluster_with_separate_roles(tmp_path):
     with of_deploy("compose.roles.yaml", tmp_path) as cluster:
         cluster.up()
         assert_round_trip(cluster, {})
+        assert_the_console_may_write(cluster, "http://localhost:29644")
         found = doctor(cluster)
         assert {check for check, _ in found} == {"open-listener"}
         assert {"node 1 INTERNAL,EXTERNAL,GRPC,HTTP", "node 103 CONTROLLER,HTTP"} <= {

@@ -47,15 +47,24 @@ def test_the_command_knows_the_grpc_port_of_each_node() -> None:
     ]
 
 
+def test_each_node_has_a_console_for_this_machine() -> None:
+    assert [config(file).http_listener for file in FILES] == [
+        ("127.0.0.1", port) for port in (9644, 9645, 9646)
+    ]
+
+
 def test_three_nodes_live_and_end_together(tmp_path: Path) -> None:
-    cluster = Cluster(cluster_flavour(), tmp_path)  # not started here: it made files with free ports
+    # It is not started here: it makes files with free ports.
+    cluster = Cluster(cluster_flavour(), tmp_path, properties={"odradek.http.listener": "127.0.0.1:0"})
     files = [str(server.folder / "server.properties") for server in cluster.nodes.values()]
     output = tmp_path / "output"
     with output.open("wb") as file:
         command = [sys.executable, str(ROOT / "deploy" / "cluster.py"), *files]
         program = subprocess.Popen(command, stdout=file, stderr=file, stdin=subprocess.DEVNULL)
     try:
-        until(lambda: "3 nodes are one cluster" in output.read_text(), 60, output.read_text)
+        until(lambda: "Try it" in output.read_text(), 60, output.read_text)
+        assert "3 nodes are one cluster" in output.read_text()
+        assert re.search(r"^Console:( +http://127.0.0.1:[1-9]\d+/){3}$", output.read_text(), re.M)
         pids = [int(pid) for pid in re.findall(r"pid (\d+)", output.read_text())]
         assert len(pids) == 3
         os.kill(pids[2], signal.SIGKILL)
