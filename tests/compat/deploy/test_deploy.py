@@ -173,6 +173,7 @@ def test_one_node_serves_the_host_and_ends_cleanly(one: Callable[..., Container]
     assert read(node.bootstrap, "t", 100) == list(range(100))
     assert docker.run("exec", node.name, "id", "-u").strip() == "1000"
     assert "(compiled core)" in node.logs()
+    assert get(node.http_port, "/")[0] == get(node.http_port, "/console/vendor/preact.js")[0] == 200
     until("healthy", lambda: node.state()["Health"]["Status"] == "healthy")
     found = series(get(node.http_port, "/metrics")[1])
     assert found['kafka_topic_partition_current_offset{partition="0",topic="t"}'] == "100"

@@ -2,16 +2,19 @@
 
 It needs a package index."""
 
+import json
 import shutil
 import subprocess
 import sys
 import tomllib
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 from tests.support.places import ROOT
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 from odradek.common.version import VERSION
 
@@ -60,6 +63,39 @@ def test_the_wheel_works_with_the_lowest_version_of_each_dependency(tmp_path):
             )
     shutil.copy(ROOT / "tests/compat/deploy/application.py", tmp_path / "test_application.py")
     run(python, "-m", "pytest", "-q", "test_application.py", cwd=tmp_path)
+
+
+class Installed(Odradek):
+    """The node of another environment."""
+
+    def __init__(self, environment):
+        self.program = environment / "bin" / "odradek"
+
+    def command(self, *arguments):
+        return [str(self.program), *super().command(*arguments)[1:]]
+
+
+@pytest.mark.parametrize("resolution", ["highest", "lowest-direct"])
+def test_the_installed_wheel_serves_the_console(tmp_path, resolution):
+    needed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    run(*UV, "build", "--python", sys.executable, "--out-dir", tmp_path, ROOT)  # the wheel from the sdist
+    run(*UV, "venv", "--python", sys.executable, tmp_path / "env")
+    options = "--python", tmp_path / "env/bin/python", "--resolution", resolution, "--only-binary", ":all:"
+    run(*UV, "pip", "install", *options, *tmp_path.glob("*.whl"), *needed)
+    address, static = f"{HOST}:{free_port()}", ROOT / "node/odradek/node/api/console/static"
+
+    def get(path):
+        with build_opener(ProxyHandler({})).open(f"http://{address}{path}", timeout=30) as answer:
+            return answer.headers.get_content_type(), answer.read()
+
+    with Server(Installed(tmp_path / "env"), tmp_path / "node", {"odradek.http.listener": address}) as node:
+        node.start()
+        assert get("/") == ("text/html", (static / "index.html").read_bytes())
+        assert get("/console/vendor/preact.js") == (
+            "text/javascript",
+            (static / "vendor/preact.js").read_bytes(),
+        )
+        assert "/odradek.v1.TopicService/ListTopics" in json.loads(get("/openapi.json")[1])["paths"]
 
 
 def test_uvx_runs_the_command_from_a_git_url(tmp_path):

@@ -1,7 +1,9 @@
 """`make dist`. It needs a package index."""
 
+import hashlib
 import json
 import subprocess
+import tarfile
 from importlib.metadata import requires
 from zipfile import ZipFile
 
@@ -13,6 +15,8 @@ from packaging.utils import canonicalize_name
 from tests.support.places import ROOT
 
 from odradek.common.version import VERSION
+
+STATIC = ROOT / "node/odradek/node/api/console/static"
 
 
 @pytest.mark.long
@@ -43,3 +47,15 @@ def test_the_wheel_has_the_core_and_the_sbom_each_run_time_dependency_with_versi
     }
     assert names > direct
     assert not names & {"pip", "pytest", "confluent-kafka"}
+    assert_the_console_is_shipped_and_listed(wheel, tmp_path / f"odradek-{VERSION}.tar.gz", sbom)
+
+
+def assert_the_console_is_shipped_and_listed(wheel, sdist, sbom):
+    files = {path.relative_to(ROOT).as_posix() for path in STATIC.rglob("*") if path.is_file()}
+    with ZipFile(wheel) as installed, tarfile.open(sdist) as source:
+        assert files <= {f"node/{name}" for name in installed.namelist()}
+        assert files <= {name.partition("/")[2] for name in source.getnames()}
+        libraries = [part for part in sbom["components"] if part["purl"].startswith("pkg:npm/")]
+        assert {part["name"] for part in libraries} == {"preact", "htm", "uplot"}
+        for file in (file for part in libraries for file in part["components"]):
+            assert file["hashes"][0]["content"] == hashlib.sha256(installed.read(file["name"])).hexdigest()
