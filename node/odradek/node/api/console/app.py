@@ -17,7 +17,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import run
-from odradek.node.api.console import files, policy, protocol
+from odradek.node.api.console import files, openapi, policy, protocol
 from odradek.node.api.console.calls import Calls, Rpc, respond
 from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
@@ -49,6 +49,7 @@ class ConsoleApp:
         self._site = OwnSite(node)
         self._calls = Calls(node)
         self._logins = HttpLogins(node, is_joined)
+        self._openapi = b""
         self._actions = {
             "/console/session": self._logins.describe,
             "/console/login": self._logins.log_in,
@@ -83,6 +84,9 @@ class ConsoleApp:
             raise HttpRefusalError(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD", allow="GET, HEAD")
         if path == "/":
             return await files.page(request)
+        if path == "/openapi.json":
+            self._openapi = self._openapi or await run(openapi.describe(self._calls.rpcs))
+            return files.cacheable(request, self._openapi, protocol.JSON)
         return await files.static_file(request, path.removeprefix("/console/"))
 
     async def _call(self, request: Request, name: str, until_sent: ExitStack) -> Response:

@@ -44,6 +44,10 @@ BYTES_PER_S_MIN: Final = 16 * 1024
 WATCH_S: Final = 1.0
 """How often the kernel is asked whether the client of a waiting call is still there."""
 
+_BUSY: Final = (
+    '{"code":"unavailable","message":"this node has too many HTTP requests","reason":"BROKER_NOT_AVAILABLE"}'
+)
+
 log = logging.getLogger(__name__)
 _SILENT: Final = logging.Logger("uvicorn", logging.CRITICAL)
 """Replaces uvicorn's logger, with which any client could fill the log: it writes a line for each invalid request."""
@@ -180,9 +184,11 @@ class HttpConnection(H11Protocol):
         error.__traceback__ = None  # a frame of h11 in it refers to the error
         self._refuse(error.error_status_hint, str(error))
 
-    def _refuse(self, status: int, text: str) -> None:
+    def _refuse(self, status: int, text: str, content_type: str | None = None) -> None:
         if self.conn.our_state in (h11.IDLE, h11.SEND_RESPONSE) and not self.transport.is_closing():
             response = plain(status, f"{text}\n", ("connection", "close"))
+            if content_type:
+                response.headers["content-type"] = content_type
             head = h11.Response(
                 status_code=status, headers=response.raw_headers, reason=HTTPStatus(status).phrase
             )
@@ -206,9 +212,7 @@ class HttpConnection(H11Protocol):
             if not (self._shared.has_console and is_for_console(scope)):
                 await self._serve_small(scope, receive, send_if_open)
             elif self._shared.console_requests >= CONSOLE_REQUESTS_MAX:
-                self._refuse(
-                    HTTPStatus.SERVICE_UNAVAILABLE, "this node has too many HTTP requests: try again"
-                )
+                self._refuse(HTTPStatus.SERVICE_UNAVAILABLE, _BUSY, "application/json")
             else:
                 await self._serve_console(scope, receive, send_if_open)
         except asyncio.CancelledError:

@@ -1,0 +1,151 @@
+"""Describes the JSON API in OpenAPI 3.1, from the descriptors and the comments of the .proto files.
+
+Source: spec.openapis.org/oas/v3.1.0.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from odradek.common.slices import Steps
+from odradek.common.version import VERSION
+from odradek.node.api.console.calls import Rpc
+from odradek.node.api.console.comments import comments_of
+from odradek.node.api.console.fields import JsonField, fields_of
+from odradek.node.api.console.policy import READING
+from odradek.node.api.console.protocol import HTTP_STATUS, JSON
+from odradek.node.api.grpc.methods import MethodType
+
+_Schema = dict[str, Any]
+
+_ABOUT: Final = (
+    "The gRPC API of Odradek as JSON, in the unary form of the Connect protocol. Descriptions name fields as the .proto"
+    " files do, such as `page_size` for `pageSize`, and a request may use either. Methods with streams need gRPC."
+)
+_TEXT: Final = {"type": "string"}
+_SCALARS: Final[Mapping[str, _Schema]] = {
+    "bool": {"type": "boolean"},
+    "bytes": {"type": "string", "format": "byte", "contentEncoding": "base64"},
+    "double": {"anyOf": [{"type": "number", "format": "double"}, {"enum": ["NaN", "Infinity", "-Infinity"]}]},
+    "int32": {"type": "integer", "format": "int32"},
+    "int64": {"type": ["string", "integer"], "format": "int64", "pattern": "^-?[0-9]+$"},
+    "string": _TEXT,
+}
+_FAILURE: Final = {
+    "type": "object",
+    "required": ["code", "message", "reason"],
+    "properties": {
+        "code": {"type": "string", "enum": sorted(status.name.lower() for status in HTTP_STATUS)},
+        "message": _TEXT,
+        "reason": _TEXT | {"description": "The name of Kafka's error, such as UNKNOWN_TOPIC_OR_PARTITION."},
+        "metadata": {"type": "object", "additionalProperties": _TEXT},
+        "retryDelayMs": {
+            "type": "integer",
+            "description": "If not 0, the same call may succeed this much later.",
+        },
+        "details": {
+            "type": "array",
+            "items": {"type": "object", "properties": {"type": _TEXT, "value": _TEXT}},
+        },
+    },
+}
+_PARAMETERS: Final = {
+    "Connect-Timeout-Ms": ({"type": "integer", "minimum": 1}, "How long the client waits for the response."),
+    "client-id": (_TEXT, "The client id, for quotas and the audit log."),
+}
+
+
+def describe(rpcs: Mapping[str, Rpc]) -> Steps[bytes]:
+    """Return the description of the unary methods in `rpcs`, as JSON."""
+    schemas: dict[str, _Schema] = {"Failure": _FAILURE}
+    paths, tags = {}, {}
+    for name, (method, rpc) in rpcs.items():
+        if method.type is MethodType.UNARY:
+            service = rpc.containing_service
+            tags[service.name] = {"name": service.name, **_described(service)}
+            paths[f"/{name}"] = {"post": _operation(name, rpc, schemas)}
+            yield
+    parameters = {
+        name: {"name": name, "in": "header", "schema": schema, "description": text}
+        for name, (schema, text) in _PARAMETERS.items()
+    }
+    document = {
+        "openapi": "3.1.0",
+        "info": {"title": "Odradek", "version": VERSION, "description": _ABOUT},
+        "servers": [{"url": "."}],
+        "security": [{}, {"password": []}, {"token": []}],
+        "tags": list(tags.values()),
+        "paths": paths,
+        "components": {
+            "schemas": schemas,
+            "parameters": parameters,
+            "securitySchemes": {
+                "password": {"type": "http", "scheme": "basic"},
+                "token": {"type": "http", "scheme": "bearer"},
+            },
+        },
+    }
+    return json.dumps(document).encode()
+
+
+def _operation(name: str, rpc: Any, schemas: dict[str, _Schema]) -> _Schema:
+    def content(schema: _Schema) -> _Schema:
+        return {"content": {JSON: {"schema": schema}}}
+
+    return {
+        "operationId": rpc.name,
+        "tags": [rpc.containing_service.name],
+        **_described(rpc.containing_service, rpc.name),
+        "x-read-only": name in READING,
+        "parameters": [{"$ref": f"#/components/parameters/{one}"} for one in _PARAMETERS],
+        "requestBody": {"required": True, **content(_reference(rpc.input_type, schemas))},
+        "responses": {
+            "200": {"description": "The response.", **content(_reference(rpc.output_type, schemas))},
+            "default": {
+                "description": "The call has failed.",
+                **content({"$ref": "#/components/schemas/Failure"}),
+            },
+        },
+    }
+
+
+def _reference(descriptor: Any, schemas: dict[str, _Schema]) -> _Schema:
+    """Return a reference to the schema of a message or an enum, and add that schema and those that it needs."""
+    if descriptor.name not in schemas:
+        schema = schemas[descriptor.name] = _described(descriptor)
+        if hasattr(descriptor, "values"):
+            comments = comments_of(descriptor.file.name)
+            names = [one.name for one in descriptor.values]
+            lines = [
+                f"* `{name}`: {text}" for name in names if (text := comments[f"{descriptor.name}.{name}"])
+            ]
+            text = "\n".join((schema.get("description", ""), "", *lines)).strip()
+            schema |= {"type": "string", "enum": names, "description": text}
+        else:
+            fields = fields_of(descriptor)
+            schema["type"] = "object"
+            schema["properties"] = {one.json_name: _property(descriptor, one, schemas) for one in fields}
+    return {"$ref": f"#/components/schemas/{descriptor.name}"}
+
+
+def _property(message: Any, field: JsonField, schemas: dict[str, _Schema]) -> _Schema:
+    value = fields_of(field.type)[1] if field.is_map else field
+    schema = _reference(value.type, schemas) if value.type else _SCALARS[value.kind]
+    if field.is_map:
+        schema = {"type": "object", "additionalProperties": schema}
+    elif field.is_repeated:
+        schema = {"type": "array", "items": schema}
+    schema = schema | _described(message, field.name)
+    others = [one.json_name for one in fields_of(message) if one is not field and one.oneof == field.oneof]
+    if field.oneof and others:
+        schema["description"] = (
+            f"{schema.get('description', '')} Not together with {', '.join(others)}.".strip()
+        )
+    return schema
+
+
+def _described(descriptor: Any, member: str = "") -> _Schema:
+    text = comments_of(descriptor.file.name).get(f"{descriptor.name}.{member}".removesuffix("."))
+    return {"description": text} if text else {}

@@ -1,0 +1,179 @@
+"""Calls over HTTP: the protocol, large messages, memory, and clients that wait or leave."""
+
+import asyncio
+import json
+import random
+import subprocess
+import sys
+from base64 import b64decode, b64encode
+
+import pytest
+from tests.support.clients.http_api import PATHS, UNARY
+from tests.support.waiting import until
+
+from odradek.node.api.console import protocol
+from odradek.node.api.console.calls import Calls
+from odradek.node.api.grpc.refusal import RefusalError, status_of
+from odradek.node.api.http import connection
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.records import iter_records
+from odradek.v1.topic_service_pb2 import GetTopicRequest
+
+FETCH = {"partitions": [{"topic": "t"}]}
+WAIT = json.dumps(FETCH | {"maxWaitMs": 60_000}).encode()
+
+
+def publishing(value):
+    return {"topic": "t", "records": [{"value": b64encode(value).decode()}]}
+
+
+async def create(api):
+    await api.ok("CreateTopic", {"name": "t", "configs": {"max.message.bytes": "20000000"}})
+    return api.server._http._open
+
+
+async def test_what_is_no_call_says_what_to_do(api):
+    for answer, status, words in (
+        (await api.send("GET", PATHS["ListTopics"]), 405, "use POST"),
+        (await api.post("/odradek.v1.TopicService/ListTopic"), 404, "/openapi.json"),
+        (await api.post("ListTopics", content_type=None), 415, "application/json"),
+        (await api.post("ListTopics", content_encoding="gzip"), 501, "identity"),
+        (await api.post("ListTopics", connect_timeout_ms="5s"), 400, "Connect-Timeout-Ms"),
+        (await api.post("ListTopics", {"size": 1}), 400, "pageSize"),
+        (await api.post("GetTopic", {"name": "none"}), 404, "no topic"),
+        (await api.post("/console/login"), 400, "no logins"),
+        *[(await api.post(name), 501, "over HTTP, use ") for name in PATHS.keys() - UNARY],
+    ):
+        assert answer.status == status and words in answer.message, answer.body
+    await api.ok("ListTopics", b"", content_type="Application/JSON; charset=utf-8")
+    assert {status_of(error) for error in ErrorCode} <= protocol.HTTP_STATUS.keys()
+
+
+async def test_the_largest_record_is_published_and_read(api):
+    await create(api)
+    value = random.Random(1).randbytes(16 * 2**20 - 100)
+    body = json.dumps(publishing(value)).encode()
+    await api.ok("Publish", iter((body[:10], body[10:])))  # in chunks, without a length
+    (partition,) = (await api.ok("Fetch", FETCH))["partitions"]
+    assert [one.value for one in iter_records(b64decode(partition["recordBatches"]))] == [value]
+    await until(lambda: not api.node.memory.used_bytes)
+
+
+async def test_a_request_above_the_limit_of_its_method_is_refused(api):
+    for body in {"name": "a" * 300_000}, b" " * 600_000, iter([b" " * 300_000] * 2):
+        answer = await api.post("SetUser", body, connection="close")
+        assert (answer.status, answer.json["reason"]) == (429, "MESSAGE_TOO_LARGE")
+    await until(lambda: not api.node.memory.used_bytes)
+
+
+async def test_a_refused_client_is_not_asked_for_its_body(start, with_logins):
+    api = await start(with_logins)
+    for headers, status in ("", b" 401 "), ("origin: http://evil.test\r\n", b" 403 "):
+        reader, writer = await api.begin("Publish", b"", 10**7, f"{headers}expect: 100-continue\r\n")
+        assert status in await reader.readline() and not api.node.memory.used_bytes
+        await reader.read()
+        writer.close()
+
+
+async def test_bodies_wait_for_memory_and_a_stalled_sender_loses_it(api):
+    await create(api)
+    memory = api.node.memory
+    memory.limit_bytes, memory.stall_s = 500_000, 0.2
+    _, writer = await api.begin("Publish", b"{", 100_000)
+    await until(lambda: memory.used_bytes == 400_000)
+    await api.ok("Publish", publishing(b"v" * 75_000))
+    assert memory.stalls == 1
+    writer.close()
+
+
+async def test_a_response_counts_as_memory_until_its_stalled_reader_is_cut_off(api):
+    await create(api)
+    await api.ok("Publish", publishing(b"v" * 12_000_000))
+    memory = api.node.memory
+    memory.limit_bytes, memory.stall_s = 1_000_000, 0.05
+    _, writer = await api.begin("Fetch", json.dumps(FETCH).encode())
+    await until(lambda: memory.stalls and not memory.used_bytes)
+    writer.close()
+
+
+async def test_a_body_that_does_not_come_ends_the_connection(api, monkeypatch):
+    await create(api)
+    monkeypatch.setattr(connection, "REQUEST_S", 0.05)
+    reader, writer = await api.begin("Publish", b"{", 100_000)
+    assert await reader.read() == b""
+    await until(lambda: not api.node.memory.used_bytes)
+    writer.close()
+
+
+async def test_a_call_waits_until_its_deadline_or_until_its_client_leaves(api, monkeypatch):
+    shared = await create(api)
+    assert (await api.post("Fetch", WAIT, connect_timeout_ms="50")).json["code"] == "deadline_exceeded"
+    for limit in "WATCH_S", "RESPONSE_S":
+        monkeypatch.setattr(connection, limit, 0.01)
+    (reader, staying), (_, leaving) = [await api.begin("Fetch", WAIT) for _ in range(2)]
+    await until(lambda: shared.console_requests == 2)
+    leaving.close()
+    await until(lambda: shared.console_requests == 1)
+    await asyncio.sleep(0.05)
+    await api.ok("Publish", publishing(b"v"))
+    assert b" 200 " in await reader.readline()
+    staying.close()
+
+
+async def test_fifty_tabs_are_served_and_no_number_of_them_locks_out_the_health_checks(api, monkeypatch):
+    shared = await create(api)
+    polls = [await api.begin("Fetch", WAIT) for _ in range(50)]
+    idle = [await api.begin("ListTopics", b"{}") for _ in range(250)]
+    assert {await reader.readline() for reader, _ in idle} == {b"HTTP/1.1 200 OK\r\n"}
+    monkeypatch.setattr(connection, "CONNECTIONS_MAX", 300)
+    await until(lambda: len(shared.connections) == 300 and shared.console_requests == 50)
+    with monkeypatch.context() as patch:
+        patch.setattr(connection, "CONSOLE_REQUESTS_MAX", 50)
+        assert (await api.send("GET", "/healthz/ready")).status == 200
+        assert (await api.send("GET", "/metrics")).status == 200
+        answer = await api.post("ListTopics", b"")
+        assert (answer.status, answer.json["code"]) == (503, "unavailable")
+    await api.ok("Publish", publishing(b"v"))
+    assert {await reader.readline() for reader, _ in polls} == {b"HTTP/1.1 200 OK\r\n"}
+    for _, writer in polls + idle:
+        writer.close()
+
+
+async def test_a_node_outside_its_cluster_serves_no_call(api, monkeypatch):
+    monkeypatch.setattr(api.server, "_is_joined", False)
+    answer = await api.post("ListTopics")
+    assert answer.status == 503 and "joined" in answer.message and answer.headers["retry-after"]
+    assert "joined" in (await api.ok("/console/session"))["refusal"]
+
+
+async def test_a_bug_costs_one_call_and_shows_the_client_nothing(api, monkeypatch, caplog):
+    monkeypatch.setattr(protocol, "deadline_of", lambda _: {}["secret"])
+    answer = await api.post("ListTopics")
+    assert (answer.status, answer.json["code"]) == (500, "internal") and b"secret" not in answer.body
+    assert caplog.messages == [f"bug: HTTP request POST {PATHS['ListTopics']} failed"]
+
+
+async def test_invoke_takes_and_gives_messages(api):
+    await create(api)
+    invoke, name = Calls(api.node).invoke, PATHS["GetTopic"][1:]
+    assert (await invoke(api.node.router.own, name, GetTopicRequest(name="t"), 5)).topic.partition_count == 1
+    with pytest.raises(RefusalError, match="UNKNOWN_TOPIC"):
+        await invoke(api.node.router.own, name, GetTopicRequest(name="none"), 5)
+
+
+def test_the_console_is_loaded_at_the_first_request_for_it():
+    program = """if True:
+        import asyncio, sys
+        from odradek.testing import Broker
+
+        async def main():
+            async with Broker(settings={"odradek.http.listener": "127.0.0.1:0"}, grpc=False) as broker:
+                for path in "/healthz/ready", "/metrics", "/openapi.json":
+                    assert "odradek.node.api.console" not in sys.modules, path
+                    reader, writer = await asyncio.open_connection(*broker._server._http.address.split(":"))
+                    writer.write(f"GET {path} HTTP/1.0\\r\\nhost: localhost\\r\\n\\r\\n".encode())
+                    assert (await reader.read()).startswith(b"HTTP/1.1 200")
+
+        asyncio.run(main())
+    """
+    subprocess.run([sys.executable, "-c", program], check=True)

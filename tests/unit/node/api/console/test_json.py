@@ -1,0 +1,177 @@
+"""The JSON form of messages, compared with protobuf's own `json_format`."""
+
+import json
+import random
+from base64 import b64encode, encodebytes, urlsafe_b64encode
+
+import pytest
+from google.protobuf.json_format import MessageToDict, MessageToJson
+from google.protobuf.message_factory import GetMessageClass
+from tests.support.clients.http_api import RPCS
+from tests.support.in_process.step_lengths import counted
+
+from odradek.common.slices import finish
+from odradek.node.api.console import from_json, to_json
+from odradek.node.api.console.fields import fields_of
+from odradek.node.api.grpc.refusal import RefusalError
+from odradek.v1.log_service_pb2 import ListOffsetsRequest
+from odradek.v1.record_service_pb2 import PublishRequest
+from odradek.v1.security_service_pb2 import UpdateQuotasRequest
+
+MESSAGES = [one for rpc in RPCS.values() for one in (rpc.descriptor.input_type, rpc.descriptor.output_type)]
+VALUES = {
+    "bool": [False, True],
+    "bytes": [b"", b"a", b"\xff\xfe", b"\xfb\xff\xbf", bytes(range(256))],
+    "double": [0.0, -1.5, 1e300, 5e-324, float("inf"), float("-inf")],
+    "enum": [0, 1, 99, -1],
+    "int32": [0, 1, -1, 2**31 - 1, -(2**31)],
+    "int64": [0, 2**32, -1, 2**63 - 1, -(2**63)],
+    "string": ["", "a", '"\\/\x00\n\x7f', "ä€\U0001f600\u2028", "</script>"],
+}
+
+
+def filled(descriptor, chance):
+    def value(field):
+        return filled(field.type, chance) if field.kind == "message" else chance.choice(VALUES[field.kind])
+
+    fields = {}
+    for field in fields_of(descriptor):
+        if field.is_map:
+            key, of_key = fields_of(field.type)
+            fields[field.name] = {value(key): value(of_key) for _ in range(chance.randrange(3))}
+        elif field.is_repeated:
+            fields[field.name] = [value(field) for _ in range(chance.randrange(3))]
+        elif chance.random() < 0.7:
+            fields[field.name] = value(field)
+    return GetMessageClass(descriptor)(**fields)
+
+
+def parsed(text, kind=PublishRequest):
+    data = text if isinstance(text, bytes) else text.encode()
+    return kind.FromString(finish(from_json.to_protobuf(kind.DESCRIPTOR, data)))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_every_message_is_written_and_read_as_json_format_does(seed):
+    chance = random.Random(seed)
+    for descriptor in MESSAGES:
+        message = filled(descriptor, chance)
+        text = "".join(to_json.fragments(message))
+        assert json.loads(text) == MessageToDict(message, always_print_fields_with_no_presence=True)
+        assert parsed(text, type(message)) == message
+        assert parsed(MessageToJson(message, preserving_proto_field_name=True), type(message)) == message
+
+
+def test_no_message_contains_itself_so_the_descriptors_limit_the_nesting():
+    def depth(descriptor):
+        return 1 + max((depth(one.type) for one in fields_of(descriptor) if one.kind == "message"), default=0)
+
+    assert max(map(depth, MESSAGES)) < 10
+
+
+@pytest.mark.parametrize("size", [49_151, 49_152, 49_153, 98_304, 3_000_001])
+def test_long_values_are_the_same_in_pieces(size):
+    value = random.Random(size).randbytes(size)
+    message = PublishRequest(topic='ä"\U0001f600' * (size // 300) + "x" * size, records=[{"value": value}])
+    parts = list(to_json.fragments(message))
+    assert max(map(len, parts)) < 100_000 and parsed("".join(parts)) == message
+    for text in b64encode(value), urlsafe_b64encode(value).rstrip(b"="), encodebytes(value[:100_000]):
+        (record,) = parsed(json.dumps({"records": [{"value": text.decode()}]})).records
+        assert record.value == (value[:100_000] if b"\n" in text else value)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"records":[' + '{"key":"YQ=="},' * 500 + "{}]}",
+        '{"topic":"' + "\\n" * 50_000 + '"}',
+        '{"topic":"' + "a\\n" * 2000 + '"}',
+        "{" + '"topic":null,' * 500 + '"topic":null}',
+    ],
+    ids=range(4),
+)
+def test_steps_are_short(text):
+    counted(from_json.to_protobuf(PublishRequest.DESCRIPTOR, text.encode()))
+
+
+@pytest.mark.parametrize(
+    ("text", "fields"),
+    [
+        ("", {}),
+        (" \r\n", {}),
+        ('\ufeff\r\n{\r\n\t"topic" : "t"\r\n}\r\n', {"topic": "t"}),
+        ('{"topic": null, "records": null, "transaction": null}', {}),
+        ('{"\\u0074opic": "\\ud83d\\ude00\\/"}', {"topic": "\U0001f600/"}),
+        ('{"sequence": 9007199254740993, "acks": 2}', {"sequence": 2**53 + 1, "acks": 2}),
+        ('{"sequence": "1e3"}', {"sequence": 1000}),
+        ('{"sequence": 5.0, "transaction": {}}', {"sequence": 5, "transaction": {}}),
+        ('{"records": [{"key": "", "partition": "0"}]}', {"records": [{"key": b"", "partition": 0}]}),
+    ],
+)
+def test_other_ways_to_write_a_request(text, fields):
+    assert parsed(text) == PublishRequest(**fields)
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ('{"topik": "t"}', "unknown field 'topik': PublishRequest has topic, records"),
+        ('{"records": [{}, {"vale": ""}]}', "records[1]: unknown field 'vale'"),
+        ('{"records": [{"value": "hello"}]}', "records[0].value: this is not base64"),
+        ('{"records": [{"value": "a b c"}]}', "not base64"),
+        ('{"records": [{"value": "YQ==YQ=="}]}', "not base64"),
+        ('{"records": [{"value": {"a": 1}}]}', "expected a string in base64 at byte 23"),
+        ('{"records": {}}', "records: expected a list"),
+        ('{"records": [null]}', "records[0]: expected an object"),
+        ('{"topic": 5}', "topic: expected a string"),
+        ('{"topic": "a", "topic": "b"}', "topic is given already"),
+        ('{"producerName": "a", "producer_name": "b"}', "producerName is given already"),
+        ('{"acks": "ALL"}', "one of ACKS_UNSPECIFIED, ACKS_ALL, ACKS_LEADER"),
+        ('{"sequence": 1.5}', "a whole number of 64 bits"),
+        ('{"sequence": 9223372036854775808}', "a whole number of 64 bits"),
+        ('{"sequence": 1e999999999}', "a whole number"),
+        ('{"sequence": true}', "a whole number"),
+        ('{"sequence": "\u0661"}', "a whole number"),
+        ('{"records": [{"partition": 2147483648}]}', "a whole number of 32 bits"),
+        ('{"topic": "\\ud800"}', "a whole character"),
+        ('{"topic": "\\udc00\\ud800"}', "a whole character"),
+        ('{"topic": "a\nb"}', "a line break"),
+        (b'{"topic": "\xed\xa0\x80"}', "not in UTF-8"),
+        ('{"topic": "t"}'.encode("utf-16"), "UTF-16"),
+        ("{'topic': 't'}", "in double quotes"),
+        ('{"topic": "t",}', "the name of a field"),
+        ('{"topic": "t"', "found the end"),
+        ('{"topic": nullx}', "expected ',' or '}'"),
+        ("{} {}", "the end of the request"),
+        pytest.param("[" * 1_000_000, "expected an object at byte 0", id="deep"),
+        pytest.param('{"records":' + "[" * 1_000_000, "records[0]: expected an object", id="deep list"),
+        pytest.param('{"sequence":' + "1" * 100_000, "a whole number", id="long number"),
+        pytest.param('{"' + "a" * 100_000 + '":1}', "neither a name nor a number", id="long name"),
+    ],
+)
+def test_a_bad_request_is_refused_with_its_place_and_cause(text, words):
+    with pytest.raises(RefusalError) as raised:
+        parsed(text)
+    assert words in raised.value.message and raised.value.reason == "INVALID_REQUEST"
+
+
+def test_one_field_of_a_oneof_and_numbers_in_a_map():
+    with pytest.raises(RefusalError, match=r"position\.edge: offset is given already"):
+        parsed('{"partitions": [{"position": {"offset": 1, "edge": 1}}]}', ListOffsetsRequest)
+    for number in "1e999", "NaN", '"1_0"':
+        with pytest.raises(RefusalError, match=r'values\["a"\]: expected a number'):
+            parsed(f'{{"values": {{"a": {number}}}}}', UpdateQuotasRequest)
+    unknown = parsed('{"values": {"a": "NaN"}}', UpdateQuotasRequest)
+    assert '{"a":"NaN"}' in "".join(to_json.fragments(unknown))
+
+
+def test_a_damaged_request_is_read_or_refused():
+    chance = random.Random(1)
+    for descriptor in MESSAGES * 5:
+        text = bytearray(MessageToJson(filled(descriptor, chance), indent=None).encode())
+        text[chance.randrange(len(text))] = chance.choice(b'"\\{}[],:0-e\xff ')
+        try:
+            parsed(bytes(text), GetMessageClass(descriptor))
+        except RefusalError:
+            continue
+        json.loads(text)

@@ -1,0 +1,90 @@
+"""`odradek.http.api`: when the API is read-only, refused or off."""
+
+import pytest
+from tests.support.clients.http_api import PATHS, UNARY
+from tests.support.security.grpc_permissions import ROWS, START, G, Q, begin, call
+from tests.support.security.secured import basic, secured
+
+from odradek.node.api.console.policy import READING
+
+NOT_READING = """
+    Publish Produce InitProducerId CreateQueue PurgeQueue RedriveQueue
+    InitTransactions SendOffsets CommitTransaction AbortTransaction TerminateTransaction
+    CreateTopic DeleteTopic CreatePartitions DeleteRecords UpdateConfigs
+    DeleteGroup SetGroupOffsets DeleteGroupOffsets RemoveGroupMember
+    AlterReassignments ElectLeaders UnregisterNode AddVoter RemoveVoter RetireNode UnregisterController UpgradeFeatures
+    GetSnapshot ReserveProducerIds RestoreRecords RestoreGroup RestoreSettings RestoreUsers
+    SetUser DeleteUser CreateToken ListTokens RenewToken DeleteToken CreateAcls DeleteAcls UpdateQuotas
+"""
+
+
+def test_somebody_has_decided_about_each_method():
+    assert {PATHS[name][1:] for name in UNARY.difference(NOT_READING.split())} == READING
+
+
+async def test_read_only_changes_nothing_and_shows_no_password(start):
+    api = await start({"odradek.http.api": "read-only", "ssl.key.password": "the-password"})
+    node = api.node
+    await begin(node, "x", "t")
+    await call(node, {}, "SetGroupOffsets", G | {"positions": [START]})
+    await call(node, {}, "CreateQueue", Q)
+
+    def written():
+        return [group.status().commit_index for group in (node.quorum.metadata, *node.quorum.shards)]
+
+    before = written()
+    for name, _, fields in ROWS:
+        if name in NOT_READING.split():
+            answer = await api.post(name, fields)
+            assert answer.status == 403 and "odradek.http.api=read-write" in answer.message, name
+        elif name in UNARY:
+            await api.ok(name, fields)
+            for new in ('"t"', '"new"'), ('"g"', '"new"'), ('"q"', '"new"'):
+                await api.post(name, repr(fields).replace("'", '"').replace(*new))
+    assert (await api.post("Metadata", {"topics": ["new"], "createTopics": True})).status == 403
+    settings = str(
+        await api.ok("ListConfigs", {"resource": {"type": "CONFIG_RESOURCE_TYPE_NODE", "name": "1"}})
+    )
+    assert "ssl.key.password" in settings and "the-password" not in settings
+    assert written() == before
+
+
+@pytest.mark.parametrize(
+    ("address", "mode", "has_logins", "is_read_only"),
+    [
+        ("127.0.0.1", "auto", False, False),
+        ("0.0.0.0", "auto", False, True),
+        ("0.0.0.0", "read-write", False, False),
+        ("0.0.0.0", "auto", True, False),
+        ("127.0.0.1", "read-only", True, True),
+    ],
+)
+async def test_the_address_and_the_logins_decide(start, with_logins, address, mode, has_logins, is_read_only):
+    settings = {"odradek.http.listener": f"{address}:0", "odradek.http.api": mode}
+    api = (await start((with_logins if has_logins else {}) | settings)).with_headers(
+        authorization=basic("root")
+    )
+    assert (await api.ok("/console/session"))["readOnly"] is is_read_only
+    assert (await api.post("CreateTopic", {"name": "t"})).status == (403 if is_read_only else 200)
+
+
+@pytest.mark.parametrize(("mode", "status"), [("auto", 403), ("read-only", 200)])
+async def test_an_open_metrics_port_is_no_way_around_the_logins(start, ca, mode, status):
+    settings = secured(ca) | {"odradek.http.api": mode}
+    settings["listener.security.protocol.map"] = (
+        "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,GRPC:SASL_SSL,HTTP:PLAINTEXT"
+    )
+    api = await start(settings, grpc=True)
+    assert (await api.post("ListTopics")).status == status
+    session = await api.ok("/console/session")
+    assert ("odradek.http.api" in session["refusal"]) == (session["principal"] is None) == (status == 403)
+    assert (await api.send("GET", "/metrics")).status == 200
+
+
+async def test_off_leaves_only_metrics_and_health(start):
+    api = await start({"odradek.http.api": "off"})
+    for path in "/", "/openapi.json", "/console/app.js":
+        answer = await api.send("GET", path)
+        assert answer.status == 404 and b"odradek.http.api=off" in answer.body
+    assert {(await api.post(name)).status for name in ("ListTopics", "/console/session")} == {405}
+    assert (await api.send("GET", "/metrics")).status == 200
