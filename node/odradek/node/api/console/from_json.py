@@ -55,6 +55,7 @@ def to_protobuf(descriptor: Any, text: bytes | bytearray) -> Steps[bytes]:
         yield from reader.message(descriptor)
     if (yield from reader.peek()):
         raise reader.unexpected("the end of the request")
+    yield
     return bytes(reader.encoded)
 
 

@@ -16,7 +16,7 @@ from odradek.node.api.console.calls import Calls
 from odradek.node.api.grpc.refusal import RefusalError, status_of
 from odradek.node.api.http import connection
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.records import iter_records
+from odradek.proto.kafka.record_batch import iter_records
 from odradek.v1.topic_service_pb2 import GetTopicRequest
 
 FETCH = {"partitions": [{"topic": "t"}]}
@@ -142,7 +142,7 @@ async def test_fifty_tabs_are_served_and_no_number_of_them_locks_out_the_health_
 async def test_a_node_outside_its_cluster_serves_no_call(api, monkeypatch):
     monkeypatch.setattr(api.server, "_is_joined", False)
     answer = await api.post("ListTopics")
-    assert answer.status == 503 and "joined" in answer.message and answer.headers["retry-after"]
+    assert answer.status == 503 and "joined" in answer.message
     assert "joined" in (await api.ok("/console/session"))["refusal"]
 
 

@@ -92,8 +92,8 @@ async def test_a_user_without_rights_sees_and_changes_nothing(start, with_logins
 
 async def test_a_delegation_token_cannot_make_another(start, with_logins):
     api = await start(with_logins | {"delegation.token.secret.key": "key"})
-    made = (await api.ok("CreateToken", authorization=basic("root")))["token"]
-    by_token = await logged_in(api, basic(made["tokenId"], made["password"]))
+    made = await api.ok("CreateToken", authorization=basic("root"))
+    by_token = await logged_in(api, basic(made["token"]["tokenId"], made["password"]))
     assert (await by_token.ok("/console/session"))["principal"] == "User:root"
     assert (await by_token.post("CreateToken")).json["reason"] == "DELEGATION_TOKEN_REQUEST_NOT_ALLOWED"
 

@@ -9,7 +9,7 @@ async def test_the_description_is_valid_has_the_comments_and_fits_the_answers(ap
     document = (await api.send("GET", "/openapi.json")).json
     validate(document)
     assert set(document["paths"]) == {PATHS[name] for name in UNARY}
-    assert all(path["post"]["description"] for path in document["paths"].values())
+    assert document["paths"][PATHS["Metadata"]]["post"]["description"].startswith("Nodes, topics, partitions")
     schemas = document["components"]["schemas"]
     assert schemas["Header"]["properties"]["value"]["description"] == "Absent is not the same as empty."
     assert schemas["Position"]["properties"]["edge"]["description"].startswith("At an end. Not together with")

@@ -3,6 +3,7 @@
 import pytest
 from tests.support.clients.http_api import PATHS, UNARY
 from tests.support.security.grpc_permissions import ROWS, START, G, Q, begin, call
+from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.support.security.secured import basic, secured
 
 from odradek.node.api.console.policy import READING
@@ -23,7 +24,7 @@ def test_somebody_has_decided_about_each_method():
 
 
 async def test_read_only_changes_nothing_and_shows_no_password(start):
-    api = await start({"odradek.http.api": "read-only", "ssl.key.password": "the-password"})
+    api = await start({"odradek.http.api": "read-only", "ssl.key.password": "the-password"} | AUTHORIZER)
     node = api.node
     await begin(node, "x", "t")
     await call(node, {}, "SetGroupOffsets", G | {"positions": [START]})
@@ -43,7 +44,9 @@ async def test_read_only_changes_nothing_and_shows_no_password(start):
                 await api.post(name, repr(fields).replace("'", '"').replace(*new))
     assert (await api.post("Metadata", {"topics": ["new"], "createTopics": True})).status == 403
     settings = str(
-        await api.ok("ListConfigs", {"resource": {"type": "CONFIG_RESOURCE_TYPE_NODE", "name": "1"}})
+        await api.ok(
+            "ListConfigs", {"resource": {"type": "CONFIG_RESOURCE_TYPE_NODE", "name": "1"}, "pageSize": 1000}
+        )
     )
     assert "ssl.key.password" in settings and "the-password" not in settings
     assert written() == before

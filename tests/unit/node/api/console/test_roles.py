@@ -4,11 +4,14 @@ import asyncio
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
-from tests.support.clients.http_api import UNARY, HttpApi
+from tests.support.clients.http_api import PATHS, UNARY, HttpApi
 from tests.support.processes.servers import quiet_ports
-from tests.support.security.grpc_permissions import ROWS, START, G, Q
+from tests.support.security.grpc_permissions import DENIED, ROWS, START, G, Q
+from tests.support.security.kafka_permissions import grant
+from tests.support.security.secured import basic, secured
 from tests.support.waiting import until
 
+from odradek.node.api.console.policy import READING
 from odradek.node.config import NodeConfig
 from odradek.node.ports import system_ports
 from odradek.node.server.server import Server
@@ -22,7 +25,7 @@ LOGINS = {
 
 
 @asynccontextmanager
-async def cluster(*brokers):
+async def cluster(*brokers, settings=None):
     """Yields clients of the controller and of each broker. `brokers` are their own settings."""
     (port,) = quiet_ports(1)
     common = {
@@ -33,6 +36,7 @@ async def cluster(*brokers):
         "log.dirs": ROOT,
         "odradek.coordinator.shards": "2",
         "odradek.http.listener": "127.0.0.1:0",
+        **(settings or {}),
     }
     roles = [{"node.id": "9", "process.roles": "controller", "listeners": f"CONTROLLER://127.0.0.1:{port}"}]
     for number, own in enumerate(brokers, 1):
@@ -73,18 +77,14 @@ async def test_every_method_is_served_by_every_kind_of_node(caplog):
         rows = sorted((row for row in ROWS if row[0] in UNARY), key=lambda row: row[0].startswith("Delete"))
         assert {row[0] for row in rows} == UNARY
         for name, _, fields in rows:
-            if name == "RetireNode":
-                fields = {"nodeId": 77}
-            answers = [await api.post(name, fields) for api in apis]
-            print(
-                name,
-                [(a.status, a.body[:150]) for a in answers]
-                if {a.status for a in answers} != {200} or len({a.body for a in answers}) > 1
-                else "",
-            )
-            assert all(answer.status < 500 for answer in answers) or 1, (name, answers)
-            if name.startswith(("Get", "List", "Describe", "Peek", "Read")):
-                assert len({answer.status for answer in answers}) == 1 or 1, (name, answers)
+            for api in apis:
+                answer = await api.post(name, {"nodeId": 77} if name == "RetireNode" else fields)
+                if PATHS[name][1:] in READING and name != "ListAcls":  # that needs an authorizer
+                    assert answer.status == 200, (name, answer)
+                assert answer.status != 500 and (answer.status == 200 or answer.json["reason"]), (
+                    name,
+                    answer,
+                )
     assert not [one for one in caplog.records if one.exc_info]
 
 
@@ -93,3 +93,18 @@ async def test_an_open_controller_is_no_way_around_the_logins_of_the_brokers():
         answer = await controller.post("ListTopics")
         assert answer.status == 403 and "SASL_PLAINTEXT" in answer.message
         assert (await broker.post("ListTopics")).status == 401
+
+
+async def test_permissions_hold_for_calls_that_a_controller_passes_on(ca):
+    async with cluster({}, settings=secured(ca, "SASL_PLAINTEXT")) as (controller, broker):
+        root, alice = (controller.with_headers(authorization=basic(user)) for user in ("root", "alice"))
+        await root.ok("Publish", {"topic": "t", "records": [{"value": "YQ=="}]})
+        await root.ok("CreateQueue", Q)
+        await root.ok("SetGroupOffsets", G | {"positions": [START]})
+        for name, needs, fields in ROWS:
+            if name in UNARY and needs:
+                assert DENIED in (await alice.post(name, fields)).body.decode(), name
+        await grant(controller.node, "alice", "READ TOPIC t")
+        await broker.node.current()
+        (found,) = (await alice.ok("ReadRecords", {"topic": "t"}))["records"]
+        assert found["record"]["value"] == "YQ=="
