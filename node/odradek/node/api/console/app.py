@@ -19,6 +19,7 @@ from starlette.types import Receive, Scope, Send
 from odradek.common.slices import run
 from odradek.node.api.console import files, openapi, policy, protocol
 from odradek.node.api.console.calls import Calls, Rpc, respond
+from odradek.node.api.console.findings import Findings
 from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.console.protocol import HttpRefusalError
@@ -49,11 +50,13 @@ class ConsoleApp:
         self._site = OwnSite(node)
         self._calls = Calls(node)
         self._logins = HttpLogins(node, is_joined)
+        self._findings = Findings(node, self._calls.invoke)
         self._openapi = b""
         self._actions = {
             "/console/session": self._logins.describe,
             "/console/login": self._logins.log_in,
             "/console/logout": self._logins.log_out,
+            "/console/findings": self._find,
         }
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -111,6 +114,9 @@ class ConsoleApp:
             return message
 
         return protocol.MessageResponse(call, await respond(call, rpc, receive))
+
+    async def _find(self, request: Request) -> dict[str, Any]:
+        return await self._findings.of(await self._logins.admit(request))
 
     def _unary(self, name: str) -> Rpc:
         if (rpc := self._calls.rpcs.get(name)) is None:

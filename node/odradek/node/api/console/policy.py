@@ -30,7 +30,7 @@ READING: Final = frozenset(
     }.items()
     for method in methods.split()
 )
-"""The methods that change nothing and give no secret. GetSnapshot has the keys of users, ListTokens the ids of logins."""
+"""The methods that change nothing and give no secret. GetSnapshot has the keys of users, ListTokens login names."""
 
 
 def denied(message: str) -> RefusalError:

@@ -26,7 +26,7 @@ async def test_without_a_login_there_is_only_the_way_to_one(start, with_logins):
     assert (session["principal"], session["logins"], session["refusal"]) == (None, ["password", "token"], "")
     assert not any(session[name] for name in ("nodeId", "version", "grpcAddress", "mayDescribeCluster"))
     assert not api.node.authenticator.failures
-    for name in "ListTopics", "/console/login":
+    for name in "ListTopics", "/console/findings", "/console/login":
         for header in None, basic("root", "wrong"), "Session guess":
             answer = await api.post(name, authorization=header)
             assert (answer.status, answer.json["code"]) == (401, "unauthenticated")
@@ -84,6 +84,8 @@ async def test_a_user_without_rights_sees_and_changes_nothing(start, with_logins
         if name in UNARY:
             text = (await alice.post(name, fields)).body.decode()
             assert DENIED in text if needs else not any(f'"{one}"' in text for one in "tgqx"), name
+    assert "super.users" in str(await api.ok("/console/findings", authorization=basic("root")))
+    assert "super.users" not in str(await alice.ok("/console/findings"))
     await grant(api.node, "alice", "WRITE TOPIC t")
     await alice.ok("Publish", RECORD)
     await revoke(api.node, "alice")

@@ -29,6 +29,7 @@ async def test_read_only_changes_nothing_and_shows_no_password(start):
     await begin(node, "x", "t")
     await call(node, {}, "SetGroupOffsets", G | {"positions": [START]})
     await call(node, {}, "CreateQueue", Q)
+    await call(node, {}, "DescribeQueue", Q)  # a leader notes its epoch when it loads a queue, whoever asks
 
     def written():
         return [group.status().commit_index for group in (node.quorum.metadata, *node.quorum.shards)]
