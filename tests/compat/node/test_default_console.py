@@ -47,7 +47,8 @@ def imported(output):
 def test_the_console_is_loaded_at_its_first_request(tmp_path):
     with started(tmp_path, "--listen", f"{HOST}:0") as (url, output):
         assert imported(output) == []
-        assert get(f"{url}healthz/ready").status == get(f"{url}metrics").status == 200
+        assert get(f"{url}healthz/ready").status == 200
+        assert b"odradek_event_loop_lag_seconds_count" in get(f"{url}metrics").read()
         assert imported(output) == ["starlette", "uvicorn"]
         assert create_topic(url, name="t") == 200
         assert imported(output) == list(LAZY)

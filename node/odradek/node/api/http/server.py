@@ -62,6 +62,10 @@ class HttpServer:
             raise cannot_listen(format_address(host, port), "odradek.http.listener", error) from None
         self.address = format_address(host, server.sockets[0].getsockname()[1])
         self._on_stop.callback(loop.create_task(self._serve(server, has_client, watching)).cancel)
+        if node.config.http_required:
+            self._start_probes()
+
+    def _start_probes(self) -> None:
         for probe in self._sources.loop_lag, self._sources.gc_pauses:
             probe.start()
             self._on_stop.callback(probe.stop)
@@ -72,6 +76,8 @@ class HttpServer:
     async def _serve(self, server: asyncio.Server, has_client: asyncio.Event, watching: ExitStack) -> None:
         with watching:
             await has_client.wait()
+        if not self._sources.node.config.http_required:
+            self._start_probes()  # the default listener may never get a client, and should not wake an idle node
         while not server.is_serving():
             try:
                 await asyncio.to_thread(self._load)
