@@ -18,7 +18,7 @@ from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import run
 from odradek.node.api.console import files, openapi, policy, protocol
-from odradek.node.api.console.calls import Calls, Rpc, respond
+from odradek.node.api.console.calls import ApiCalls, ApiMethod, respond
 from odradek.node.api.console.findings import Findings
 from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
@@ -48,7 +48,7 @@ class ConsoleApp:
     def __init__(self, node: Node, is_joined: Callable[[], bool]) -> None:
         self._node = node
         self._site = OwnSite(node)
-        self._calls = Calls(node)
+        self._calls = ApiCalls(node)
         self._logins = HttpLogins(node, is_joined)
         self._findings = Findings(node, self._calls.invoke)
         self._openapi = b""
@@ -118,7 +118,7 @@ class ConsoleApp:
     async def _find(self, request: Request) -> dict[str, Any]:
         return await self._findings.of(await self._logins.admit(request))
 
-    def _unary(self, name: str) -> Rpc:
+    def _unary(self, name: str) -> ApiMethod:
         if (rpc := self._calls.rpcs.get(name)) is None:
             raise HttpRefusalError(
                 HTTPStatus.NOT_FOUND, f"there is no method {name}: /openapi.json lists them"

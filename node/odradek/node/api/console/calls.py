@@ -22,24 +22,24 @@ from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 
 
-class Rpc(NamedTuple):
+class ApiMethod(NamedTuple):
     """One method of the gRPC API, with its descriptor."""
 
     method: GrpcMethod
     descriptor: Any
 
 
-def all_rpcs() -> dict[str, Rpc]:
+def all_rpcs() -> dict[str, ApiMethod]:
     """Return every method of the gRPC API by its name, such as "odradek.v1.TopicService/ListTopics"."""
     find = descriptor_pool.Default().FindServiceByName  # type: ignore[no-untyped-call,unused-ignore]
     return {
-        f"{service}/{method.name}": Rpc(method, find(service).methods_by_name[method.name])
+        f"{service}/{method.name}": ApiMethod(method, find(service).methods_by_name[method.name])
         for service, methods in servicers()
         for method in methods
     }
 
 
-class Calls:
+class ApiCalls:
     """The methods of the gRPC API on one node, which needs no gRPC listener for them."""
 
     def __init__(self, node: Node) -> None:
@@ -59,7 +59,7 @@ class Calls:
             call.claim.release()
 
 
-async def respond(call: GrpcCall, rpc: Rpc, receive: Callable[[], Awaitable[Any]]) -> Any:
+async def respond(call: GrpcCall, rpc: ApiMethod, receive: Callable[[], Awaitable[Any]]) -> Any:
     """Run a unary method until the call's deadline, and return its response, which `call.claim` then counts.
 
     `receive` gives the request once the client's quotas allow it. Raises RefusalError."""

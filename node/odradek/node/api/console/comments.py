@@ -10,6 +10,8 @@ from functools import cache
 from importlib import resources
 from typing import Final
 
+from odradek.common import text_files
+
 _BLOCK: Final = re.compile(r"(message|enum|service|oneof) (\w+) \{")
 _MEMBER: Final = re.compile(r"rpc (\w+)\(|.*?(\w+) = -?\d+")
 
@@ -18,7 +20,7 @@ _MEMBER: Final = re.compile(r"rpc (\w+)\(|.*?(\w+) = -?\d+")
 def comments_of(file_name: str) -> dict[str, str]:
     """Return the comments of a file such as "odradek/v1/record.proto", by names such as "Record" and "Record.key"."""
     package, _, name = file_name.rpartition("/")
-    source = (resources.files(package.replace("/", ".")) / name).read_text(encoding="utf-8")
+    source = text_files.read(str(resources.files(package.replace("/", ".")) / name))
     comments: dict[str, str] = {}
     above: list[str] = []
     scopes: list[str] = []

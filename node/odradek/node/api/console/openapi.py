@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps
 from odradek.common.version import VERSION
-from odradek.node.api.console.calls import Rpc
+from odradek.node.api.console.calls import ApiMethod
 from odradek.node.api.console.comments import comments_of
 from odradek.node.api.console.fields import JsonField, fields_of
 from odradek.node.api.console.policy import READING
@@ -57,7 +57,7 @@ _PARAMETERS: Final = {
 }
 
 
-def describe(rpcs: Mapping[str, Rpc]) -> Steps[bytes]:
+def describe(rpcs: Mapping[str, ApiMethod]) -> Steps[bytes]:
     """Return the description of the unary methods in `rpcs`, as JSON."""
     schemas: dict[str, _Schema] = {"Failure": _FAILURE}
     paths, tags = {}, {}

@@ -14,7 +14,7 @@ import asyncio
 import logging
 import ssl
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
@@ -65,7 +65,7 @@ def plain(status: int, text: str, *headers: tuple[str, str]) -> Response:
     return response
 
 
-def is_for_console(scope: Scope) -> bool:
+def is_for_console(scope: Mapping[str, Any]) -> bool:
     path: str = scope["path"]
     if path in ("/", "/openapi.json"):
         return scope["method"] in ("GET", "HEAD")

@@ -1,4 +1,4 @@
-"""Calls over HTTP: the protocol, large messages, memory, and clients that wait or leave."""
+"""ApiCalls over HTTP: the protocol, large messages, memory, and clients that wait or leave."""
 
 import asyncio
 import json
@@ -12,7 +12,7 @@ from tests.support.clients.http_api import PATHS, UNARY
 from tests.support.waiting import until
 
 from odradek.node.api.console import protocol
-from odradek.node.api.console.calls import Calls
+from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.grpc.refusal import RefusalError, status_of
 from odradek.node.api.http import connection
 from odradek.proto.kafka.errors import ErrorCode
@@ -155,7 +155,7 @@ async def test_a_bug_costs_one_call_and_shows_the_client_nothing(api, monkeypatc
 
 async def test_invoke_takes_and_gives_messages(api):
     await create(api)
-    invoke, name = Calls(api.node).invoke, PATHS["GetTopic"][1:]
+    invoke, name = ApiCalls(api.node).invoke, PATHS["GetTopic"][1:]
     assert (await invoke(api.node.router.own, name, GetTopicRequest(name="t"), 5)).topic.partition_count == 1
     with pytest.raises(RefusalError, match="UNKNOWN_TOPIC"):
         await invoke(api.node.router.own, name, GetTopicRequest(name="none"), 5)

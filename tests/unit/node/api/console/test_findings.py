@@ -10,7 +10,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.unit.node.api.grpc.cluster import Cluster
 
 from odradek.node.api.console import findings
-from odradek.node.api.console.calls import Calls
+from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.console.findings import Findings
 from odradek.node.requests.context import RequestContext
 from odradek.testing import Broker
@@ -18,7 +18,7 @@ from odradek.testing import Broker
 
 class Console:
     def __init__(self, node):
-        self.called, self._calls = [], Calls(node)
+        self.called, self._calls = [], ApiCalls(node)
         self.findings = Findings(node, self._invoke)
 
     async def _invoke(self, context, name, request, timeout_s):
@@ -112,7 +112,7 @@ async def test_a_cluster_with_a_wrong_clock_a_frozen_node_and_a_lost_one(monkeyp
         async def frozen(context, name, request, timeout_s):
             if name.endswith("/GetGroup"):
                 await asyncio.sleep(min(timeout_s, 0.9 * findings.WAIT_S))
-            return await Calls(nodes[here]).invoke(context, name, request, 5)
+            return await ApiCalls(nodes[here]).invoke(context, name, request, 5)
 
         with monkeypatch.context() as patch:
             patch.setattr(findings, "WAIT_S", 0.3)
