@@ -252,8 +252,8 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "default": "-1",
         },
     ],
-    # Asks for `AbortedTransactions` at any isolation level, and for `OpenTransactions`.
     "FetchRequest": [
+        # Asks for `AbortedTransactions` at any isolation level, and for `OpenTransactions`.
         {
             "name": "IncludeOutcomes",
             "type": "bool",
@@ -261,6 +261,8 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "taggedVersions": "12+",
             "tag": 10_000,
         },
+        # Waits for records as usual, but answers only with the offsets.
+        {"name": "OmitRecords", "type": "bool", "versions": "12+", "taggedVersions": "12+", "tag": 10_001},
     ],
     # For the share consumers that a node runs itself: see `share/sessions` in the node.
     "ShareFetchRequest": [

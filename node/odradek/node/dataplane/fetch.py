@@ -320,6 +320,8 @@ class FetchOperation(FetchParams):
 
     def _take(self, read: PartitionRead) -> None:
         """Add a partition to the response, unless an incremental one may omit it. Update metrics and fetch session."""
+        if self.request.omit_records and self.replica_id < 0:
+            read.records = b""
         session, asked, size = self.plan.session, read.asked, len(read.records)
         if size and asked.partition is not None:
             if self.replica_id < 0:

@@ -7,7 +7,6 @@ the start from the last fetch, and tries a later one if the fetch has not reache
 from __future__ import annotations
 
 import math
-from collections import deque
 from typing import Final
 
 from odradek.node.gateway.browse.bookmark import Place
@@ -35,7 +34,8 @@ class Cursor:
         self.start = self.end = 0
         self.error = ErrorCode.NONE
         self.passed_offsets = 0
-        self.pending: deque[PageRecord] = deque()
+        self.pending: list[PageRecord] = []
+        """The next record is the last."""
         self.pending_bytes = 0
         self._is_backward = is_backward
         self._is_view = is_view
@@ -64,7 +64,7 @@ class Cursor:
 
     def fetch_offset(self, wanted: int) -> int:
         """Return where the next fetch begins. `wanted` is how many records the page lacks."""
-        if not self._is_backward or self.position > self.end:
+        if not self._is_backward:
             return self.position
         if self._window_start is None:
             self._window_start = self._aligned(self.position - wanted, self.position)
@@ -91,11 +91,11 @@ class Cursor:
         self._after_pending = Place(
             scan.position, self.time_ms if scan.time_ms is None else scan.time_ms, window_start
         )
-        self.pending, self.pending_bytes = deque(scan.found), sum(one.size for one in scan.found)
+        self.pending, self.pending_bytes = scan.found[::-1], sum(one.size for one in scan.found)
         self._advance()
 
     def pop(self) -> PageRecord:
-        record = self.pending.popleft()
+        record = self.pending.pop()
         self.pending_bytes -= record.size
         self._advance()
         return record
@@ -107,7 +107,7 @@ class Cursor:
     def _advance(self) -> None:
         position: int | None
         if self.pending:
-            position, self.time_ms = self.pending[0].offset + self._is_backward, self.pending[0].timestamp
+            position, self.time_ms = self.pending[-1].offset + self._is_backward, self.pending[-1].timestamp
         else:
             position, self.time_ms, self._window_start = self._after_pending
         assert position is not None

@@ -1,12 +1,19 @@
-"""Sends the ListOffsets and Fetch requests of one page to the leaders of a topic, as the page's client."""
+"""Sends the ListOffsets and Fetch requests of one page to the leaders of a topic, as the page's client.
+
+All calls of a node take turns at each leader. That bounds their memory, and the work that begins in one iteration of
+the event loop. It also keeps a busy node from taking its own queue for a leader that does not answer.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
-from odradek.common.slices import Steps, run
+from odradek.common.slices import collect, run
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_TOPIC_IDS
 from odradek.node.gateway.browse.cursor import Cursor
 from odradek.node.gateway.partition_requests import (
@@ -28,11 +35,28 @@ from odradek.proto.kafka.schema import Message
 
 TIMEOUT_S: Final = 1.5
 """How long a leader may hold up the partitions of other leaders."""
-SOLE_TIMEOUT_S: Final = 5.0
-"""How long to wait for a leader that holds up no other."""
+TURNS_AT_ONCE: Final = 2
 FETCH_BYTES_MAX: Final = 2 * 1024 * 1024
+_TIMES_MAX: Final = 10
+"""The most searches by time in a request, so that it ends within the timeout. Each decompresses a batch."""
 _FETCHED_COPIES: Final = 2
 _WATCH_S: Final = 0.25
+_SHORT_WAIT_MS: Final = 100
+"""The wait of a fetch for records that exist, but are not ready, as while `__consumer_offsets` is being opened."""
+_NO_ANSWER: Final = FetchResponse(error_code=ErrorCode.NETWORK_EXCEPTION)
+
+Answers = list[tuple[Cursor, FetchResponse.PartitionData]]
+
+
+class _Gate:
+    """The queue of a node's calls at one leader, and when that has last failed to answer."""
+
+    def __init__(self) -> None:
+        self.turns = asyncio.Semaphore(TURNS_AT_ONCE)
+        self.failed_s = -math.inf
+
+
+_gates: WeakValueDictionary[tuple[Router, int], _Gate] = WeakValueDictionary()
 
 
 class Leaders:
@@ -55,7 +79,6 @@ class Leaders:
         self._isolation_level = isolation_level
         self.topic = topic
         self.give_up_s = give_up_s
-        self.timeout_s = TIMEOUT_S
 
     async def list_offsets(
         self, cursors: Sequence[Cursor], timestamp: int, batch_at: Callable[[Cursor], int] | None = None
@@ -73,61 +96,101 @@ class Leaders:
             )
             for one in cursors
         )
-        most = SEARCHES_MAX if timestamp >= 0 or batch_at else PARTITIONS_MAX
+
+        async def ask(leader: int, request: Message) -> Any:
+            async with self._turn(leader):
+                return await self._ask(leader, request)
+
+        most = _TIMES_MAX if timestamp >= 0 else SEARCHES_MAX if batch_at else PARTITIONS_MAX
         return await ask_leaders(
-            self._ask, lambda _, index: partitions[index].leader, asked, self._isolation_level, most
+            ask, lambda _, index: partitions[index].leader, asked, self._isolation_level, most
         )
 
     async def fetch(
-        self, offsets: dict[Cursor, int], partition_bytes: int, wait_ms: int, claim: MemoryClaim
-    ) -> list[FetchResponse.PartitionData]:
-        """Fetch from partitions that have one leader, and return an answer for each, in their order."""
+        self,
+        offsets: dict[Cursor, int],
+        partition_bytes: int,
+        claim: MemoryClaim,
+        use: Callable[[Answers], Awaitable[None]],
+    ) -> None:
+        """Fetch from partitions that have one leader, and `use` the answers within the turn. Releases `claim`."""
         leader = next(iter(offsets)).leader
-        # By id, so that no record comes from a later topic of the same name.
-        topic = FetchRequest.FetchTopic(topic_id=self.topic.topic_id, partitions=[])
-
-        def add_partitions() -> Steps[None]:
-            for one, offset in offsets.items():
-                topic.partitions.append(
-                    FetchRequest.FetchPartition(
-                        partition=one.index,
-                        current_leader_epoch=self.topic.partitions[one.index].leader_epoch,
-                        fetch_offset=offset,
-                        partition_max_bytes=partition_bytes,
-                    )
-                )
-                yield
-
-        await run(add_partitions())
-        request = FetchRequest(
-            max_wait_ms=wait_ms,
-            min_bytes=1,
-            max_bytes=FETCH_BYTES_MAX,
-            isolation_level=self._isolation_level,
-            include_outcomes=True,
-            topics=[topic],
-        )
 
         def ask(request: FetchRequest) -> Awaitable[FetchResponse]:
             return self._ask(leader, request, FIRST_WITH_TOPIC_IDS, request.max_wait_ms / 1000)
 
+        request = await self._request(offsets, partition_bytes, _SHORT_WAIT_MS)
+        request.include_outcomes = True
         try:
-            response = await fetch_within_limit(ask, request, claim, _FETCHED_COPIES)
+            async with self._turn(leader):
+                await use(_answers(offsets, await fetch_within_limit(ask, request, claim, _FETCHED_COPIES)))
         except NoAnswerError:
-            response = FetchResponse(error_code=ErrorCode.NETWORK_EXCEPTION)
-        answers = {one.partition_index: one for part in response.responses for one in part.partitions}
-        missing = FetchResponse.PartitionData(error_code=response.error_code, high_watermark=-1)
-        return [answers.get(one.index, missing) for one in offsets]
+            await use(_answers(offsets, _NO_ANSWER))
+        finally:
+            claim.release()
+
+    async def wait_for_records(self, cursors: Sequence[Cursor], wait_s: float) -> Answers:
+        """Wait until one of these partitions of one leader has a record at its position. Only offsets are returned."""
+        request = await self._request({one: one.position for one in cursors}, 0, int(wait_s * 1000))
+        request.omit_records = True
+        try:
+            return _answers(
+                cursors, await self._ask(cursors[0].leader, request, FIRST_WITH_TOPIC_IDS, wait_s)
+            )
+        except NoAnswerError:
+            return _answers(cursors, _NO_ANSWER)
 
     async def until_changed(self) -> None:
         """Wait until the topic has other partitions or leaders. A frozen leader would not end a waiting Fetch."""
         while self._current() == self.topic:  # noqa: ASYNC110
             await asyncio.sleep(_WATCH_S)
 
+    async def _request(self, offsets: dict[Cursor, int], partition_bytes: int, wait_ms: int) -> FetchRequest:
+        asked = (
+            FetchRequest.FetchPartition(
+                partition=one.index,
+                current_leader_epoch=self.topic.partitions[one.index].leader_epoch,
+                fetch_offset=offset,
+                partition_max_bytes=partition_bytes,
+            )
+            for one, offset in offsets.items()
+        )
+        # By id, so that no record comes from a later topic of the same name.
+        topic = FetchRequest.FetchTopic(topic_id=self.topic.topic_id, partitions=await run(collect(asked)))
+        return FetchRequest(
+            max_wait_ms=wait_ms,
+            min_bytes=1,
+            max_bytes=FETCH_BYTES_MAX,
+            isolation_level=self._isolation_level,
+            topics=[topic],
+        )
+
+    @asynccontextmanager
+    async def _turn(self, leader: int) -> AsyncIterator[None]:
+        """Wait for a turn at the leader. Raises NoAnswerError if that fails another call meanwhile."""
+        gate, came_s = _gates.setdefault((self._router, leader), _Gate()), after(0)
+        async with gate.turns:
+            if gate.failed_s > came_s:
+                raise NoAnswerError(ErrorCode.NETWORK_EXCEPTION, f"node {leader} does not answer")
+            try:
+                yield
+            except NoAnswerError:
+                if (
+                    after(TIMEOUT_S / 10) < self.give_up_s
+                ):  # else the reason may be this call's short deadline
+                    gate.failed_s = after(0)
+                raise
+
     def _ask(
         self, leader: int, request: Message, version: int | None = None, wait_s: float = 0
     ) -> Awaitable[Any]:
         if leader == self._node_id:
             return settled(self._router.handle_locally(self._context, request, version))
-        deadline = min(after(wait_s + self.timeout_s), self.give_up_s)
+        deadline = min(after(wait_s + TIMEOUT_S), self.give_up_s)
         return self._router.attempt(self._context, request, deadline, to=leader, version=version)
+
+
+def _answers(cursors: Iterable[Cursor], response: FetchResponse) -> Answers:
+    found = {one.partition_index: one for topic in response.responses for one in topic.partitions}
+    missing = FetchResponse.PartitionData(error_code=response.error_code, high_watermark=-1)
+    return [(one, found.get(one.index, missing)) for one in cursors]

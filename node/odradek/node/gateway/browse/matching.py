@@ -11,6 +11,8 @@ from odradek.node.runtime.regex import compile_pattern
 from odradek.proto.kafka.schema import Buffer
 
 STEP_BYTES: Final = 256 * 1024
+FIRST_STEP_BYTES: Final = 4096
+"""A search begins with a short step, so that a near hit costs no large copy."""
 _NEEDLE_BYTES_MAX: Final = 256
 _PATTERN_BYTES_MAX: Final = 1 << 20
 
@@ -43,7 +45,7 @@ class Matcher:
 
     def _find(self, needle: bytes | None, data: Buffer, start: int, end: int) -> Steps[int]:
         view, overlap = memoryview(data), 4 * self._text_length if needle is None else len(needle)
-        step = 4096  # it grows, so that a near hit costs no large copy
+        step = FIRST_STEP_BYTES
         while start < end:
             piece = view[start : min(start + step + overlap, end)]
             if needle is not None:

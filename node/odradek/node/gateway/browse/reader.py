@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 from odradek.common.slices import Steps, collect, run
 from odradek.node.gateway.browse.bookmark import Bookmark, Place
 from odradek.node.gateway.browse.cursor import Cursor
-from odradek.node.gateway.browse.leaders import FETCH_BYTES_MAX, SOLE_TIMEOUT_S, TIMEOUT_S, Leaders
+from odradek.node.gateway.browse.leaders import FETCH_BYTES_MAX, Answers, Leaders
 from odradek.node.gateway.browse.scan import PAGE_BYTES_MAX, Effort, PageRecord, Scan, Selection
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
@@ -26,20 +26,18 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
 from odradek.proto.kafka.record_batch import DEFAULT_DECOMPRESSION_LIMIT, InvalidBatchError
 
-WORK_S = 0.35
+WORK_S: Final = 0.35
 """After so long a call begins no further fetch. Waiting for new records does not count."""
-SEARCH_BYTES = 1024 * 1024
+SEARCH_BYTES: Final = 1024 * 1024
 """What a search fetches from a partition at a time."""
-FETCH_BYTES_MIN = 32 * 1024
+FETCH_BYTES_MIN: Final = 32 * 1024
 _BYTES_PER_RECORD: Final = 1024
-PENDING_BYTES_MAX = 8 * 1024 * 1024
+PENDING_BYTES_MAX: Final = 8 * 1024 * 1024
 """The most bytes of records that wait for their turn. Further ones are dropped, and fetched again when it comes."""
-INFLATED_BYTES_MAX = 2 * 1024 * 1024
+INFLATED_BYTES_MAX: Final = 2 * 1024 * 1024
 """A batch that decompresses to more waits until no other call has such a batch in memory."""
 _FETCHED_AT_ONCE: Final = 32
 _FEW: Final = 4
-_SHORT_WAIT_MS: Final = 100
-"""The wait of a fetch for records that exist, but are not ready, as while `__consumer_offsets` is being opened."""
 _RETRY_S: Final = 2.0
 """The longest wait for new records while a partition cannot be read."""
 _PAUSE_S: Final = 0.1
@@ -136,7 +134,6 @@ class PageReader:
                 for index, place in bookmark.places.items()
             )
         )
-        self._set_timeout(cursors)
         starts, ends = await asyncio.gather(
             leaders.list_offsets(cursors, EARLIEST), leaders.list_offsets(cursors, LATEST)
         )
@@ -163,7 +160,7 @@ class PageReader:
                     one.end = max(one.end, one.position)
         # Only a Fetch tells whether the log was truncated, or whether its end came from a leader that is behind.
         if beyond := [one for one in cursors if not one.error and one.position > one.end]:
-            await self._fetch_all(beyond, 0)
+            await _together(self._watch(ones, 0) for ones in _by_leader(beyond))
 
     async def _look_ahead(self) -> None:
         """Learn from the headers of batches when the next records are, which is cheaper than to fetch them all."""
@@ -179,21 +176,16 @@ class PageReader:
                 one.error = ErrorCode(listed.error_code)
                 one.time_ms = listed.timestamp if listed.timestamp >= 0 else None
 
-    def _set_timeout(self, cursors: Iterable[Cursor]) -> None:
-        is_sole = len({one.leader for one in cursors}) == 1
-        self._leaders.timeout_s = SOLE_TIMEOUT_S if is_sole else TIMEOUT_S
-
     # -- merging
 
     async def _merge(self) -> bool:
         """Fill the page. Returns True if all is read, and the call may do more."""
         began_s, may_fetch = after(0), True  # each call fetches at least once, and so makes progress
         await run(self._order())
-        self._set_timeout(one for _, one in self._turns)
         while await run(self._fill()) and may_fetch:
             count = min(_FETCHED_AT_ONCE, self._limit - len(self._records), len(self._turns))
             next_ones = [heapq.heappop(self._turns)[1] for _ in range(count)]
-            await self._fetch_all([one for one in next_ones if not one.pending], _SHORT_WAIT_MS)
+            await _together(map(self._fetch, _by_leader(one for one in next_ones if not one.pending)))
             for one in next_ones:
                 if one.remaining:
                     heapq.heappush(self._turns, (one.turn, one))
@@ -223,7 +215,7 @@ class PageReader:
             first = self._turns[0][1]
             if not first.pending:
                 return True
-            if self._records and self._page_bytes + first.pending[0].size > PAGE_BYTES_MAX:
+            if self._records and self._page_bytes + first.pending[-1].size > PAGE_BYTES_MAX:
                 break
             record = first.pop()
             self._records.append((first.index, record))
@@ -248,41 +240,42 @@ class PageReader:
         readable = [one for one in self._cursors if not one.error]
         if len(readable) < len(self._cursors):
             until_s = min(until_s, after(_RETRY_S))
-        wait_s, fetched_bytes = max(0, until_s - after(0)), self.fetched_bytes
-        work = [self._fetch(ones, int(wait_s * 1000)) for ones in _by_leader(readable)] or [
-            asyncio.sleep(wait_s)
-        ]
-        await _together([*work, self._leaders.until_changed()], asyncio.FIRST_COMPLETED)
-        return self.fetched_bytes > fetched_bytes
+        wait_s = max(0, until_s - after(0))
+        waits = [self._watch(ones, wait_s) for ones in _by_leader(readable)] or [asyncio.sleep(wait_s)]
+        await _together([*waits, self._leaders.until_changed()], asyncio.FIRST_COMPLETED)
+        return any(one.remaining for one in readable)
 
-    async def _fetch_all(self, cursors: Sequence[Cursor], wait_ms: int) -> None:
-        await _together([self._fetch(ones, wait_ms) for ones in _by_leader(cursors)], asyncio.FIRST_EXCEPTION)
+    async def _watch(self, cursors: Sequence[Cursor], wait_s: float) -> None:
+        """Learn the ends of one leader's partitions when one has a record at its position, or after `wait_s`."""
 
-    async def _fetch(self, cursors: Sequence[Cursor], wait_ms: int) -> None:
-        """Fetch from one leader, and scan what comes. The claim ends here: it must not wait for that of another."""
-        wanted, claim, effort = self._limit - len(self._records), MemoryClaim(self._memory), Effort()
-        offsets, room = {one: one.fetch_offset(wanted) for one in cursors}, FETCH_BYTES_MAX
-        try:
-            answers = await self._leaders.fetch(offsets, self._partition_bytes, wait_ms, claim)
-            self.fetched_bytes += sum(len(one.records or b"") for one in answers)
-            for (one, offset), answer in zip(offsets.items(), answers, strict=True):
+        def note(answers: Answers) -> Steps[None]:
+            for one, answer in answers:
                 if answer.error_code:
-                    self._on_error(one, offset, answer)
-                    continue
-                if not self._selection.is_backward or one.position > one.end:
-                    one.end = max(
-                        one.end,
-                        answer.last_stable_offset if self._selection.is_committed else answer.high_watermark,
+                    self._on_error(one, one.position, answer)
+                else:
+                    end = answer.last_stable_offset if self._selection.is_committed else answer.high_watermark
+                    one.end = max(one.end, end)
+                yield
+
+        await run(note(await self._leaders.wait_for_records(cursors, wait_s)))
+
+    async def _fetch(self, cursors: Sequence[Cursor]) -> None:
+        """Fetch from one leader, and scan what comes."""
+        offsets = {one: one.fetch_offset(self._limit - len(self._records)) for one in cursors}
+
+        async def use(answers: Answers) -> None:
+            effort, room = Effort(), FETCH_BYTES_MAX
+            self.fetched_bytes += sum(len(answer.records or b"") for _, answer in answers)
+            for one, answer in answers:
+                if answer.error_code:
+                    self._on_error(one, offsets[one], answer)
+                elif answer.records and not effort.is_spent:
+                    await self._scan(
+                        one, offsets[one], answer, effort, had_room=room >= self._partition_bytes
                     )
-                if (
-                    answer.records
-                    and not effort.is_spent
-                    and not (self._selection.is_backward and offset == one.position)
-                ):
-                    await self._scan(one, offset, answer, effort, had_room=room >= self._partition_bytes)
-                room -= len(answer.records or b"")
-        finally:
-            claim.release()
+                    room -= len(answer.records)
+
+        await self._leaders.fetch(offsets, self._partition_bytes, MemoryClaim(self._memory), use)
 
     def _on_error(self, cursor: Cursor, offset: int, answer: FetchResponse.PartitionData) -> None:
         if answer.error_code != ErrorCode.OFFSET_OUT_OF_RANGE:
@@ -347,7 +340,7 @@ def _by_leader(cursors: Iterable[Cursor]) -> Iterable[list[Cursor]]:
     return grouped.values()
 
 
-async def _together(work: Iterable[Any], return_when: str) -> None:
+async def _together(work: Iterable[Any], return_when: str = asyncio.FIRST_EXCEPTION) -> None:
     """Run coroutines until `return_when`, and cancel the rest. Raises what one of them has raised."""
     tasks = [asyncio.create_task(one) for one in work]
     try:

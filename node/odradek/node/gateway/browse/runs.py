@@ -6,7 +6,7 @@ pass what has no hit of a search.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
@@ -19,8 +19,11 @@ RUN_RECORDS: Final = 128
 RUN_BYTES_MAX: Final = 32 * 1024
 """A longer run is a single record. Its fields are not copied, and its headers are decoded one by one."""
 
-RawRecord = tuple[int, int, Buffer | None, Buffer | None, Iterable[RawHeader]]
-"""Offset, timestamp, key, value and headers. The headers can be iterated several times."""
+HEADERS_MAX: Final = 200_000
+"""Further headers of a record are not decoded, because a call's work must end."""
+
+RawRecord = tuple[int, int, Buffer | None, Buffer | None, "_Encoded | _Undecoded | tuple[()]"]
+"""Offset, timestamp, key, value and headers."""
 
 
 class Run(NamedTuple):
@@ -94,8 +97,11 @@ def _field(view: memoryview, pos: int) -> tuple[memoryview | None, int]:
 class _Encoded:
     """Decoded headers, with their keys as the bytes that they were."""
 
-    def __init__(self, headers: Iterable[tuple[str, bytes | None]]) -> None:
+    def __init__(self, headers: Sequence[tuple[str, bytes | None]]) -> None:
         self._headers = headers
+
+    def __len__(self) -> int:
+        return len(self._headers)
 
     def __iter__(self) -> Iterator[RawHeader]:
         return ((name.encode("utf-8", "surrogateescape"), content) for name, content in self._headers)
@@ -106,11 +112,14 @@ class _Undecoded:
 
     def __init__(self, view: memoryview, pos: int) -> None:
         self._view = view
-        self._pos = pos
+        self._count, self._pos = read_varint(view, pos, len(view))
+
+    def __len__(self) -> int:
+        return max(0, self._count)
 
     def __iter__(self) -> Iterator[RawHeader]:
-        count, pos = read_varint(self._view, self._pos, len(self._view))
-        for _ in range(count):
+        pos = self._pos
+        for _ in range(min(self._count, HEADERS_MAX)):
             name, pos = _field(self._view, pos)
             content, pos = _field(self._view, pos)
             yield name or b"", content

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
+from itertools import islice
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
@@ -27,8 +27,10 @@ from odradek.proto.kafka.records import RecordError
 from odradek.proto.kafka.schema import Buffer
 
 PAGE_BYTES_MAX: Final = 3 * 1024 * 1024
-HEADERS_MAX: Final = 200_000
 CUT_HEADERS_MAX: Final = 1000
+INFLATED_BYTES_IN_ALL: Final = 16 * 1024 * 1024
+DECODED_RECORDS_MAX: Final = 20_000
+"""Each header counts as a record."""
 _RECORD_BYTES, _HEADER_BYTES = 64, 64
 """What a record and a header count in the size of a page, besides their fields."""
 _BATCHES_PER_STEP: Final = 256
@@ -70,12 +72,12 @@ class PageRecord(NamedTuple):
     size: int = _RECORD_BYTES
 
 
-@dataclass(slots=True)
 class Effort:
     """How much more work the scans of one fetch may do, whose bytes can decompress to a thousand times as many."""
 
-    inflated_bytes: int = 16 * 1024 * 1024
-    records: int = 20_000
+    def __init__(self) -> None:
+        self.inflated_bytes = INFLATED_BYTES_IN_ALL
+        self.records = DECODED_RECORDS_MAX
 
     @property
     def is_spent(self) -> bool:
@@ -190,9 +192,9 @@ class Scan:
             raise InvalidBatchError(f"the batch at offset {header.base_offset} has a wrong checksum")
         if header.is_control:
             if (marker := parse_end_txn_marker(self._data, at)) is not None:
-                outcome = Outcome.COMMITTED if marker.is_commit else Outcome.ABORTED
+                ended = Outcome.COMMITTED if marker.is_commit else Outcome.ABORTED
                 self.found.append(
-                    PageRecord(header.base_offset, header.max_timestamp, header.producer_id, outcome, True)
+                    PageRecord(header.base_offset, header.max_timestamp, header.producer_id, ended, True)
                 )
             return True
         data: Buffer = records_area(self._data, at, header)
@@ -205,7 +207,7 @@ class Scan:
         first_offset = partial(runs.first_offset, data, header)
         first = max(0, bisect_right(divided, self.low, key=first_offset) - 1)
         divided = divided[first : bisect_left(divided, self.high, key=first_offset)]
-        outcome_or_none, is_begun = self._outcome_of(batch), False
+        outcome, is_begun = self._outcome_of(batch), False
         for run in reversed(divided) if is_backward else divided:
             if matcher is not None and (yield from matcher.find(data, run.start, run.end)) == run.end:
                 continue
@@ -218,9 +220,9 @@ class Scan:
                         self.time_ms = record[1]
                         return False
                     if matcher is None or (yield from matcher.matches(*record[2:])):
-                        yield from self._take(record, header.producer_id, outcome_or_none)
+                        yield from self._take(record, header.producer_id, outcome)
                     self.position, self.time_ms = record[0] + (not is_backward), record[1]
-                    effort.records, is_begun = effort.records - 1, True
+                    effort.records, is_begun = effort.records - 1 - len(record[4]), True
                     yield
         return True
 
@@ -249,13 +251,11 @@ class Scan:
             return kept
 
         kept_headers: list[tuple[bytes, bytes | None]] = []
-        for name, content in headers:
-            if len(kept_headers) == (CUT_HEADERS_MAX if bytes_max else HEADERS_MAX):
-                is_cut = True
-                break
+        for name, content in islice(headers, CUT_HEADERS_MAX if bytes_max else None):
             kept_headers.append((cut(name) or b"", cut(content)))
             size += _HEADER_BYTES
             yield
+        is_cut |= len(kept_headers) < len(headers)
         fields = cut(key), cut(value), tuple(kept_headers), len(key or b""), len(value or b"")
         self.found.append(PageRecord(offset, timestamp, producer_id, outcome, False, *fields, is_cut, size))
         self._room -= size

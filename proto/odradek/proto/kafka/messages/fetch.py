@@ -36,6 +36,7 @@ class FetchRequest(Message, key=1, versions="4-18", flexible="12+"):
     forgotten_topics_data: list[FetchRequest.ForgottenTopic] = array("ForgottenTopic", "7+")
     rack_id: str = string("11+")
     include_outcomes: bool = boolean("12+", tag=10000)
+    omit_records: bool = boolean("12+", tag=10001)
 
     class ReplicaState(Struct):
         replica_id: int = int32("15+", default=-1)
