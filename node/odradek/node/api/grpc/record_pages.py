@@ -32,12 +32,19 @@ _OUTCOMES: Final = {
     Outcome.ABORTED: pb.RECORD_OUTCOME_ABORTED,
     Outcome.UNKNOWN: pb.RECORD_OUTCOME_UNKNOWN,
 }
-_MOVING: Final = (
-    ErrorCode.NOT_LEADER_OR_FOLLOWER,
-    ErrorCode.FENCED_LEADER_EPOCH,
-    ErrorCode.UNKNOWN_LEADER_EPOCH,
-    ErrorCode.OFFSET_NOT_AVAILABLE,
-)
+_WHY_UNREAD: Final = {
+    ErrorCode.NETWORK_EXCEPTION: "the leader of the partition does not answer",
+    ErrorCode.CORRUPT_MESSAGE: "the next batch is damaged: begin at an offset beyond it",
+    **dict.fromkeys(
+        (
+            ErrorCode.NOT_LEADER_OR_FOLLOWER,
+            ErrorCode.FENCED_LEADER_EPOCH,
+            ErrorCode.UNKNOWN_LEADER_EPOCH,
+            ErrorCode.OFFSET_NOT_AVAILABLE,
+        ),
+        "the partition is getting another leader",
+    ),
+}
 
 
 async def serve(call: GrpcCall, request: pb.ReadRecordsRequest) -> pb.ReadRecordsResponse:
@@ -66,7 +73,7 @@ async def serve(call: GrpcCall, request: pb.ReadRecordsRequest) -> pb.ReadRecord
     finally:
         quota.charge(reader.fetched_bytes, page_bytes)
     call.claim.hold(call.claim.size + 2 * page_bytes)
-    return await run(_answer_of(call, request, page, reader.fetched_bytes))
+    return await run(_answer_of(request, page, reader.fetched_bytes))
 
 
 class _ScanQuota:
@@ -160,7 +167,7 @@ def _scope_of(request: pb.ReadRecordsRequest, *, is_backward: bool) -> bytes:
 
 
 def _answer_of(
-    call: GrpcCall, request: pb.ReadRecordsRequest, page: Page, fetched_bytes: int
+    request: pb.ReadRecordsRequest, page: Page, fetched_bytes: int
 ) -> Steps[pb.ReadRecordsResponse]:
     ended, began = (yield from page.ended.pack()), (yield from page.began.pack())
     answer = pb.ReadRecordsResponse(
@@ -173,7 +180,7 @@ def _answer_of(
     for index, error in page.unread:
         if error is ErrorCode.TOPIC_AUTHORIZATION_FAILED:
             raise refused(error, topic=request.topic)
-        answer.unread.add(partition=index, error=error_of(error, _why_unread(call, error)))
+        answer.unread.add(partition=index, error=error_of(error, _WHY_UNREAD.get(error)))
         yield
     for index, one in drained(page.records):
         marker = (
@@ -198,11 +205,3 @@ def _answer_of(
             yield
         yield
     return answer
-
-
-def _why_unread(call: GrpcCall, error: ErrorCode) -> str | None:
-    if error is ErrorCode.NETWORK_EXCEPTION:
-        if call.node.config.is_broker:
-            return "the leader of the partition does not answer"
-        return "this node is only a controller, and does not reach the leader of the partition: ask a broker"
-    return "the partition is getting another leader" if error in _MOVING else None

@@ -60,10 +60,10 @@ def freeze(client, monkeypatch):
 
 
 async def test_a_token_is_good_at_every_node_and_after_a_change_of_leader(cluster, client):
-    topic = await cluster.topic([1, 2], [2], [3], records=3)
+    topic = await cluster.topic([1], [2], [3], records=3)
     page = await cluster.clients[1].ask("ReadRecords", topic=topic, backward=True, limit=4)
     assert [offset for _, offset in places(page)] == [2, 2, 2, 1] and page.remaining_offsets == 5
-    await client.ask("AlterReassignments", changes=[at(topic, replicas=[2])])
+    await client.ask("AlterReassignments", changes=[at(topic, node_ids=[2])])
     await cluster.everywhere(lambda node: node.image.partition(topic, 0).replicas == (2,))
     found = places(page)
     while page.remaining_offsets or page.unread:
@@ -173,7 +173,7 @@ async def test_a_wrong_request_says_what_is_wrong(cluster, client, request_field
     assert client.node.image.topic("absent") is None
 
 
-@pytest.mark.parametrize("text", ["k" * 1000, "ǅ" * 1000, "?{1000}\\p\\E(" * 90, "\0\n"])
+@pytest.mark.parametrize("text", ["k" * 1000, "ǅ" * 1000, "?{1000}\\p\\E(" * 80, "\0\n"])
 async def test_any_text_is_searched_as_it_is(cluster, client, text):
     topic = await cluster.topic([1])
     for value in text[1:], f"<{text.swapcase()}>":

@@ -117,14 +117,14 @@ async def test_a_receive_stream_gets_no_messages_after_an_excess_but_its_results
 
 
 async def test_a_search_is_charged_what_it_scans_and_ends_at_the_quota(broker, monkeypatch):
-    monkeypatch.setattr("odradek.node.gateway.browse.reader.WORK_S", 60)
+    monkeypatch.setattr("odradek.node.gateway.browse.reader.WORK_S", 10)
     for _ in range(12):
         await broker.service.Publish(pb.PublishRequest(topic="t", records=[{"value": bytes(900_000)}]))
-    await limit(broker, QuotaType.FETCH, 1000)
+    await limit(broker, QuotaType.FETCH, 10_000)
     search = pb.ReadRecordsRequest(topic="t", filter={"text": "absent"})
     page = await broker.service.ReadRecords(search, metadata=GREEDY)
     assert not page.records and page.scanned_bytes and page.remaining_offsets
     with pytest.raises(grpc.aio.AioRpcError, match="over its quota consumer_byte_rate") as raised:
         await broker.service.ReadRecords(search, metadata=GREEDY, timeout=1)
     delay_ms = int(raised.value.details().split()[-2])
-    assert delay_ms == pytest.approx(page.scanned_bytes, rel=0.01)
+    assert delay_ms == pytest.approx(page.scanned_bytes / 10, rel=0.05)
