@@ -18,7 +18,7 @@ from odradek.client.sync import Admin
 expect.set_options(timeout=TIMEOUT_MS)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="session", autouse=True)  # first of all, so that a missing browser fails at once
 def browser():
     program = find_chromium()
     with sync_playwright() as playwright:
