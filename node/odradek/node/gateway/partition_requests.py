@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeVar, cast
 
-from odradek.common.slices import Steps, finish, release, run
+from odradek.common.slices import Steps, finish, later, release, run
 from odradek.node.dataplane.fetch import DISK_GRACE_MS
 from odradek.node.metadata.image import NO_LEADER, MetadataImage
 from odradek.node.requests.router import NoAnswerError
@@ -177,7 +177,8 @@ async def _read_regions(response: FetchResponse) -> None:
     await run(find())
     while unread:
         is_cached = asyncio.Event()  # a new event, because a read that timed out may still set the old one
-        await run(read_until_cold())
+        # Many readers of a very large batch would otherwise each read a piece of it in the same turn.
+        await (later if len(unread[-1][1]) > READ_BYTES_MAX else run)(read_until_cold())
         try:
             if unread:
                 async with asyncio.timeout(DISK_GRACE_MS / 1000):

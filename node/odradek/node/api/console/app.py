@@ -5,6 +5,7 @@ A request passes `sites`, then the login and `policy`, and only then is its body
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -24,6 +25,7 @@ from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.console.protocol import HttpRefusalError
 from odradek.node.api.console.sites import OwnSite
+from odradek.node.api.console.turns import RequestTurns
 from odradek.node.api.grpc.message_memory import parse_request
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import FAULT, RefusalError, refused
@@ -47,6 +49,7 @@ class ConsoleApp:
 
     def __init__(self, node: Node, is_joined: Callable[[], bool]) -> None:
         self._node = node
+        self._turns = RequestTurns()
         self._site = OwnSite(node)
         self._calls = ApiCalls(node)
         self._logins = HttpLogins(node, is_joined)
@@ -60,6 +63,10 @@ class ConsoleApp:
         }
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._turns.run(self._serve(scope, receive, send))
+
+    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await asyncio.sleep(0)  # the first step must wait for its turn too
         request = Request(scope, receive)
         with ExitStack() as until_sent:
             try:

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from google.protobuf import descriptor_pool
 from google.protobuf.message_factory import GetMessageClass
 
 from odradek.common.slices import run
+from odradek.node.api.console.policy import READING
 from odradek.node.api.grpc import large_messages
 from odradek.node.api.grpc.message_memory import parse_request
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall, GrpcMethod
 from odradek.node.api.grpc.refusal import refused
 from odradek.node.api.grpc.services import servicers
-from odradek.node.api.grpc.unary import serve_unary
+from odradek.node.api.grpc.unary import encoded, serve_unary
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
+from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -63,12 +66,42 @@ async def respond(call: GrpcCall, rpc: ApiMethod, receive: Callable[[], Awaitabl
     """Run a unary method until the call's deadline, and return its response, which `call.claim` then counts.
 
     `receive` gives the request once the client's quotas allow it. Raises RefusalError."""
+    method = rpc.method._replace(call=partial(_within_limit, rpc))
     try:
         async with asyncio.timeout_at(call.deadline_s) as limit:
-            data = await serve_unary(call, rpc.method, receive)
+            data = await serve_unary(call, method, receive)
     except TimeoutError:
         if not limit.expired():
             raise
         raise refused(ErrorCode.REQUEST_TIMED_OUT) from None
     call.claim.hold(max(RESPONSE_COPIES * len(data), call.claim.size))
-    return await run(large_messages.parse(GetMessageClass(rpc.descriptor.output_type), data))
+    await asyncio.sleep(0)
+    message = await run(large_messages.parse(GetMessageClass(rpc.descriptor.output_type), data))
+    await asyncio.sleep(0)
+    return message
+
+
+async def _within_limit(rpc: ApiMethod, call: GrpcCall, request: Any) -> bytes:
+    """Run a method and encode its response. If it only reads and has no memory for that, run it again later.
+
+    Writing JSON is slower than reading records, so responses that are only counted would pile up. The pauses here
+    and in `respond` keep the copies of a large record apart."""
+
+    async def answer() -> bytes:
+        response = await rpc.method.call(call, request)
+        await asyncio.sleep(0)
+        return await encoded(response)
+
+    data, has_room = await answer(), asyncio.Event()
+    size, name = (
+        RESPONSE_COPIES * len(data),
+        f"{rpc.descriptor.containing_service.full_name}/{rpc.method.name}",
+    )
+    if size <= SMALL_BYTES or name not in READING or call.claim.is_reserved:
+        return data
+    call.claim.release()
+    if call.claim.reserve(size, "HTTP response", has_room.set):
+        return data
+    del data
+    await has_room.wait()
+    return await answer()

@@ -15,6 +15,7 @@ from odradek.node.api.console import protocol
 from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.grpc.refusal import RefusalError, status_of
 from odradek.node.api.http import connection
+from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_records
 from odradek.v1.topic_service_pb2 import GetTopicRequest
@@ -94,6 +95,18 @@ async def test_a_response_counts_as_memory_until_its_stalled_reader_is_cut_off(a
     _, writer = await api.begin("Fetch", json.dumps(FETCH).encode())
     await until(lambda: memory.stalls and not memory.used_bytes)
     writer.close()
+
+
+async def test_a_large_page_without_memory_is_dropped_and_read_again(api):
+    await create(api)
+    await api.ok("Publish", publishing(b"v" * 100_000))
+    memory = api.node.memory
+    other, memory.limit_bytes = MemoryClaim(memory), 300_000
+    await other.reserved(200_000, "HTTP response")
+    reading = asyncio.create_task(api.ok("ReadRecords", {"topic": "t"}))
+    await until(lambda: memory.waiters and memory.used_bytes == 200_000)
+    other.release()
+    assert [one["valueBytes"] for one in (await reading)["records"]] == [100_000]
 
 
 async def test_a_body_that_does_not_come_ends_the_connection(api, monkeypatch):
