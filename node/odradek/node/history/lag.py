@@ -16,9 +16,11 @@ from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.messages.between_nodes import ReportOffsetsRequest, ReportOffsetsResponse
 
 WAIT_S: Final = 10.0
-_OFFSET_S: Final = 3e-6
-_LIST_S: Final = 25e-6
-"""The CPU time, on all nodes together, for one offset, and for one group or one list of a topic's offsets."""
+_OFFSET_S: Final = 1.5e-6
+_LIST_S: Final = 8e-6
+"""The CPU time, on all nodes together, for one offset, and for one group or one list of a topic's offsets.
+
+The time that passes is no measure of it, because it includes waiting for slow nodes."""
 
 _Reports = Mapping[int, ReportOffsetsResponse]
 

@@ -19,6 +19,7 @@ from odradek.client.connection import Rpc
 from odradek.client.descriptions import Cluster
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, OdradekError, from_status
 from odradek.common.slices import run
+from odradek.node.api.grpc.paging import PAGE_SIZE_MAX
 from odradek.node.api.grpc.refusal import RefusalError, refused
 from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
@@ -159,6 +160,8 @@ class _LocalAdmin(Admin):
         if needed is not None and not self._access.allows(self._context, needed, Resource.CLUSTER):
             message = f"{self._context.principal} lacks {needed.name} on the cluster"
             raise AccessDeniedError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED.name, message)
+        if method.name.startswith("TopicService/List"):
+            request.page_size = PAGE_SIZE_MAX  # each page costs a pass over all topics
         await self._pace.turn()
         is_local = method.name.startswith(("TopicService/", "ClusterService/GetCluster"))
         began_s = after(0)

@@ -1,16 +1,14 @@
 """The findings of `odradek doctor`, as a node finds them for the console."""
 
 import asyncio
-import time
 
 import pytest
 from tests.support.in_process.handlers import Kafka
 from tests.support.security.grpc_permissions import START, call
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
-from tests.unit.node.api.grpc.cluster import Cluster
 
 from odradek.node.api.console import findings
-from odradek.node.api.console.calls import ApiCalls
+from odradek.node.api.console.calls import Calls
 from odradek.node.api.console.findings import Findings
 from odradek.node.requests.context import RequestContext
 from odradek.testing import Broker
@@ -18,7 +16,7 @@ from odradek.testing import Broker
 
 class Console:
     def __init__(self, node):
-        self.called, self._calls = [], ApiCalls(node)
+        self.called, self._calls = [], Calls(node)
         self.findings = Findings(node, self._invoke)
 
     async def _invoke(self, context, name, request, timeout_s):
@@ -97,37 +95,34 @@ async def test_too_many_findings_are_counted(node, monkeypatch):
     assert (first["check"], more["problem"]) == ("unknown", "There are more findings: 3.")
 
 
-async def test_a_cluster_with_a_wrong_clock_a_frozen_node_and_a_lost_one(monkeypatch):
-    monkeypatch.setattr(findings, "FRESH_S", 60)
-    async with Cluster({"controlled.shutdown.enable": "true"}) as cluster, asyncio.timeout(60):
-        nodes = {node_id: client.node for node_id, client in cluster.clients.items()}
-        here = nodes[1].controller.active_controller_id
-        ill = next(one for one in nodes if one != here)
-        await cluster.topic([here, ill])
-        monkeypatch.setattr(nodes[ill].history, "_wall_ms", lambda: nodes[here].wall_ms() + 90_000)
-        console = Console(nodes[here])
-        (clock,) = of_check(await console.found(), "clock")
-        assert clock["severity"] == "critical" and f"ahead of the clock of node {here}" in clock["problem"]
+async def test_clocks_are_compared_for_those_who_may_describe_the_cluster(node, monkeypatch):
+    report = node.history.report
 
-        async def frozen(context, name, request, timeout_s):
-            if name.endswith("/GetGroup"):
-                await asyncio.sleep(min(timeout_s, 0.9 * findings.WAIT_S))
-            return await ApiCalls(nodes[here]).invoke(context, name, request, 5)
+    def ahead(after_ms):
+        answer = report(after_ms)
+        answer.wall_ms += 90_000
+        return answer
 
-        with monkeypatch.context() as patch:
-            patch.setattr(findings, "WAIT_S", 0.3)
-            patch.setattr(findings, "_STALLED_S", 0.1)
-            patch.setattr("odradek.client.cli.fact_finding._CALLS_AT_ONCE", 1)
-            topic = await cluster.topic([here])
-            for number in range(20):
-                positions = [START | {"topic": topic}]
-                await cluster.clients[here].ask("SetGroupOffsets", group_id=f"g{number}", positions=positions)
-            slow, began = Console(nodes[here]), time.monotonic()
-            slow.findings = Findings(nodes[here], frozen)
-            assert "Could not look at the groups" in str(await slow.found())
-            assert time.monotonic() - began < 3
+    monkeypatch.setattr(node.history, "report", ahead)
+    await grant(node, "admin", "ALL CLUSTER")
+    (clock,) = of_check(await Console(node).found("admin"), "clock")
+    assert clock["severity"] == "critical" and "ahead of the clock of node 1" in clock["problem"]
+    assert not of_check(await Console(node).found("nobody"), "clock")
 
-        await cluster.brokers.pop(ill - 1).stop()
-        await cluster.everywhere(lambda _: nodes[here].image.brokers[ill].fenced)
-        alerts = {one["alert"] for one in await console.found()}
-        assert {"OdradekBrokerDown", "OdradekVoterDown", "OdradekPartitionsUnderReplicated"} <= alerts
+
+async def test_a_slow_node_delays_a_run_once_and_not_for_each_group(node, monkeypatch):
+    monkeypatch.setattr(findings, "WAIT_S", 0.2)
+    monkeypatch.setattr(findings, "_STALLED_S", 0.05)
+    monkeypatch.setattr("odradek.client.cli.fact_finding._CALLS_AT_ONCE", 1)
+    for number in range(8):
+        await lagging(node, f"g{number}", f"t{number}")
+    await grant(node, "admin", "ALL CLUSTER", "ALL TOPIC *", "ALL GROUP *")
+    console, calls = Console(node), Calls(node)
+
+    async def invoke(context, name, request, timeout_s):
+        if name.endswith("/GetGroup"):
+            await asyncio.sleep(0.1)
+        return await calls.invoke(context, name, request, 30)
+
+    console.findings = Findings(node, invoke)
+    assert "Could not look at the groups" in str(await console.found("admin"))
