@@ -51,7 +51,7 @@ _ON_CLUSTER: Final = {
 
 
 @dataclass(slots=True)
-class _Run:
+class _Checkup:
     """One run of the checks, and the state of the cluster in which it began."""
 
     task: asyncio.Task[dict[str, Any]]
@@ -67,7 +67,7 @@ class Findings:
         self._node = node
         self._invoke = invoke
         self._pace = _Pace()
-        self._runs: dict[tuple[str, str], _Run] = {}
+        self._runs: dict[tuple[str, str], _Checkup] = {}
 
     async def of(self, context: RequestContext) -> dict[str, Any]:
         """Return the JSON of /console/findings. Raises RefusalError if even GetCluster fails."""
@@ -85,10 +85,10 @@ class Findings:
                 del self._runs[next(iter(self._runs))]
             # Other pages wait for this run too, so it outlives the connection of the first.
             task = asyncio.create_task(self._find(replace(context, liveness=None)))
-            last = self._runs[user] = _Run(task, acls, nodes)
+            last = self._runs[user] = _Checkup(task, acls, nodes)
             began_s = thread_time()
 
-            def keep(_: object, ended: _Run = last) -> None:
+            def keep(_: object, ended: _Checkup = last) -> None:
                 if not task.cancelled() and task.exception() is None:
                     ended.fresh_until_s = after(max(FRESH_S, (thread_time() - began_s) / CPU_SHARE))
 

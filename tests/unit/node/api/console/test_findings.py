@@ -8,7 +8,7 @@ from tests.support.security.grpc_permissions import START, call
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 
 from odradek.node.api.console import findings
-from odradek.node.api.console.calls import Calls
+from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.console.findings import Findings
 from odradek.node.requests.context import RequestContext
 from odradek.testing import Broker
@@ -16,7 +16,7 @@ from odradek.testing import Broker
 
 class Console:
     def __init__(self, node):
-        self.called, self._calls = [], Calls(node)
+        self.called, self._calls = [], ApiCalls(node)
         self.findings = Findings(node, self._invoke)
 
     async def _invoke(self, context, name, request, timeout_s):
@@ -117,7 +117,7 @@ async def test_a_slow_node_delays_a_run_once_and_not_for_each_group(node, monkey
     for number in range(8):
         await lagging(node, f"g{number}", f"t{number}")
     await grant(node, "admin", "ALL CLUSTER", "ALL TOPIC *", "ALL GROUP *")
-    console, calls = Console(node), Calls(node)
+    console, calls = Console(node), ApiCalls(node)
 
     async def invoke(context, name, request, timeout_s):
         if name.endswith("/GetGroup"):
