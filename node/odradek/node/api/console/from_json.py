@@ -12,12 +12,12 @@ import json
 import math
 import re
 import struct
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from decimal import Decimal
 from functools import cache
 from typing import Any, Final
 
 from odradek.common.slices import Steps
+from odradek.common.text_files import MARK, marked_encoding
 from odradek.node.api.console.fields import JsonField, fields_of
 from odradek.node.api.grpc.refusal import RefusalError, invalid
 from odradek.proto.kafka.primitives import uvarint
@@ -48,8 +48,8 @@ _EXPECTED: Final = {
 
 def to_protobuf(descriptor: Any, text: bytes | bytearray) -> Steps[bytes]:
     """Encode the message that `text` has as JSON. No text is the empty message. Raises RefusalError."""
-    if text.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-        raise invalid("the request is in UTF-16: send it in UTF-8")
+    if encoding := marked_encoding(text):
+        raise invalid(f"the request is in {encoding.upper()}: send it in UTF-8")
     reader = _JsonReader(text)
     if (yield from reader.peek()):
         yield from reader.message(descriptor)
@@ -69,7 +69,7 @@ class _JsonReader:
 
     def __init__(self, text: bytes | bytearray) -> None:
         self._text = text
-        self._at = len(BOM_UTF8) if text.startswith(BOM_UTF8) else 0
+        self._at = len(MARK.encode()) if text.startswith(MARK.encode()) else 0
         self._path: list[str] = []
         self.encoded = bytearray()
 
