@@ -72,15 +72,18 @@ function Offsets({ group, rows }) {
   return html`<${Table} label="Offsets" ...${{ columns, rows, empty }} />`;
 }
 
+/** A text whose random ids are cut to their first digits. The pointer shows all of it. */
+const WithIds = ({ text }) => html`<span title=${text}><${Name} text=${text.replace(/(-[0-9a-f]{8})[0-9a-f-]{24,}/g, "$1…")} /></span>`;
+
 /** The columns of a member of a group, or a worker of a queue. */
 export const CLIENT_COLUMNS = [
   {
     title: "Client",
     value: (one) => `${one.clientId} ${one.instanceId ?? ""} ${one.memberId}`,
-    show: (one) => html`<${Name} text=${one.clientId} /> ${one.instanceId && html`<${Badge}>static: <${Name} text=${one.instanceId} /><//>`}`,
+    show: (one) => html`<${Name} text=${one.clientId} /> ${one.instanceId && html`<span title=${one.instanceId}><${Badge}>static<//></span>`}`,
   },
   { title: "Host", isMinor: true, value: (one) => one.clientHost, show: (one) => html`<span class="mono">${one.clientHost.replace(/^\//, "")}</span>` },
-  { title: "Member id", isMinor: true, show: (one) => html`<span class="mono muted"><${Name} text=${one.memberId} /></span>` },
+  { title: "Member id", isMinor: true, show: (one) => html`<span class="mono muted"><${WithIds} text=${one.memberId} /></span>` },
 ];
 
 function assignment(member) {
@@ -100,7 +103,7 @@ const REBALANCE_COLUMNS = [
   {
     title: "Reason",
     show: (one) => html`
-      <${Name} text=${one.reason || words(one.cause)} />
+      <${WithIds} text=${one.reason || words(one.cause)} />
       ${one.furtherCauses > 0 && html`<span class="muted"> and ${plural(one.furtherCauses, "further change")}</span>`}
       ${one.waitedFor && html`<p class="muted">Waited ${duration(one.waitedMs)} for <${Name} text=${one.waitedClient || one.waitedFor} /></p>`}
     `,

@@ -23,7 +23,7 @@ const STATES = {
   "in-progress": ["In progress", "inProgress", "MESSAGE_STATE_IN_PROGRESS", [DELIVERIES]],
   delayed: ["Delayed", "delayed", "MESSAGE_STATE_DELAYED", [DUE]],
   "backing-off": ["Backing off", "backingOff", "MESSAGE_STATE_BACKING_OFF", [DUE, DELIVERIES]],
-  dead: ["Dead", "dead", "MESSAGE_STATE_DEAD", [{ title: "Reason", isWide: true, show: (item) => html`<${Name} text=${item.reason} />` }, DELIVERIES]],
+  dead: ["Dead", "dead", "MESSAGE_STATE_DEAD", [{ title: "Reason", isWide: true, show: (item) => html`<${Name} text=${item.reason} />` }]],
 };
 const TABS = { ...Object.fromEntries(Object.entries(STATES).map(([tab, [label]]) => [tab, label])), workers: "Workers", settings: "Settings" };
 
@@ -91,7 +91,9 @@ function Peek({ name, tab, total }) {
       ["Topic", html`<${Name} text=${item.topic} />`],
     ];
     const original = link(["topics", item.topic, "messages", item.partition, item.record.offset]);
-    return html`<${Record} item=${item} facts=${facts} actions=${html`<a class="button" href=${original}>Show in its topic</a>`} />`;
+    // The facts say the same as these headers.
+    const record = { ...item.record, headers: item.record.headers.filter((one) => tab !== "dead" || !one.key.startsWith("__dlq.errors.")) };
+    return html`<${Record} item=${{ ...item, record }} facts=${facts} actions=${html`<a class="button" href=${original}>Show in its topic</a>`} />`;
   };
   const content = (items) =>
     items.length

@@ -61,14 +61,14 @@ function options(figure, series, format, isBytes, setPointed) {
     cursor: { y: false, drag: { x: false }, points: { show: false } },
     hooks: { setCursor: [(plot) => setPointed(plot.cursor.idx ?? null)] },
     scales: {
-      x: { range: (_, first, last) => [Math.min(first, last - SPAN_S_MIN), last] },
+      x: { range: ({ data: [times] }) => span(times[0] ?? Date.now() / 1000, times.at(-1) ?? Date.now() / 1000) },
       y: { range: (_, __, most) => [0, Math.max(2, 1.15 * most)] },
     },
     axes: [
       { ...axis, size: 24, space: 80, grid: { show: false }, values: clock },
       {
         ...axis,
-        size: 62,
+        size: isBytes ? 70 : 56,
         space: 28,
         incrs: isBytes ? Array.from({ length: 50 }, (_, power) => 2 ** power) : undefined,
         grid: { stroke: style(":scope", "borderTopColor"), width: 1 },
@@ -88,4 +88,5 @@ function options(figure, series, format, isBytes, setPointed) {
   };
 }
 
+const span = (first, last) => [Math.min(first, last - SPAN_S_MIN), last];
 const alone = (values) => [...values.keys()].filter((at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null);
