@@ -19,7 +19,14 @@ import { Transactions } from "./pages/transactions.js";
 import { Icon } from "./ui/icons.js";
 import { Badge, Empty, Failure, Name, Notice, Page } from "./ui/parts.js";
 
-const MENU = { overview: "Overview", topics: "Topics", groups: "Groups", queues: "Queues", transactions: "Transactions", access: "Access" };
+const MENU = {
+  overview: "Overview",
+  topics: "Topics",
+  groups: "Groups",
+  queues: "Queues",
+  transactions: "Transactions",
+  access: "Access",
+};
 /** By the first word of the address: the page for #/topics, and that for #/topics/NAME. */
 const PAGES = new Map([
   ["overview", [Overview]],
@@ -54,7 +61,10 @@ function App() {
 }
 
 function Frame({ session, error }) {
-  const { path: [first, name, ...rest], query } = useRoute();
+  const {
+    path: [first, name, ...rest],
+    query,
+  } = useRoute();
   const section = first || "overview";
   const main = useRef(null);
   const isFirst = useRef(true);
@@ -71,7 +81,10 @@ function Frame({ session, error }) {
       <a class="brand" href="#/"><img src="console/icon.svg" alt="" />Odradek</a>
       <nav aria-label="Pages">
         ${Object.entries(MENU).map(
-          ([page, label]) => html`<a href=${link([page])} aria-current=${page === current && "page"}><${Icon} name=${page} />${label}</a>`,
+          ([page, label]) =>
+            html`<a href=${link([page])} aria-current=${page === current && "page"}>
+              <${Icon} name=${page} />${label}
+            </a>`,
         )}
       </nav>
       <${Account} session=${session} />
@@ -86,21 +99,38 @@ function Frame({ session, error }) {
 
 function Content({ page, ...route }) {
   const [fault] = useErrorBoundary(console.error);
-  if (fault) return html`<${Notice} tone="critical">A fault in the console ended this page: ${String(fault)}. Load it again.<//>`;
+  if (fault)
+    return html`<${Notice} tone="critical">
+      A fault in the console ended this page: ${String(fault)}. Load it again.
+    <//>`;
   if (page) return html`<${page} ...${route} />`;
-  return html`<${Page} title="Not found"><${Empty} title="The console has no such page">Choose one from the menu.<//><//>`;
+  return html`<${Page} title="Not found">
+    <${Empty} title="The console has no such page">Choose one from the menu.<//>
+  <//>`;
 }
 
 const Account = ({ session }) => html`
   <div class="account">
     <div class="who">
-      ${session.readOnly && html`<span title="See the setting odradek.http.api"><${Badge} tone="warning">Read-only<//></span>`}
-      ${session.principal !== "User:ANONYMOUS" && html`<span class="strong"><${Name} text=${session.principal.replace(/^User:/, "")} /></span>`}
+      ${
+        session.readOnly &&
+        html`<span title="See the setting odradek.http.api"><${Badge} tone="warning">Read-only<//></span>`
+      }
+      ${
+        session.principal !== "User:ANONYMOUS" &&
+        html`<span class="strong"><${Name} text=${session.principal.replace(/^User:/, "")} /></span>`
+      }
       <span class="muted minor">Node ${session.nodeId} · ${session.version}</span>
     </div>
-    <button class="quiet" aria-label="Switch between light and dark" title="Light or dark" onClick=${switchTheme}><${Icon} name="theme" /></button>
-    ${session.logins.length > 0 &&
-    html`<button class="quiet" aria-label="Log out" title="Log out" onClick=${() => logOut().then(reload)}><${Icon} name="logout" /></button>`}
+    <button class="quiet" aria-label="Switch between light and dark" title="Light or dark" onClick=${switchTheme}>
+      <${Icon} name="theme" />
+    </button>
+    ${
+      session.logins.length > 0 &&
+      html`<button class="quiet" aria-label="Log out" title="Log out" onClick=${() => logOut().then(reload)}>
+        <${Icon} name="logout" />
+      </button>`
+    }
   </div>
 `;
 

@@ -12,14 +12,20 @@ import { Change, Field, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
 
-const TARGETS = [["start", "The oldest record"], ["end", "After the newest record"], ["time", "A time"], ["offset", "An offset"]];
-const hasMembers = (group) => group.members.length > 0 && `The group has ${plural(group.members.length, "member")}. Stop its consumers first.`;
+const TARGETS = [
+  ["start", "The oldest record"],
+  ["end", "After the newest record"],
+  ["time", "A time"],
+  ["offset", "An offset"],
+];
+const hasMembers = (group) =>
+  group.members.length > 0 && `The group has ${plural(group.members.length, "member")}. Stop its consumers first.`;
 
 export function ResetOffsets({ group, offsets }) {
   const [form, bind] = useForm({ topic: "", to: "start", time: "", offset: "" });
   const chosen = offsets.filter((one) => [one.topic, ""].includes(form.topic));
   const { position, word } = targetOf(form);
-  const load = async (options) => position && movesTo(position, chosen, options);
+  const load = (options) => position && movesTo(position, chosen, options);
   const { data: moves, error } = useLoad(load, [position, chosen.map((one) => [one.topic, one.partition, one.offset])]);
   const stuck = moves?.find((one) => one.problem);
   const problem =
@@ -34,9 +40,14 @@ export function ResetOffsets({ group, offsets }) {
     await call("GroupService/SetGroupOffsets", { groupId: group.groupId, positions });
     return `The offsets of ${visible(group.groupId)} are reset.`;
   };
-  const [again, skipped] = [-1, 1].map((sign) => sum((moves ?? []).map((one) => Math.max(0, sign * (one.to - one.offset)))));
-  const effect = html`The group <${Name} text=${group.groupId} /> will read ${plural(again, "record")} again, and skip ${plural(skipped, "record")}.`;
-  const partitions = [...Map.groupBy(chosen, (one) => one.topic)].map(([topic, some]) => `${topic}/${some.map((one) => one.partition)}`);
+  const [again, skipped] = [-1, 1].map((sign) =>
+    sum((moves ?? []).map((one) => Math.max(0, sign * (one.to - one.offset)))),
+  );
+  const effect = html`The group <${Name} text=${group.groupId} /> will read ${plural(again, "record")} again, and skip
+    ${plural(skipped, "record")}.`;
+  const partitions = [...Map.groupBy(chosen, (one) => one.topic)].map(
+    ([topic, some]) => `${topic}/${some.map((one) => one.partition)}`,
+  );
   const same = command(useSession(), "group seek", [group.groupId], { "--to": word, "-t": form.topic && partitions });
   const topics = [...new Set(offsets.map((one) => one.topic))];
   const columns = [
@@ -46,13 +57,26 @@ export function ResetOffsets({ group, offsets }) {
     { title: "To", isNumber: true, show: (one) => one.to },
   ];
   return html`
-    <${Change} title="Reset the offsets" verb="Reset" command=${same} destroys=${skipped && !problem ? group.groupId : undefined} ...${{ effect, problem, run }}>
+    <${Change}
+      title="Reset the offsets"
+      verb="Reset"
+      command=${same}
+      destroys=${skipped && !problem ? group.groupId : undefined}
+      ...${{ effect, problem, run }}
+    >
       <div class="fields">
-        <${Field} label="Topic" choices=${[["", "All of its topics"], ...topics.map((topic) => [topic, topic])]} ...${bind("topic")} />
+        <${Field}
+          label="Topic"
+          choices=${[["", "All of its topics"], ...topics.map((topic) => [topic, topic])]}
+          ...${bind("topic")}
+        />
         <${Field} label="Continue at" choices=${TARGETS} ...${bind("to")} />
       </div>
       ${form.to === "time" && html`<${Field} label="Local time" type="datetime-local" step="1" ...${bind("time")} />`}
-      ${form.to === "offset" && html`<${Field} label="Offset" hint="in each partition" type="number" min="0" ...${bind("offset")} />`}
+      ${
+        form.to === "offset" &&
+        html`<${Field} label="Offset" hint="in each partition" type="number" min="0" ...${bind("offset")} />`
+      }
       ${!problem && html`<${Table} label="New offsets" columns=${columns} rows=${moves} isSearchable=${false} />`}
     <//>
   `;
@@ -70,12 +94,18 @@ function targetOf({ to, time, offset }) {
 async function movesTo(position, offsets, options) {
   // The ends come first: no record with the time means that the group continues at an end, and that must skip none.
   const ranges = await offsetRanges(offsets, options);
-  const found = position.offset ? offsets.map(() => Number(position.offset)) : await offsetsAt(offsets, position, options);
+  const found = position.offset
+    ? offsets.map(() => Number(position.offset))
+    : await offsetsAt(offsets, position, options);
   return offsets.map((one, at) => {
     const { start, end } = ranges[at];
     const to = found[at] === -1 ? end : found[at];
     if (end === undefined || to === undefined) return { ...one, to: one.offset, problem: "has no leader that answers" };
-    return { ...one, to, problem: (to < start || (position.offset && to > end)) && `has only the offsets ${start} to ${end}` };
+    return {
+      ...one,
+      to,
+      problem: (to < start || (position.offset && to > end)) && `has only the offsets ${start} to ${end}`,
+    };
   });
 }
 
@@ -85,7 +115,15 @@ export function DeleteGroup({ group }) {
     go(["groups"]);
     return `The group ${visible(group.groupId)} is deleted.`;
   };
-  const effect = html`Deletes <${Name} text=${group.groupId} /> with its committed offsets. A consumer that joins it later begins as a new one. The topics stay.`;
+  const effect = html`Deletes <${Name} text=${group.groupId} /> with its committed offsets. A consumer that joins it
+    later begins as a new one. The topics stay.`;
   const same = command(useSession(), "group delete", [group.groupId]);
-  return html`<${Change} title="Delete the group" verb="Delete" destroys=${group.groupId} problem=${hasMembers(group)} command=${same} ...${{ effect, run }} />`;
+  return html`<${Change}
+    title="Delete the group"
+    verb="Delete"
+    destroys=${group.groupId}
+    problem=${hasMembers(group)}
+    command=${same}
+    ...${{ effect, run }}
+  />`;
 }

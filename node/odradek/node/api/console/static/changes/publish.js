@@ -14,7 +14,9 @@ export function Publish({ topic }) {
   const headers = pairs(form.headers);
   const value = form.isTombstone ? undefined : form.value;
   const partition = form.partition ? Number(form.partition) : undefined;
-  const problem = (!headers && "Write each header on a line, as NAME=VALUE.") || (form.isTombstone && !form.key && "A tombstone needs a key.");
+  const problem =
+    (!headers && "Write each header on a line, as NAME=VALUE.") ||
+    (form.isTombstone && !form.key && "A tombstone needs a key.");
   const run = async () => {
     const record = {
       key: form.key ? toBase64(form.key) : undefined,
@@ -28,8 +30,13 @@ export function Publish({ topic }) {
     return `Published at offset ${offsets[0]} of partition ${partitions[0]}.`;
   };
   const effect = html`
-    Writes ${form.isTombstone ? "a tombstone" : `a value of ${size(new Blob([value]).size)}`} to <${Name} text=${topic} />.
-    ${form.isTombstone ? " If the topic is compacted, that deletes the earlier records of the key." : " Its consumers get it at once."}
+    Writes ${form.isTombstone ? "a tombstone" : `a value of ${size(new Blob([value]).size)}`} to
+    <${Name} text=${topic} />.
+    ${
+      form.isTombstone
+        ? "If the topic is compacted, that deletes the earlier records of the key."
+        : "Its consumers get it at once."
+    }
   `;
   const options = {
     "-k": form.key,
@@ -38,13 +45,30 @@ export function Publish({ topic }) {
     [form.isTombstone ? "--tombstone" : "--whole-files"]: true,
   };
   return html`
-    <${Change} title="Publish a message" verb="Publish" command=${command(useSession(), "produce", [topic], options, value)} ...${{ effect, problem, run }}>
-      <${Field} label="Value" rows="5" disabled=${form.isTombstone} placeholder='{"hello": "world"}' ...${bind("value")} />
+    <${Change}
+      title="Publish a message"
+      verb="Publish"
+      command=${command(useSession(), "produce", [topic], options, value)}
+      ...${{ effect, problem, run }}
+    >
+      <${Field}
+        label="Value"
+        rows="5"
+        disabled=${form.isTombstone}
+        placeholder='{"hello": "world"}'
+        ...${bind("value")}
+      />
       <div class="fields">
         <${Field} label="Key" placeholder="none" ...${bind("key")} />
         <${Field} label="Partition" type="number" min="0" placeholder="by the key" ...${bind("partition")} />
       </div>
-      <${Field} label="Headers" hint="optional, one on each line" rows="2" placeholder="source=console" ...${bind("headers")} />
+      <${Field}
+        label="Headers"
+        hint="optional, one on each line"
+        rows="2"
+        placeholder="source=console"
+        ...${bind("headers")}
+      />
       <${Check} label="A tombstone, without a value" ...${bind("isTombstone")} />
     <//>
   `;

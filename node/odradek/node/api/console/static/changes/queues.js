@@ -13,7 +13,11 @@ export function Redrive({ queue: { name, counts } }) {
   const [form, bind] = useForm({ limit: "", copy: false });
   const limit = form.limit ? Number(form.limit) : undefined;
   const run = async () => {
-    const { redriven, missing, remaining } = await call("QueueService/RedriveQueue", { queue: name, limit, copy: form.copy });
+    const { redriven, missing, remaining } = await call("QueueService/RedriveQueue", {
+      queue: name,
+      limit,
+      copy: form.copy,
+    });
     return [
       `Redrove ${plural(redriven, "message")}.`,
       missing > 0 ? `The topic no longer has ${count(missing)}: redrive them as copies.` : "",
@@ -21,8 +25,8 @@ export function Redrive({ queue: { name, counts } }) {
     ].join(" ");
   };
   const effect = html`
-    Makes ${plural(Math.min(limit ?? Infinity, counts.dead), "dead message")} of <${Name} text=${name} /> ready again, in this queue only.
-    ${form.copy && " Every group of the topic gets the copies."}
+    Makes ${plural(Math.min(limit ?? Infinity, counts.dead), "dead message")} of <${Name} text=${name} /> ready again,
+    in this queue only. ${form.copy && "Every group of the topic gets the copies."}
   `;
   const same = command(useSession(), "queue redrive", [name], { "-n": limit, "--copy": form.copy });
   return html`
@@ -37,15 +41,26 @@ export function PurgeQueue({ queue: { name, counts }, isDeadFirst }) {
   const [form, bind] = useForm({ which: isDeadFirst ? "dead" : "waiting" });
   const isDead = form.which === "dead";
   const run = async () => {
-    const { purged } = await call("QueueService/PurgeQueue", { queue: name, states: isDead ? ["MESSAGE_STATE_DEAD"] : [] });
+    const { purged } = await call("QueueService/PurgeQueue", {
+      queue: name,
+      states: isDead ? ["MESSAGE_STATE_DEAD"] : [],
+    });
     return `Dropped ${plural(purged, "message")}.`;
   };
   const number = isDead ? counts.dead : sum([counts.ready, counts.delayed, counts.backingOff]);
-  const effect = html`Drops ${plural(number, "message")} of <${Name} text=${name} /> for good. Other queues of the topic keep theirs.`;
+  const effect = html`Drops ${plural(number, "message")} of <${Name} text=${name} /> for good. Other queues of the topic
+    keep theirs.`;
   const same = command(useSession(), "queue purge", [name], { "--dead": isDead });
   return html`
     <${Change} title="Purge the queue" verb="Purge" destroys=${name} command=${same} ...${{ effect, run }}>
-      <${Field} label="Messages" choices=${[["waiting", "Ready, delayed and backing off"], ["dead", "Dead"]]} ...${bind("which")} />
+      <${Field}
+        label="Messages"
+        choices=${[
+          ["waiting", "Ready, delayed and backing off"],
+          ["dead", "Dead"],
+        ]}
+        ...${bind("which")}
+      />
     <//>
   `;
 }
@@ -56,8 +71,15 @@ export function DeleteQueue({ queue: { name, workers } }) {
     go(["queues"]);
     return `The queue ${visible(name)} is deleted.`;
   };
-  const effect = html`Deletes <${Name} text=${name} /> with its settings, and forgets which messages are unfinished. Its topics stay.`;
+  const effect = html`Deletes <${Name} text=${name} /> with its settings, and forgets which messages are unfinished. Its
+    topics stay.`;
   const problem = workers.length > 0 && `The queue has ${plural(workers.length, "worker")}. Stop them first.`;
   const same = command(useSession(), "queue delete", [name]);
-  return html`<${Change} title="Delete the queue" verb="Delete" destroys=${name} command=${same} ...${{ effect, problem, run }} />`;
+  return html`<${Change}
+    title="Delete the queue"
+    verb="Delete"
+    destroys=${name}
+    command=${same}
+    ...${{ effect, problem, run }}
+  />`;
 }

@@ -17,14 +17,15 @@ export function ChangeSetting({ type, resource, config, isOwn }) {
     return `${visible(config.name)} is ${form.isReset ? "reset" : "changed"}.`;
   };
   const deletes = mayDelete(config, form.isReset ? undefined : value);
+  const code = (text) => (text ? html`<code>${visible(text)}</code>` : "no value");
   const effect = html`
-    ${form.isReset ? "Gives" : "Changes"} the ${type} <${Name} text=${resource.name} />${" "}
-    ${form.isReset ? "the default instead of" : "from"} <code>${visible(config.value ?? "none")}</code>
-    ${!form.isReset && html` to <code>${visible(value) || "empty"}</code>`}.
-    ${deletes && " Records that the new value does not keep are deleted for good."}
+    The ${type} <${Name} text=${resource.name} /> gets ${form.isReset ? "the default" : code(value)} instead of
+    ${code(config.value)}. ${deletes && "Records that the new value does not keep are deleted for good."}
   `;
   const target = `${type}:${resource.name}`;
-  const words = form.isReset ? ["config delete", [target, config.name]] : ["config set", [target, `${config.name}=${value}`]];
+  const words = form.isReset
+    ? ["config delete", [target, config.name]]
+    : ["config set", [target, `${config.name}=${value}`]];
   return html`
     <${Change}
       title="Change a setting"

@@ -12,30 +12,47 @@ import { Name } from "../ui/parts.js";
 export function CreateTopic() {
   const [form, bind] = useForm({ name: "", partitions: "", replicas: "", settings: "" });
   const name = form.name.trim();
-  const [partitionCount, replicationFactor] = [form.partitions, form.replicas].map((text) => (text ? Number(text) : undefined));
+  const [partitionCount, replicationFactor] = [form.partitions, form.replicas].map((text) =>
+    text ? Number(text) : undefined,
+  );
   const settings = pairs(form.settings)?.map((pair) => pair.map((text) => text.trim()));
   const problem =
     (!name && "Enter a name.") ||
     (!/^[\w.-]{1,249}$/.test(name) && 'A name has at most 249 of a-z, A-Z, 0-9, ".", "_" and "-".') ||
     (!settings && "Write each setting on a line, as NAME=VALUE.");
   const run = async () => {
-    await call("TopicService/CreateTopic", { name, partitionCount, replicationFactor, configs: Object.fromEntries(settings) });
+    await call("TopicService/CreateTopic", {
+      name,
+      partitionCount,
+      replicationFactor,
+      configs: Object.fromEntries(settings),
+    });
     go(["topics", name]);
     return `The topic ${name} is created.`;
   };
-  const effect = html`
-    Creates the topic <${Name} text=${name} /> with ${partitionCount ? plural(partitionCount, "partition") : "the default number of partitions"}
-    ${replicationFactor && `, and ${plural(replicationFactor, "replica")} of each`}.
-  `;
+  const partitions = partitionCount ? plural(partitionCount, "partition") : "the default number of partitions";
+  const replicas = replicationFactor && `, and ${plural(replicationFactor, "replica")} of each`;
+  const effect = html`Creates the topic <${Name} text=${name} /> with ${partitions}${replicas}.`;
   const options = { "-p": partitionCount, "-r": replicationFactor, "-c": settings?.map((pair) => pair.join("=")) };
   return html`
-    <${Change} title="Create a topic" verb="Create" command=${command(useSession(), "topic create", [name], options)} ...${{ effect, problem, run }}>
+    <${Change}
+      title="Create a topic"
+      verb="Create"
+      command=${command(useSession(), "topic create", [name], options)}
+      ...${{ effect, problem, run }}
+    >
       <${Field} label="Name" ...${bind("name")} />
       <div class="fields">
         <${Field} label="Partitions" type="number" min="1" placeholder="default" ...${bind("partitions")} />
         <${Field} label="Replicas" type="number" min="1" placeholder="default" ...${bind("replicas")} />
       </div>
-      <${Field} label="Settings" hint="optional, one on each line" rows="2" placeholder="retention.ms=86400000" ...${bind("settings")} />
+      <${Field}
+        label="Settings"
+        hint="optional, one on each line"
+        rows="2"
+        placeholder="retention.ms=86400000"
+        ...${bind("settings")}
+      />
     <//>
   `;
 }
@@ -43,12 +60,21 @@ export function CreateTopic() {
 export function PurgeTopic({ topic }) {
   const run = async () => {
     const partitions = await list("TopicService/ListPartitions", "partitions", { topic });
-    await call("TopicService/DeleteRecords", { before: partitions.map(({ partition }) => ({ topic, partition, offset: -1 })) });
+    await call("TopicService/DeleteRecords", {
+      before: partitions.map(({ partition }) => ({ topic, partition, offset: -1 })),
+    });
     return `The records of ${topic} are deleted.`;
   };
-  const effect = html`Deletes all records of <${Name} text=${topic} /> for good, also those that a group has not read yet. The topic and its settings stay.`;
+  const effect = html`Deletes all records of <${Name} text=${topic} /> for good, also those that a group has not read
+    yet. The topic and its settings stay.`;
   const same = command(useSession(), "topic trim-prefix", [topic], { "-o": "end" });
-  return html`<${Change} title="Purge the topic" verb="Purge" destroys=${topic} command=${same} ...${{ effect, run }} />`;
+  return html`<${Change}
+    title="Purge the topic"
+    verb="Purge"
+    destroys=${topic}
+    command=${same}
+    ...${{ effect, run }}
+  />`;
 }
 
 export function DeleteTopic({ topic }) {
@@ -57,7 +83,14 @@ export function DeleteTopic({ topic }) {
     go(["topics"]);
     return `The topic ${topic} is deleted.`;
   };
-  const effect = html`Deletes <${Name} text=${topic} /> for good, with its records, its settings, and the offsets that groups have in it.`;
+  const effect = html`Deletes <${Name} text=${topic} /> for good, with its records, its settings, and the offsets that
+    groups have in it.`;
   const same = command(useSession(), "topic delete", [topic]);
-  return html`<${Change} title="Delete the topic" verb="Delete" destroys=${topic} command=${same} ...${{ effect, run }} />`;
+  return html`<${Change}
+    title="Delete the topic"
+    verb="Delete"
+    destroys=${topic}
+    command=${same}
+    ...${{ effect, run }}
+  />`;
 }

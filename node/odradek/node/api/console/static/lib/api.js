@@ -18,7 +18,11 @@ export class ApiError extends Error {
 
 export async function post(path, request = {}, { signal, authorization } = {}) {
   const session = localStorage.getItem(SESSION_KEY);
-  const headers = { "content-type": "application/json", "client-id": "odradek-console", "connect-timeout-ms": TIMEOUT_MS };
+  const headers = {
+    "content-type": "application/json",
+    "client-id": "odradek-console",
+    "connect-timeout-ms": TIMEOUT_MS,
+  };
   if (authorization ?? session) headers.authorization = authorization ?? `Session ${session}`;
   const timeout = AbortSignal.timeout(2 * TIMEOUT_MS);
   let response, text;
@@ -26,7 +30,13 @@ export async function post(path, request = {}, { signal, authorization } = {}) {
     // With its own credentials, the browser would answer a 401 with its login dialog. Client certificates need them.
     const credentials = headers.authorization ? "omit" : "same-origin";
     const either = signal ? AbortSignal.any([signal, timeout]) : timeout;
-    response = await fetch(path, { method: "POST", headers, body: JSON.stringify(request), credentials, signal: either });
+    response = await fetch(path, {
+      method: "POST",
+      headers,
+      body: JSON.stringify(request),
+      credentials,
+      signal: either,
+    });
     text = await response.text();
   } catch {
     signal?.throwIfAborted();

@@ -8,7 +8,8 @@ export function fromBase64(base64) {
 }
 
 /** Encodes a text as UTF-8, in base64. */
-export const toBase64 = (text) => btoa(Array.from(new TextEncoder().encode(text), (one) => String.fromCharCode(one)).join(""));
+export const toBase64 = (text) =>
+  btoa(Array.from(new TextEncoder().encode(text), (one) => String.fromCharCode(one)).join(""));
 
 /** Returns the text of the bytes, or undefined if they are no UTF-8. Bytes that were cut may end inside a character. */
 export function utf8(bytes, isCut = false) {

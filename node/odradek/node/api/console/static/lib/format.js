@@ -19,7 +19,12 @@ export const size = known((bytes) => {
 });
 
 export const duration = known((ms) => {
-  const units = [["d", 86_400_000], ["h", 3_600_000], ["min", 60_000], ["s", 1000]];
+  const units = [
+    ["d", 86_400_000],
+    ["h", 3_600_000],
+    ["min", 60_000],
+    ["s", 1000],
+  ];
   const [name, length] = units.find(([, one]) => ms >= one) ?? ["ms", 1];
   const value = ms / length;
   return `${value >= 10 ? count(Math.round(value)) : Number(value.toPrecision(2))} ${name}`;
@@ -38,7 +43,8 @@ export function time(ms, withMilliseconds = false) {
 export const words = (name, prefix = "") => String(name).replace(prefix, "").toLowerCase().replaceAll("_", " ");
 
 /** Turns an error message of the node into a sentence. */
-export const sentence = (text) => text.replace(/^[a-z]+ /, (word) => word[0].toUpperCase() + word.slice(1)).replace(/\.?$/, ".");
+export const sentence = (text) =>
+  text.replace(/^[a-z]+ /, (word) => word[0].toUpperCase() + word.slice(1)).replace(/\.?$/, ".");
 
 /** Control characters, and those that are invisible or reorder the text around them. Not the line feed. */
 export const HIDDEN = /[\0-\x09\x0b-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff]/g;
@@ -56,7 +62,9 @@ export const visibleLines = (text) =>
 /** Lists partitions by topic: "orders 0–2, 5; payments 1". */
 export function partitionList(partitions) {
   const byTopic = Map.groupBy(partitions, (one) => one.topic);
-  return [...byTopic].map(([topic, some]) => `${visible(topic)} ${ranges(some.map((one) => one.partition))}`).join("; ");
+  return [...byTopic]
+    .map(([topic, some]) => `${visible(topic)} ${ranges(some.map((one) => one.partition))}`)
+    .join("; ");
 }
 
 export function ranges(numbers) {

@@ -30,7 +30,9 @@ export function useLoad(load, keys, everyMs = 5000) {
           if (!signal.aborted) update({ data: (data = loaded) });
           await pause(Math.max(everyMs, PAUSE_PER_LOAD_TIME * (performance.now() - began)), signal);
         } catch (error) {
-          const isFinal = ["not_found", "permission_denied", "invalid_argument", "failed_precondition"].includes(error.code);
+          const isFinal = ["not_found", "permission_denied", "invalid_argument", "failed_precondition"].includes(
+            error.code,
+          );
           if (isFinal) data = undefined;
           update({ data, error });
           await pause(isFinal ? PAUSE_MS_MAX : RETRY_MS, signal);

@@ -6,4 +6,17 @@ import htm from "../vendor/htm.js";
 
 export { createContext, render } from "preact";
 export * from "../vendor/hooks.js";
-export const html = htm.bind(h);
+
+const isContent = (child, at, all) => child !== " " || (at > 0 && at < all.length - 1);
+const build = htm.bind((type, properties, ...children) => h(type, properties, ...children.filter(isContent)));
+const spaced = new WeakMap();
+
+/** As in HTML, a line break is a space. htm alone would drop it, and join the words of a long sentence. */
+export function html(strings, ...values) {
+  if (!spaced.has(strings))
+    spaced.set(
+      strings,
+      strings.map((one) => one.replace(/\s*\n\s*/g, " ")),
+    );
+  return build(spaced.get(strings), ...values);
+}

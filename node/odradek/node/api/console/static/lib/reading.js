@@ -23,11 +23,13 @@ export function useReading(request, isLive) {
   const [, redraw] = useState();
   const current = useRef(null);
   const id = JSON.stringify([request, round]);
-  if (current.current?.id !== id) current.current = { id, items: [], unread: [], scanned: 0, scannedBytes: 0, isBusy: true };
+  if (current.current?.id !== id)
+    current.current = { id, items: [], unread: [], scanned: 0, scannedBytes: 0, isBusy: true };
   const reading = current.current;
   const update = (changes) => redraw({ ...Object.assign(reading, changes) });
   const restart = () => setRound((one) => one + 1);
-  const read = (fields, signal) => call("RecordService/ReadRecords", { ...request, maxFieldBytes: LIST_FIELD_BYTES, ...fields }, { signal });
+  const read = (fields, signal) =>
+    call("RecordService/ReadRecords", { ...request, maxFieldBytes: LIST_FIELD_BYTES, ...fields }, { signal });
 
   const more = async () => {
     const { signal } = (reading.paging = new AbortController());
@@ -64,10 +66,14 @@ export function useReading(request, isLive) {
   const tail = async (signal) => {
     while (!signal.aborted) {
       try {
-        const page = await read({ backward: false, pageToken: reading.tailToken, waitMs: TAIL_WAIT_MS, limit: TAIL_RECORDS_MAX }, signal);
+        const page = await read(
+          { backward: false, pageToken: reading.tailToken, waitMs: TAIL_WAIT_MS, limit: TAIL_RECORDS_MAX },
+          signal,
+        );
         const isBehind = !request.filter && page.remainingOffsets > TAIL_RECORDS_MAX;
         const items = [...page.records.reverse(), ...reading.items];
-        if (isBehind || (page.records.length && items.length > TAIL_RECORDS_MAX)) return pause(TAIL_WAIT_MS, signal).then(() => signal.aborted || restart());
+        if (isBehind || (page.records.length && items.length > TAIL_RECORDS_MAX))
+          return pause(TAIL_WAIT_MS, signal).then(() => signal.aborted || restart());
         update({ items, tailToken: page.nextPageToken, unread: page.unread, tailError: undefined });
         await pause(TAIL_PAUSE_MS, signal);
       } catch (error) {
@@ -83,16 +89,22 @@ export function useReading(request, isLive) {
     return () => tailing.abort();
   }, [id, tails]);
 
-  return { ...reading, error: reading.error ?? (tails ? reading.tailError : undefined), more, stop: () => reading.paging.abort() };
+  return {
+    ...reading,
+    error: reading.error ?? (tails ? reading.tailError : undefined),
+    more,
+    stop: () => reading.paging.abort(),
+  };
 }
 
 /** Returns the record at an offset, or undefined if the partition has none there. `maxFieldBytes` 0 cuts nothing. */
 export async function readOne(topic, partition, offset, maxFieldBytes, options) {
   const request = { topic, partitions: [partition], start: { offset }, limit: 1, includeMarkers: true, maxFieldBytes };
-  for (let pageToken; ; ) {
+  for (let pageToken; ;) {
     const page = await call("RecordService/ReadRecords", { ...request, pageToken }, options);
     if (page.unread.length) throw new Error(page.unread[0].error.message);
-    if (page.records.length || page.remainingOffsets === "0") return page.records.find((one) => one.record.offset === offset);
+    if (page.records.length || page.remainingOffsets === "0")
+      return page.records.find((one) => one.record.offset === offset);
     pageToken = page.nextPageToken;
   }
 }

@@ -15,18 +15,32 @@ import { GroupState, isShare, loadOffsets, totalLag, typeOf } from "./groups.js"
 const TABS = { status: "Status", settings: "Settings" };
 
 export function Group({ name, rest: [tab] }) {
-  const state = useLoad(async (options) => (await call("GroupService/GetGroup", { groupId: name }, options)).group, [name], 3000);
+  const state = useLoad(
+    async (options) => (await call("GroupService/GetGroup", { groupId: name }, options)).group,
+    [name],
+    3000,
+  );
   const group = state.data;
   const hasOffsets = Boolean(group) && !isShare(group);
-  const offsets = useLoad(async (options) => (hasOffsets ? loadOffsets(name, options) : undefined), [hasOffsets], 3000);
+  const offsets = useLoad((options) => (hasOffsets ? loadOffsets(name, options) : undefined), [hasOffsets], 3000);
   const actions = hasOffsets
-    ? html`<${ChangeButton} label="Delete" dialog=${DeleteGroup} group=${group} />
-        ${offsets.data?.length > 0 && html`<${ChangeButton} label="Reset offsets" dialog=${ResetOffsets} group=${group} offsets=${offsets.data} />`}`
+    ? html`<${ChangeButton} label="Delete" dialog=${DeleteGroup} group=${group} /> ${
+          offsets.data?.length > 0 &&
+          html`<${ChangeButton} label="Reset offsets" dialog=${ResetOffsets} group=${group} offsets=${offsets.data} />`
+        }`
     : group && html`<a class="button" href=${link(["queues", name])}>Show its queue</a>`;
-  const about = group && [`${typeOf(group)} protocol`, group.assignor && `${visible(group.assignor)} assignor`, `coordinated by node ${group.coordinatorId}`];
+  const about = group && [
+    `${typeOf(group)} protocol`,
+    group.assignor && `${visible(group.assignor)} assignor`,
+    `coordinated by node ${group.coordinatorId}`,
+  ];
   const content = () => html`
     <${Tabs} path=${["groups", name]} tabs=${TABS} current=${tab === "settings" ? tab : "status"} />
-    ${tab === "settings" ? html`<${Settings} type="group" name=${name} />` : html`<${Status} ...${{ group, offsets }} />`}
+    ${
+      tab === "settings"
+        ? html`<${Settings} type="group" name=${name} />`
+        : html`<${Status} ...${{ group, offsets }} />`
+    }
   `;
   return html`
     <${Page} title=${name} parent="Groups" about=${about?.filter(Boolean).join(" · ")} actions=${actions}>
@@ -40,31 +54,71 @@ function Status({ group, offsets }) {
   const figures = [
     ["State", html`<${GroupState} group=${group} />`],
     ["Members", count(group.members.length)],
-    ...(isShare(group) ? [] : [["Lag in records", count(lag.records)], ["Lag in time", duration(lag.ms)]]),
+    ...(isShare(group)
+      ? []
+      : [
+          ["Lag in records", count(lag.records)],
+          ["Lag in time", duration(lag.ms)],
+        ]),
     [typeOf(group) === "classic" ? "Generation" : "Epoch", group.generation],
   ];
   const noMembers = html`<${Empty} title="No members">Start a consumer with this group id.<//>`;
   const noRebalances = html`<${Empty} title="No rebalances yet" />`;
   return html`
     <${Figures} figures=${figures} />
-    ${!isShare(group) && html`<${Section} title="Offsets"><${Loaded} state=${offsets}>${(rows) => html`<${Offsets} ...${{ group, rows }} />`}<//><//>`}
-    <${Section} title="Members"><${Table} label="Members" columns=${MEMBER_COLUMNS} rows=${group.members} empty=${noMembers} /><//>
+    ${
+      !isShare(group) &&
+      html`<${Section} title="Offsets">
+        <${Loaded} state=${offsets}>${(rows) => html`<${Offsets} ...${{ group, rows }} />`}<//>
+      <//>`
+    }
+    <${Section} title="Members">
+      <${Table} label="Members" columns=${MEMBER_COLUMNS} rows=${group.members} empty=${noMembers}
+    /><//>
     <${Section} title="Last rebalances">
-      <${Table} label="Rebalances" columns=${REBALANCE_COLUMNS} rows=${group.rebalances.toReversed()} empty=${noRebalances} />
+      <${Table}
+        label="Rebalances"
+        columns=${REBALANCE_COLUMNS}
+        rows=${group.rebalances.toReversed()}
+        empty=${noRebalances}
+      />
     <//>
   `;
 }
 
 function Offsets({ group, rows }) {
-  const readers = new Map(group.members.flatMap((member) => member.partitions.map((one) => [`${one.topic}/${one.partition}`, member])));
+  const readers = new Map(
+    group.members.flatMap((member) => member.partitions.map((one) => [`${one.topic}/${one.partition}`, member])),
+  );
   const reader = (one) => readers.get(`${one.topic}/${one.partition}`)?.clientId;
-  const next = ({ topic, partition, offset }) => link(["topics", topic, "messages"], { from: "offset", at: offset, partition });
+  const next = ({ topic, partition, offset }) =>
+    link(["topics", topic, "messages"], { from: "offset", at: offset, partition });
   const columns = [
-    { title: "Topic", value: (one) => one.topic, show: ({ topic }) => html`<${Name} text=${topic} to=${["topics", topic]} />` },
+    {
+      title: "Topic",
+      value: (one) => one.topic,
+      show: ({ topic }) => html`<${Name} text=${topic} to=${["topics", topic]} />`,
+    },
     { title: "Partition", value: (one) => one.partition },
-    { title: "Read by", isMinor: true, value: (one) => reader(one) ?? "", show: (one) => reader(one) && html`<${Name} text=${reader(one)} />` },
-    { title: "Committed", isNumber: true, isMinor: true, value: (one) => one.offset, show: (one) => html`<a href=${next(one)}>${count(one.offset)}</a>` },
-    { title: "End", isNumber: true, isMinor: true, show: (one) => (one.highWatermark < 0 ? undefined : count(one.highWatermark)) },
+    {
+      title: "Read by",
+      isMinor: true,
+      value: (one) => reader(one) ?? "",
+      show: (one) => reader(one) && html`<${Name} text=${reader(one)} />`,
+    },
+    {
+      title: "Committed",
+      isNumber: true,
+      isMinor: true,
+      value: (one) => one.offset,
+      show: (one) => html`<a href=${next(one)}>${count(one.offset)}</a>`,
+    },
+    {
+      title: "End",
+      isNumber: true,
+      isMinor: true,
+      show: (one) => (one.highWatermark < 0 ? undefined : count(one.highWatermark)),
+    },
     { title: "Lag", isNumber: true, value: (one) => one.lag, show: (one) => count(one.lag) },
     { title: "Lag in time", isNumber: true, value: (one) => one.lagMs, show: (one) => duration(one.lagMs) },
   ];
@@ -73,22 +127,36 @@ function Offsets({ group, rows }) {
 }
 
 /** A text whose random ids are cut to their first digits. The pointer shows all of it. */
-const WithIds = ({ text }) => html`<span title=${text}><${Name} text=${text.replace(/(-[0-9a-f]{8})[0-9a-f-]{24,}/g, "$1…")} /></span>`;
+const WithIds = ({ text }) =>
+  html`<span title=${text}><${Name} text=${text.replace(/(-[0-9a-f]{8})[0-9a-f-]{24,}/g, "$1…")} /></span>`;
 
 /** The columns of a member of a group, or a worker of a queue. */
 export const CLIENT_COLUMNS = [
   {
     title: "Client",
     value: (one) => `${one.clientId} ${one.instanceId ?? ""} ${one.memberId}`,
-    show: (one) => html`<${Name} text=${one.clientId} /> ${one.instanceId && html`<span title=${one.instanceId}><${Badge}>static<//></span>`}`,
+    show: (one) =>
+      html`<${Name} text=${one.clientId} />
+        ${one.instanceId && html`<span title=${one.instanceId}><${Badge}>static<//></span>`}`,
   },
-  { title: "Host", isMinor: true, value: (one) => one.clientHost, show: (one) => html`<span class="mono">${one.clientHost.replace(/^\//, "")}</span>` },
-  { title: "Member id", isMinor: true, show: (one) => html`<span class="mono muted"><${WithIds} text=${one.memberId} /></span>` },
+  {
+    title: "Host",
+    isMinor: true,
+    value: (one) => one.clientHost,
+    show: (one) => html`<span class="mono">${one.clientHost.replace(/^\//, "")}</span>`,
+  },
+  {
+    title: "Member id",
+    isMinor: true,
+    show: (one) => html`<span class="mono muted"><${WithIds} text=${one.memberId} /></span>`,
+  },
 ];
 
 function assignment(member) {
   const [now, target] = [member.partitions, member.targetPartitions].map(partitionList);
-  const tasks = member.tasks.map((task) => `${visible(task.subtopologyId)}_${task.partition} (${words(task.role, "TASK_ROLE_")})`);
+  const tasks = member.tasks.map(
+    (task) => `${visible(task.subtopologyId)}_${task.partition} (${words(task.role, "TASK_ROLE_")})`,
+  );
   return html`
     ${now || html`<span class="muted absent">none</span>`}
     ${target && target !== now && html`<p class="muted">On its way to ${target}</p>`}
@@ -105,18 +173,27 @@ const REBALANCE_COLUMNS = [
     show: (one) => html`
       <${WithIds} text=${one.reason || words(one.cause)} />
       ${one.furtherCauses > 0 && html`<span class="muted"> and ${plural(one.furtherCauses, "further change")}</span>`}
-      ${one.waitedFor && html`<p class="muted">Waited ${duration(one.waitedMs)} for <${Name} text=${one.waitedClient || one.waitedFor} /></p>`}
+      ${
+        one.waitedFor &&
+        html`<p class="muted">
+          Waited ${duration(one.waitedMs)} for <${Name} text=${one.waitedClient || one.waitedFor} />
+        </p>`
+      }
     `,
   },
   {
     title: "Moved",
     isMinor: true,
-    show: (one) => html`<span title=${one.moves.map((move) => `${move.name} ${ranges(move.partitions)}`).join("; ")}>${count(one.moved)}</span>`,
+    show: (one) =>
+      html`<span title=${one.moves.map((move) => `${move.name} ${ranges(move.partitions)}`).join("; ")}>
+        ${count(one.moved)}
+      </span>`,
     isNumber: true,
   },
   {
     title: "Took",
     isNumber: true,
-    show: (one) => html`${one.isInProgress && html`<${Badge} tone="warning">in progress<//>`} ${duration(one.durationMs)}`,
+    show: (one) =>
+      html`${one.isInProgress && html`<${Badge} tone="warning">in progress<//>`} ${duration(one.durationMs)}`,
   },
 ];

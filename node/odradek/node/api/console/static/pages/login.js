@@ -9,7 +9,10 @@ import { Failure } from "../ui/parts.js";
 /** What is shown in place of the console. */
 export const Door = ({ children }) => html`
   <main class="door">
-    <div class="card stack"><h1 class="brand"><img src="console/icon.svg" alt="" />Odradek</h1>${children}</div>
+    <div class="card stack">
+      <h1 class="brand"><img src="console/icon.svg" alt="" />Odradek</h1>
+      ${children}
+    </div>
   </main>
 `;
 
@@ -21,7 +24,9 @@ export function Login({ logins, onLogin }) {
     event.preventDefault();
     setState({ isRunning: true });
     try {
-      await logIn(hasPassword ? `Basic ${toBase64(`${form.name.trim()}:${form.password}`)}` : `Bearer ${form.token.trim()}`);
+      await logIn(
+        hasPassword ? `Basic ${toBase64(`${form.name.trim()}:${form.password}`)}` : `Bearer ${form.token.trim()}`,
+      );
       onLogin();
     } catch (error) {
       setState({ error });
@@ -31,14 +36,32 @@ export function Login({ logins, onLogin }) {
     <${Door}>
       <form class="stack" onSubmit=${submit}>
         <p class="muted">Log in as a user of this cluster.</p>
-        ${hasPassword
-          ? html`<${Field} label="User name" autocomplete="username" required autofocus ...${bind("name")} />
-              <${Field} label="Password" type="password" autocomplete="current-password" required ...${bind("password")} />`
-          : html`<${Field} label="OAuth token" type="password" pattern="\\s*[!-~]+\\s*" required ...${bind("token")} />`}
+        ${
+          hasPassword
+            ? html`<${Field} label="User name" autocomplete="username" required autofocus ...${bind("name")} />
+                <${Field}
+                  label="Password"
+                  type="password"
+                  autocomplete="current-password"
+                  required
+                  ...${bind("password")}
+                />`
+            : html`<${Field}
+                label="OAuth token"
+                type="password"
+                pattern="\\s*[!-~]+\\s*"
+                required
+                ...${bind("token")}
+              />`
+        }
         ${error && html`<${Failure} error=${error} />`}
         <button class="primary" aria-busy=${isRunning}>Log in</button>
-        ${logins.length > 1 &&
-        html`<button type="button" class="quiet" onClick=${() => setHasPassword(!hasPassword)}>Use a ${hasPassword ? "token" : "password"}</button>`}
+        ${
+          logins.length > 1 &&
+          html`<button type="button" class="quiet" onClick=${() => setHasPassword(!hasPassword)}>
+            Use a ${hasPassword ? "token" : "password"}
+          </button>`
+        }
       </form>
     <//>
   `;

@@ -19,7 +19,10 @@ export function Message({ topic, partition, offset }) {
   const content = ({ item }) =>
     item
       ? html`<div class="card padded">
-          <${Record} item=${item} actions=${html`<${Download} ...${{ topic, item }} /><a class="button" href=${around}>List from here</a>`} />
+          <${Record}
+            item=${item}
+            actions=${html`<${Download} ...${{ topic, item }} /><a class="button" href=${around}>List from here</a>`}
+          />
         </div>`
       : html`<${Empty} title="Partition ${partition} has no record at offset ${offset}">
           Retention or compaction has removed it, or it is not written yet. <a href=${around}>List the next ones</a>.
@@ -29,10 +32,13 @@ export function Message({ topic, partition, offset }) {
 
 export function Unfolded({ topic, item: listed }) {
   const { partition, record } = listed;
-  const load = async (options) => (listed.isCut ? readOne(topic, partition, record.offset, SHOWN_BYTES, options) : undefined);
+  const load = (options) => (listed.isCut ? readOne(topic, partition, record.offset, SHOWN_BYTES, options) : undefined);
   const item = useLoad(load, [], RELOAD_MS).data ?? listed;
   const own = link(["topics", topic, "messages", partition, record.offset]);
-  return html`<${Record} item=${item} actions=${html`<${Download} ...${{ topic, item }} /><a class="button" href=${own}><${Icon} name="link" />Link</a>`} />`;
+  return html`<${Record}
+    item=${item}
+    actions=${html`<${Download} ...${{ topic, item }} /><a class="button" href=${own}><${Icon} name="link" />Link</a>`}
+  />`;
 }
 
 /** Saves the bytes of the value as they are. */

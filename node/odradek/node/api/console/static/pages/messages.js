@@ -14,8 +14,17 @@ import { RecordList, SIZE_COLUMN, isMarker } from "../ui/records.js";
 import { Search } from "../ui/table.js";
 import { Unfolded } from "./message.js";
 
-const STARTS = [["", "Newest"], ["oldest", "Oldest"], ["offset", "From an offset"], ["time", "From a time"]];
-const PLACES = [["", "Anywhere"], ["key", "Key"], ["header", "Header"]];
+const STARTS = [
+  ["", "Newest"],
+  ["oldest", "Oldest"],
+  ["offset", "From an offset"],
+  ["time", "From a time"],
+];
+const PLACES = [
+  ["", "Anywhere"],
+  ["key", "Key"],
+  ["header", "Header"],
+];
 const HINTS = { "": "Search for text", key: "Search for a whole key", header: "Search for NAME or NAME=VALUE" };
 /** With more partitions than this, a partition is typed and not chosen from a menu. */
 const MENU_PARTITIONS_MAX = 100;
@@ -34,25 +43,51 @@ export function Messages({ topic, query }) {
   const unfolded = (item) => html`<${Unfolded} topic=${topic.name} item=${item} />`;
   return html`
     ${error && error.code !== "unreachable" && html`<${Failure} error=${error} />`}
-    ${unread.length > 0 &&
-    html`<${Notice} tone="warning">Messages of partition ${unread.map((one) => one.partition).join(", ")} are missing: ${unread[0].error.message}.<//>`}
+    ${
+      unread.length > 0 &&
+      html`<${Notice} tone="warning">
+        Messages of partition ${unread.map((one) => one.partition).join(", ")} are missing: ${unread[0].error.message}.
+      <//>`
+    }
     <div class="card">
       <${Controls} key=${JSON.stringify(query)} ...${{ topic, query }}>
-        ${request.backward && html`<button type="button" class="live" aria-pressed=${isLive} onClick=${() => setLive(!isLive)}><i />Live</button>`}
+        ${
+          request.backward &&
+          html`<button type="button" class="live" aria-pressed=${isLive} onClick=${() => setLive(!isLive)}>
+            <i />Live
+          </button>`
+        }
         <${DownloadAll} topic=${topic.name} items=${items.filter((one) => !isMarker(one))} />
       <//>
       ${request.filter && html`<${Progress} reading=${reading} />`}
-      ${items.length > 0 && html`<${RecordList} items=${items} columns=${[SIZE_COLUMN]} unfolded=${unfolded} onUnfold=${() => setLive(false)} />`}
+      ${
+        items.length > 0 &&
+        html`<${RecordList}
+          items=${items}
+          columns=${[SIZE_COLUMN]}
+          unfolded=${unfolded}
+          onUnfold=${() => setLive(false)}
+        />`
+      }
       ${!items.length && isBusy && !request.filter && html`<${Loading} />`}
-      ${!items.length && remaining === 0 && !unread.length && html`<${NoMessages} request=${request} isLive=${isLive} />`}
-      ${(items.length > 0 || error) &&
-      html`<div class="table-end row">
-        <span class="muted">${plural(items.length, "message")}, ${request.backward ? "newest" : "oldest"} first</span>
-        ${(remaining > 0 || error || !request.backward) &&
-        html`<button class="push" aria-busy=${isBusy} onClick=${() => isBusy || reading.more()}>
-          ${error ? "Try again" : request.backward ? "Show older" : "Show newer"}
-        </button>`}
-      </div>`}
+      ${
+        !items.length &&
+        remaining === 0 &&
+        !unread.length &&
+        html`<${NoMessages} request=${request} isLive=${isLive} />`
+      }
+      ${
+        (items.length > 0 || error) &&
+        html`<div class="table-end row">
+          <span class="muted">${plural(items.length, "message")}, ${request.backward ? "newest" : "oldest"} first</span>
+          ${
+            (remaining > 0 || error || !request.backward) &&
+            html`<button class="push" aria-busy=${isBusy} onClick=${() => isBusy || reading.more()}>
+              ${error ? "Try again" : request.backward ? "Show older" : "Show newer"}
+            </button>`
+          }
+        </div>`
+      }
     </div>
   `;
 }
@@ -78,20 +113,53 @@ function Controls({ topic, query, children }) {
   const submit = (event) => {
     event.preventDefault();
     const at = { offset: form.offset, time: +new Date(form.time) }[form.from];
-    go(["topics", topic.name, "messages"], { from: form.from, at, partition: form.partition, in: form.q && form.in, q: form.q });
+    go(["topics", topic.name, "messages"], {
+      from: form.from,
+      at,
+      partition: form.partition,
+      in: form.q && form.in,
+      q: form.q,
+    });
   };
   const menu = (label, name, choices) => html`
-    <select aria-label=${label} ...${bind(name)}>${choices.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select>
+    <select aria-label=${label} ...${bind(name)}>
+      ${choices.map(([value, text]) => html`<option value=${value}>${text}</option>`)}
+    </select>
   `;
-  const partitions = () => [["", "All partitions"], ...Array.from({ length: topic.partitionCount }, (_, one) => [one, `Partition ${one}`])];
+  const partitions = () => [
+    ["", "All partitions"],
+    ...Array.from({ length: topic.partitionCount }, (_, one) => [one, `Partition ${one}`]),
+  ];
   return html`
     <form class="toolbar" onSubmit=${submit}>
       ${menu("Start", "from", STARTS)}
-      ${form.from === "offset" && html`<input class="short" type="number" min="0" required aria-label="Offset" ...${bind("offset")} />`}
-      ${form.from === "time" && html`<input type="datetime-local" step="1" min="1970-01-02T00:00" required aria-label="Local time" ...${bind("time")} />`}
-      ${topic.partitionCount > MENU_PARTITIONS_MAX
-        ? html`<input class="short" type="number" min="0" aria-label="Partition" placeholder="Partition" ...${bind("partition")} />`
-        : topic.partitionCount > 1 && menu("Partition", "partition", partitions())}
+      ${
+        form.from === "offset" &&
+        html`<input class="short" type="number" min="0" required aria-label="Offset" ...${bind("offset")} />`
+      }
+      ${
+        form.from === "time" &&
+        html`<input
+          type="datetime-local"
+          step="1"
+          min="1970-01-02T00:00"
+          required
+          aria-label="Local time"
+          ...${bind("time")}
+        />`
+      }
+      ${
+        topic.partitionCount > MENU_PARTITIONS_MAX
+          ? html`<input
+              class="short"
+              type="number"
+              min="0"
+              aria-label="Partition"
+              placeholder="Partition"
+              ...${bind("partition")}
+            />`
+          : topic.partitionCount > 1 && menu("Partition", "partition", partitions())
+      }
       <${Search} label=${HINTS[form.in] ?? HINTS[""]} ...${bind("q")} />
       ${menu("Where to search", "in", PLACES)}
       <button>Show</button>
@@ -106,9 +174,18 @@ function Progress({ reading: { isBusy, scanned, scannedBytes, remaining, more, s
     <div class="toolbar progress">
       <progress aria-label="Progress of the search" value=${total ? scanned / total : Number(remaining === 0)} />
       <span class="muted" role="status">
-        ${remaining === undefined ? (isBusy ? "Searching…" : "Stopped") : `Searched ${count(scanned)} of ${plural(total, "record")} (${size(scannedBytes)})`}
+        ${
+          remaining === undefined
+            ? isBusy
+              ? "Searching…"
+              : "Stopped"
+            : `Searched ${count(scanned)} of ${plural(total, "record")} (${size(scannedBytes)})`
+        }
       </span>
-      ${remaining !== 0 && html`<button class="push" onClick=${isBusy ? stop : more}>${isBusy ? "Stop" : "Continue"}</button>`}
+      ${
+        remaining !== 0 &&
+        html`<button class="push" onClick=${isBusy ? stop : more}>${isBusy ? "Stop" : "Continue"}</button>`
+      }
     </div>
   `;
 }
@@ -140,14 +217,16 @@ function DownloadAll({ topic, items }) {
     const named = headers.map((one) => ({ name: one.key, ...field("value", one.value) }));
     const rest = JSON.stringify({ ...field("key", key), ...field("value", value), headers: named });
     // Written by hand, because JavaScript's numbers have fewer than 64 bits.
-    return new Blob([`{"topic":${JSON.stringify(topic)},"partition":${item.partition},"offset":${offset},"timestamp_ms":${timestampMs},${rest.slice(1)}\n`]);
+    const numbers = `"partition":${item.partition},"offset":${offset},"timestamp_ms":${timestampMs}`;
+    return new Blob([`{"topic":${JSON.stringify(topic)},${numbers},${rest.slice(1)}\n`]);
   };
   const save = async () => {
     setState({ isBusy: true });
     try {
       const lines = [];
       // In the order of the offsets, so that a copy has the newest value of each key last.
-      for (const item of items.toSorted((a, b) => a.partition - b.partition || a.record.offset - b.record.offset)) lines.push(await lineOf(item));
+      for (const item of items.toSorted((a, b) => a.partition - b.partition || a.record.offset - b.record.offset))
+        lines.push(await lineOf(item));
       download(`${topic}.jsonl`, lines);
       setState({});
     } catch (error) {
@@ -156,6 +235,8 @@ function DownloadAll({ topic, items }) {
   };
   return html`
     ${error && html`<${Failure} error=${error} />`}
-    <button type="button" disabled=${!items.length} aria-busy=${isBusy} onClick=${() => isBusy || save()}><${Icon} name="download" />Download</button>
+    <button type="button" disabled=${!items.length} aria-busy=${isBusy} onClick=${() => isBusy || save()}>
+      <${Icon} name="download" />Download
+    </button>
   `;
 }

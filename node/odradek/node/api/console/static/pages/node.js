@@ -14,16 +14,27 @@ export function Node({ name }) {
   const broker = state.data?.nodes.find((node) => String(node.nodeId) === name);
   const listeners = [
     { title: "Name", show: (one) => html`<${Name} text=${one.name} />` },
-    { title: "Advertised address", show: ({ host, port }) => html`<span class="mono"><${Name} text="${host}:${port}" /></span>` },
+    {
+      title: "Advertised address",
+      show: ({ host, port }) => html`<span class="mono"><${Name} text="${host}:${port}" /></span>`,
+    },
   ];
   const content = () => html`
-    ${broker &&
-    html`<${Section} title="Listeners"><${Table} label="Listeners" columns=${listeners} rows=${broker.listeners} /><//>
-      <${Section} title="Log directories"><${LogDirs} nodeId=${broker.nodeId} /><//>`}
+    ${
+      broker &&
+      html`<${Section} title="Listeners">
+          <${Table} label="Listeners" columns=${listeners} rows=${broker.listeners}
+        /><//>
+        <${Section} title="Log directories"><${LogDirs} nodeId=${broker.nodeId} /><//>`
+    }
     <${Section} title="Settings"><${Settings} type="node" name=${name} /><//>
   `;
   return html`
-    <${Page} title="Node ${name}" parent="Overview" about=${broker?.rack && html`In the rack <${Name} text=${broker.rack} />`}>
+    <${Page}
+      title="Node ${name}"
+      parent="Overview"
+      about=${broker?.rack && html`In the rack <${Name} text=${broker.rack} />`}
+    >
       <${Loaded} state=${state}>${content}<//>
     <//>
   `;
@@ -37,5 +48,7 @@ function LogDirs({ nodeId }) {
     { title: "Size", isNumber: true, show: (one) => size(sum(one.partitions.map((replica) => replica.sizeBytes))) },
     { title: "Disk", show: (one) => html`<${Disks} logDirs=${[one]} /> ${one.error?.message}` },
   ];
-  return html`<${Loaded} state=${state}>${({ logDirs }) => html`<${Table} label="Log directories" columns=${columns} rows=${logDirs} />`}<//>`;
+  return html`<${Loaded} state=${state}>
+    ${({ logDirs }) => html`<${Table} label="Log directories" columns=${columns} rows=${logDirs} />`}
+  <//>`;
 }

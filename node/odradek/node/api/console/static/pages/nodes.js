@@ -15,7 +15,9 @@ async function loadStatuses({ signal, show }) {
   const { nodes } = await call("ClusterService/ListNodes", {}, { signal });
   show(nodes);
   const ask = async ({ nodeId, isBroker, reachable }) =>
-    isBroker && reachable ? (await call("ClusterService/ListLogDirs", { nodeId, omitPartitions: true }, { signal })).logDirs : undefined;
+    isBroker && reachable
+      ? (await call("ClusterService/ListLogDirs", { nodeId, omitPartitions: true }, { signal })).logDirs
+      : undefined;
   return (await callEach(nodes, ask)).map((logDirs, at) => ({ ...nodes[at], logDirs }));
 }
 
@@ -23,15 +25,37 @@ export function Nodes({ cluster }) {
   const statuses = useLoad(loadStatuses, [], 3000).data ?? [];
   const byId = Map.groupBy([...statuses, ...cluster.nodes], (one) => one.nodeId);
   const nodes = [...byId.values()].map((parts) => Object.assign({}, ...parts)).sort((a, b) => a.nodeId - b.nodeId);
-  const roles = (node) => [(node.isBroker || node.listeners) && "broker", node.isController && "controller"].filter(Boolean).join(", ");
+  const roles = (node) =>
+    [(node.isBroker || node.listeners) && "broker", node.isController && "controller"].filter(Boolean).join(", ");
   const address = (node) => node.listeners?.map(({ host, port }) => `${host}:${port}`)[0] ?? node.controllerAddress;
   const columns = [
     { title: "Node", value: (node) => node.nodeId, show: NodeLink },
     { title: "State", show: (node) => html`<${State} node=${node} />` },
-    { title: "Roles", value: roles, show: (node) => html`${roles(node)} ${node.nodeId === cluster.controllerId && html`<${Badge} tone="note">active<//>`}` },
-    { title: "Address", isMinor: true, show: (node) => html`<span class="mono"><${Name} text=${address(node) ?? ""} /></span>` },
-    { title: "Leaders", isNumber: true, isMinor: true, value: (node) => node.leaderCount, show: (node) => count(node.leaderCount) },
-    { title: "Replicas", isNumber: true, isMinor: true, value: (node) => node.replicaCount, show: (node) => count(node.replicaCount) },
+    {
+      title: "Roles",
+      value: roles,
+      show: (node) =>
+        html`${roles(node)} ${node.nodeId === cluster.controllerId && html`<${Badge} tone="note">active<//>`}`,
+    },
+    {
+      title: "Address",
+      isMinor: true,
+      show: (node) => html`<span class="mono"><${Name} text=${address(node) ?? ""} /></span>`,
+    },
+    {
+      title: "Leaders",
+      isNumber: true,
+      isMinor: true,
+      value: (node) => node.leaderCount,
+      show: (node) => count(node.leaderCount),
+    },
+    {
+      title: "Replicas",
+      isNumber: true,
+      isMinor: true,
+      value: (node) => node.replicaCount,
+      show: (node) => count(node.replicaCount),
+    },
     { title: "Disks", show: ({ logDirs }) => logDirs && html`<${Disks} logDirs=${logDirs} />` },
     { title: "Version", isMinor: true, show: (node) => node.version || undefined },
   ];
@@ -47,11 +71,21 @@ function State({ node: { alive, reachable, cordoned } }) {
 export function Disks({ logDirs }) {
   const online = logDirs.filter((one) => !one.error);
   // The fullest one, because directories may share a disk, and the first full one stops writes.
-  const [fullest] = online.filter((one) => one.totalBytes > 0).sort((a, b) => a.usableBytes / a.totalBytes - b.usableBytes / b.totalBytes);
+  const [fullest] = online
+    .filter((one) => one.totalBytes > 0)
+    .sort((a, b) => a.usableBytes / a.totalBytes - b.usableBytes / b.totalBytes);
   const free = fullest && fullest.usableBytes / fullest.totalBytes;
   return html`
-    ${fullest &&
-    html`<span class="disk"><progress class=${free < LITTLE_SPACE ? "critical" : ""} value=${1 - free} aria-label="Disk in use" />${size(fullest.usableBytes)} free</span>`}
+    ${
+      fullest &&
+      html`<span class="disk">
+        <progress
+          class=${free < LITTLE_SPACE ? "critical" : ""}
+          value=${1 - free}
+          aria-label="Disk in use"
+        />${size(fullest.usableBytes)} free
+      </span>`
+    }
     ${online.length < logDirs.length && html`<${Badge} tone="critical">${logDirs.length - online.length} offline<//>`}
   `;
 }
@@ -69,14 +103,29 @@ export function Quorum() {
   const columns = [
     { title: "Voter", value: (voter) => voter.nodeId, show: NodeLink },
     { title: "Role", show: role },
-    { title: "Log end", isNumber: true, show: (voter) => (voter.logEndIndex < 0 ? undefined : count(voter.logEndIndex)) },
-    { title: "Last heard", isNumber: true, isMinor: true, show: (voter) => (voter.lastHeardMs > 0 ? `${duration(voter.lastHeardMs)} ago` : undefined) },
-    ...(quorum?.shards.length ? [{ title: "Coordinator shards led", isNumber: true, isMinor: true, show: shards }] : []),
+    {
+      title: "Log end",
+      isNumber: true,
+      show: (voter) => (voter.logEndIndex < 0 ? undefined : count(voter.logEndIndex)),
+    },
+    {
+      title: "Last heard",
+      isNumber: true,
+      isMinor: true,
+      show: (voter) => (voter.lastHeardMs > 0 ? `${duration(voter.lastHeardMs)} ago` : undefined),
+    },
+    ...(quorum?.shards.length
+      ? [{ title: "Coordinator shards led", isNumber: true, isMinor: true, show: shards }]
+      : []),
   ];
   const content = () => html`
-    ${quorum.leaderId < 0 && html`<${Notice} tone="critical">The quorum has no leader. More than half of these voters have to run.<//>`}
+    ${
+      quorum.leaderId < 0 &&
+      html`<${Notice} tone="critical">The quorum has no leader. More than half of these voters have to run.<//>`
+    }
     <${Table} label="Voters" columns=${columns} rows=${quorum.voters} />
   `;
-  const about = quorum?.leaderId >= 0 && `Term ${count(quorum.term)}, committed up to index ${count(quorum.commitIndex)}`;
+  const about =
+    quorum?.leaderId >= 0 && `Term ${count(quorum.term)}, committed up to index ${count(quorum.commitIndex)}`;
   return html`<${Section} title="Quorum" about=${about}><${Loaded} state=${state}>${content}<//><//>`;
 }

@@ -21,21 +21,28 @@ export function Overview() {
   const about = cluster && html`Cluster <span class="mono"><${Name} text=${cluster.clusterId} /></span>`;
   const content = () => html`
     <${Health} cluster=${cluster} />
-    ${cluster.topicCount === 0 &&
-    html`<${Empty} title="This cluster has no topics yet">
-      Create one and publish a message, or point a Kafka client at ${kafkaAddress(cluster)}.<br /><${CreateTopicButton} />
-    <//>`}
+    ${
+      cluster.topicCount === 0 &&
+      html`<${Empty} title="This cluster has no topics yet">
+        Create one and publish a message, or point a Kafka client at ${kafkaAddress(cluster)}.
+        <br />
+        <${CreateTopicButton} />
+      <//>`
+    }
     <${Traffic} />
     <${Nodes} cluster=${cluster} />
     <${Quorum} />
   `;
   return html`
     <${Page} title="Overview" about=${mayDescribeCluster && about}>
-      ${mayDescribeCluster
-        ? html`<${Loaded} state=${state}>${content}<//>`
-        : html`<${Empty} title="You may not describe this cluster">
-            Its health, traffic and nodes need the permission Describe on the cluster. The other pages show the topics and groups that you may see.
-          <//>`}
+      ${
+        mayDescribeCluster
+          ? html`<${Loaded} state=${state}>${content}<//>`
+          : html`<${Empty} title="You may not describe this cluster">
+              Its health, traffic and nodes need the permission Describe on the cluster. The other pages show the topics
+              and groups that you may see.
+            <//>`
+      }
     <//>
   `;
 }
@@ -53,7 +60,8 @@ function Health({ cluster }) {
   const problems = findings.filter((one) => one.severity !== "note");
   const alive = cluster.nodes.filter((node) => node.alive).length;
   // The findings may be some seconds older than these numbers.
-  const isDown = cluster.controllerId < 0 || cluster.leaderlessPartitionCount + cluster.underMinInSyncPartitionCount > 0;
+  const isDown =
+    cluster.controllerId < 0 || cluster.leaderlessPartitionCount + cluster.underMinInSyncPartitionCount > 0;
   const isAtRisk = alive < cluster.nodes.length || problems.length > 0;
   const [tone, verdict] =
     isDown || problems[0]?.severity === "critical"
@@ -78,16 +86,26 @@ function Health({ cluster }) {
         <span class="muted push">${facts.filter(Boolean).join(" · ")}</span>
       </header>
       ${error && error.code !== "unreachable" && html`<${Failure} error=${error} tone="warning" />`}
-      ${findings.length > 0 && html`<ul aria-label="Findings">${findings.slice(0, most).map((one) => html`<${Finding} ...${one} />`)}</ul>`}
-      ${findings.length > most &&
-      html`<div class="table-end"><button onClick=${() => setMost(10 * most)}>Show more of ${plural(findings.length, "finding")}</button></div>`}
+      ${
+        findings.length > 0 &&
+        html`<ul aria-label="Findings">
+          ${findings.slice(0, most).map((one) => html`<${Finding} ...${one} />`)}
+        </ul>`
+      }
+      ${
+        findings.length > most &&
+        html`<div class="table-end">
+          <button onClick=${() => setMost(10 * most)}>Show more of ${plural(findings.length, "finding")}</button>
+        </div>`
+      }
     </section>
   `;
 }
 
 function Finding({ severity, subject, problem, advice }) {
   // The doctor writes commands in backquotes.
-  const part = (text, at) => (at % 2 === 0 ? text : text.startsWith("odradek ") ? html`<${Command} text=${text} />` : html`<code>${text}</code>`);
+  const part = (text, at) =>
+    at % 2 === 0 ? text : text.startsWith("odradek ") ? html`<${Command} text=${text} />` : html`<code>${text}</code>`;
   return html`
     <li class=${severity}>
       <${Icon} name=${severity} />
@@ -102,7 +120,11 @@ function Finding({ severity, subject, problem, advice }) {
 
 async function loadHistory({ signal, previous }) {
   const known = previous?.samples ?? [];
-  const { samples, intervalMs } = await call("ClusterService/GetHistory", { afterMs: known.at(-1)?.timeMs }, { signal });
+  const { samples, intervalMs } = await call(
+    "ClusterService/GetHistory",
+    { afterMs: known.at(-1)?.timeMs },
+    { signal },
+  );
   const all = [...known, ...samples];
   return { samples: all.filter((one) => one.timeMs > all.at(-1).timeMs - HOUR_MS), intervalMs };
 }
@@ -118,15 +140,36 @@ function Traffic() {
     [state.data],
   );
   const times = useMemo(() => samples.map((one) => one.timeMs / 1000), [samples]);
-  const series = (label, field) => ({ label, values: samples.map((one) => (one[field] === undefined ? null : Number(one[field]))) });
+  const series = (label, field) => ({
+    label,
+    values: samples.map((one) => (one[field] === undefined ? null : Number(one[field]))),
+  });
   const rate = (bytes) => (bytes === null || bytes === undefined ? size(bytes) : `${size(bytes)}/s`);
   const records = samples.length > 0 && `${roughly(samples.at(-1).recordsInRate)} records/s`;
   const plots = () => html`
     <section class="plots">
       <h2 class="unseen">The last hour</h2>
-      <${Plot} title="Throughput" note=${records} times=${times} format=${rate} isBytes series=${[series("in", "bytesInRate"), series("out", "bytesOutRate")]} />
-      <${Plot} title="Produce latency" times=${times} format=${duration} series=${[series("median", "produceP50Ms"), series("p99", "produceP99Ms")]} />
-      <${Plot} title="Consumer lag" note="all groups" times=${times} format=${roughly} series=${[series("records", "lagRecords")]} />
+      <${Plot}
+        title="Throughput"
+        note=${records}
+        times=${times}
+        format=${rate}
+        isBytes
+        series=${[series("in", "bytesInRate"), series("out", "bytesOutRate")]}
+      />
+      <${Plot}
+        title="Produce latency"
+        times=${times}
+        format=${duration}
+        series=${[series("median", "produceP50Ms"), series("p99", "produceP99Ms")]}
+      />
+      <${Plot}
+        title="Consumer lag"
+        note="all groups"
+        times=${times}
+        format=${roughly}
+        series=${[series("records", "lagRecords")]}
+      />
     </section>
   `;
   return html`<${Loaded} state=${state}>${plots}<//>`;

@@ -23,9 +23,18 @@ const STATES = {
   "in-progress": ["In progress", "inProgress", "MESSAGE_STATE_IN_PROGRESS", [DELIVERIES]],
   delayed: ["Delayed", "delayed", "MESSAGE_STATE_DELAYED", [DUE]],
   "backing-off": ["Backing off", "backingOff", "MESSAGE_STATE_BACKING_OFF", [DUE, DELIVERIES]],
-  dead: ["Dead", "dead", "MESSAGE_STATE_DEAD", [{ title: "Reason", isWide: true, show: (item) => html`<${Name} text=${item.reason} />` }]],
+  dead: [
+    "Dead",
+    "dead",
+    "MESSAGE_STATE_DEAD",
+    [{ title: "Reason", isWide: true, show: (item) => html`<${Name} text=${item.reason} />` }],
+  ],
 };
-const TABS = { ...Object.fromEntries(Object.entries(STATES).map(([tab, [label]]) => [tab, label])), workers: "Workers", settings: "Settings" };
+const TABS = {
+  ...Object.fromEntries(Object.entries(STATES).map(([tab, [label]]) => [tab, label])),
+  workers: "Workers",
+  settings: "Settings",
+};
 
 export function Queue({ name, rest: [word] }) {
   const state = useLoad((options) => describe(name, options), [name], 2000);
@@ -42,8 +51,15 @@ export function Queue({ name, rest: [word] }) {
     <${Figures} figures=${figuresOf(queue)} />
     <${Tabs} path=${["queues", name]} tabs=${TABS} current=${tab} />
     ${tab in STATES && html`<${Peek} key=${tab} name=${name} tab=${tab} total=${queue.counts[STATES[tab][1]]} />`}
-    ${tab === "workers" &&
-    html`<${Table} label="Workers" columns=${workers} rows=${queue.workers} empty=${html`<${Empty} title="No workers">Messages wait until one starts.<//>`} />`}
+    ${
+      tab === "workers" &&
+      html`<${Table}
+        label="Workers"
+        columns=${workers}
+        rows=${queue.workers}
+        empty=${html`<${Empty} title="No workers">Messages wait until one starts.<//>`}
+      />`
+    }
     ${tab === "settings" && html`<${Settings} type="group" name=${name} />`}
   `;
   return html`
@@ -55,16 +71,24 @@ export function Queue({ name, rest: [word] }) {
 
 function about({ topics, maxDeliveries, deadLetterTopic }) {
   const topicLink = (topic) => html`<${Name} text=${topic} to=${["topics", topic]} />`;
-  const source = ({ topic, bindings }, at) => html`${at > 0 && ", "}${topicLink(topic)}${bindings.length > 0 && html` (<${Name} text=${bindings.join(", ")} />)`}`;
+  const source = ({ topic, bindings }, at) => [
+    at > 0 && ", ",
+    topicLink(topic),
+    bindings.length > 0 && html`<${Name} text=" (${bindings.join(", ")})" />`,
+  ];
   return html`
     ${topics.length > 0 ? html`Takes messages from ${topics.map(source)}` : "Has no topic"}
-    ${maxDeliveries > 0 && ` · at most ${count(maxDeliveries)} ${maxDeliveries === 1 ? "delivery" : "deliveries"}`}
-    ${deadLetterTopic && html` · dead letters in ${topicLink(deadLetterTopic)}`}
+    ${maxDeliveries > 0 && `· at most ${count(maxDeliveries)} ${maxDeliveries === 1 ? "delivery" : "deliveries"}`}
+    ${deadLetterTopic && html`· dead letters in ${topicLink(deadLetterTopic)}`}
   `;
 }
 
 const figuresOf = ({ counts, workers }) => [
-  ...Object.values(STATES).map(([label, field]) => [label, count(counts[field]), field === "dead" && counts.dead > 0 && "critical"]),
+  ...Object.values(STATES).map(([label, field]) => [
+    label,
+    count(counts[field]),
+    field === "dead" && counts.dead > 0 && "critical",
+  ]),
   ["Oldest ready", duration(counts.ready > 0 ? counts.oldestReadyAgeMs : undefined)],
   ["Workers", count(workers.length)],
 ];
@@ -73,15 +97,27 @@ function Problems({ queue: { partitions, counts } }) {
   const silent = partitions.filter((one) => one.error);
   const stuck = partitions.find((one) => one.deadLetterError);
   return html`
-    ${silent.length > 0 && html`<${Notice} tone="warning">These numbers lack ${partitionList(silent)}: ${silent[0].error.message}.<//>`}
-    ${stuck && html`<${Notice} tone="warning">Dead letters cannot be written (waiting: ${count(counts.deadPending)}): <${Name} text=${stuck.deadLetterError} /><//>`}
-    ${counts.lost > 0 && html`<${Notice}>Retention or a purge of the topic has deleted ${plural(counts.lost, "unfinished message")}.<//>`}
+    ${
+      silent.length > 0 &&
+      html`<${Notice} tone="warning">These numbers lack ${partitionList(silent)}: ${silent[0].error.message}.<//>`
+    }
+    ${
+      stuck &&
+      html`<${Notice} tone="warning">
+        Dead letters cannot be written (waiting: ${count(counts.deadPending)}): <${Name} text=${stuck.deadLetterError}
+      /><//>`
+    }
+    ${
+      counts.lost > 0 &&
+      html`<${Notice}>Retention or a purge of the topic has deleted ${plural(counts.lost, "unfinished message")}.<//>`
+    }
   `;
 }
 
 function Peek({ name, tab, total }) {
   const [label, , state, columns] = STATES[tab];
-  const load = async (options) => (await call("QueueService/PeekQueue", { queue: name, state, limit: PEEKED_MAX }, options)).messages;
+  const load = async (options) =>
+    (await call("QueueService/PeekQueue", { queue: name, state, limit: PEEKED_MAX }, options)).messages;
   const unfolded = (item) => {
     const facts = [
       item.reason && ["Reason", html`<${Name} text=${item.reason} />`],
@@ -92,14 +128,24 @@ function Peek({ name, tab, total }) {
     ];
     const original = link(["topics", item.topic, "messages", item.partition, item.record.offset]);
     // The facts say the same as these headers.
-    const record = { ...item.record, headers: item.record.headers.filter((one) => tab !== "dead" || !one.key.startsWith("__dlq.errors.")) };
-    return html`<${Record} item=${{ ...item, record }} facts=${facts} actions=${html`<a class="button" href=${original}>Show in its topic</a>`} />`;
+    const record = {
+      ...item.record,
+      headers: item.record.headers.filter((one) => tab !== "dead" || !one.key.startsWith("__dlq.errors.")),
+    };
+    return html`<${Record}
+      item=${{ ...item, record }}
+      facts=${facts}
+      actions=${html`<a class="button" href=${original}>Show in its topic</a>`}
+    />`;
   };
   const content = (items) =>
     items.length
       ? html`<div class="card">
           <${RecordList} ...${{ items, columns, unfolded }} />
-          ${total > items.length && html`<p class="table-end muted">${count(items.length)} of ${plural(total, "message")}</p>`}
+          ${
+            total > items.length &&
+            html`<p class="table-end muted">${count(items.length)} of ${plural(total, "message")}</p>`
+          }
         </div>`
       : html`<${Empty} title="No messages are ${label.toLowerCase()}" />`;
   return html`<${Loaded} state=${useLoad(load, [name, state], 3000)}>${content}<//>`;

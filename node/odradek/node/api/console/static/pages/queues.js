@@ -11,13 +11,19 @@ import { Table } from "../ui/table.js";
 
 export const describe = async (queue, options) => (await call("QueueService/DescribeQueue", { queue }, options)).queue;
 
-const number = (title, show, isMinor) => ({ title, isMinor, isNumber: true, show: (_, queue) => queue && show(queue.counts, queue) });
+const number = (title, show, isMinor) => ({
+  title,
+  isMinor,
+  isNumber: true,
+  show: (_, queue) => queue && show(queue.counts, queue),
+});
 const COLUMNS = [
   {
     title: "Queue",
     value: (name) => name,
     show: (name, queue) => html`
-      <${Name} text=${name} to=${["queues", name]} /> ${queue?.partitions.some((one) => one.error) && html`<${Badge} tone="warning">numbers incomplete<//>`}
+      <${Name} text=${name} to=${["queues", name]} />
+      ${queue?.partitions.some((one) => one.error) && html`<${Badge} tone="warning">numbers incomplete<//>`}
     `,
   },
   number("Ready", (counts) => count(counts.ready)),
@@ -33,12 +39,20 @@ export function Queues() {
   const state = useLoad((options) => list("QueueService/ListQueues", "queues", {}, options), []);
   const details = (names, { signal }) => callEach(names, (name) => describe(name, { signal }));
   const empty = html`<${Empty} title="No queues" command=${command(useSession(), "queue create", ["mails"])}>
-    A queue gives each message to one worker, with retries, delays and dead letters. It is listed for users who may describe its group.
+    A queue gives each message to one worker, with retries, delays and dead letters. It is listed for users who may
+    describe its group.
   <//>`;
   return html`
     <${Page} title="Queues">
       <${Loaded} state=${state}>
-        ${(rows) => html`<${Table} label="Queues" columns=${COLUMNS} isSearchable isPartial=${state.isPartial} ...${{ rows, details, empty }} />`}
+        ${(rows) =>
+          html`<${Table}
+            label="Queues"
+            columns=${COLUMNS}
+            isSearchable
+            isPartial=${state.isPartial}
+            ...${{ rows, details, empty }}
+          />`}
       <//>
     <//>
   `;

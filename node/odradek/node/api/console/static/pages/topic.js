@@ -23,8 +23,9 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
   const state = useLoad(async (options) => (await call("TopicService/GetTopic", { name }, options)).topic, [name]);
   const topic = state.data;
   const tab = Object.hasOwn(TABS, word) ? word : "messages";
-  const partitions = useLoad(async (options) => topic && loadPartitions(name, mayDescribeCluster, options), [topic?.topicId]);
-  const bytes = partitions.data?.every((one) => one.bytes !== undefined) && sum(partitions.data.map((one) => one.bytes));
+  const partitions = useLoad((options) => topic && loadPartitions(name, mayDescribeCluster, options), [topic?.topicId]);
+  const bytes =
+    partitions.data?.every((one) => one.bytes !== undefined) && sum(partitions.data.map((one) => one.bytes));
   const records = recordCount(partitions.data);
   const facts = topic && [
     plural(topic.partitionCount, "partition"),
@@ -40,8 +41,18 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
   `;
   const content = () => html`
     <${Tabs} path=${["topics", name]} tabs=${TABS} current=${tab} />
-    ${tab === "messages" && (offset ? html`<${Message} topic=${name} ...${{ partition, offset }} />` : html`<${Messages} key=${topic.topicId} ...${{ topic, query }} />`)}
-    ${tab === "partitions" && html`<${Loaded} state=${partitions}>${(rows) => html`<${Table} label="Partitions" columns=${COLUMNS} rows=${rows} />`}<//>`}
+    ${
+      tab === "messages" &&
+      (offset
+        ? html`<${Message} topic=${name} ...${{ partition, offset }} />`
+        : html`<${Messages} key=${topic.topicId} ...${{ topic, query }} />`)
+    }
+    ${
+      tab === "partitions" &&
+      html`<${Loaded} state=${partitions}>
+        ${(rows) => html`<${Table} label="Partitions" columns=${COLUMNS} rows=${rows} />`}
+      <//>`
+    }
     ${tab === "settings" && html`<${Settings} type="topic" name=${name} />`}
   `;
   const about = topic && html`${facts.filter(Boolean).join(" · ")} <${Trouble} partitions=${partitions.data} />`;
@@ -55,20 +66,37 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
 async function loadPartitions(topic, withSizes, { signal, show }) {
   const partitions = await list("TopicService/ListPartitions", "partitions", { topic }, { signal, show });
   show(partitions);
-  const [ranges, sizes] = await Promise.all([offsetRanges(partitions, { signal }), withSizes ? partitionSizes([topic], { signal }) : undefined]);
+  const [ranges, sizes] = await Promise.all([
+    offsetRanges(partitions, { signal }),
+    withSizes ? partitionSizes([topic], { signal }) : undefined,
+  ]);
   return partitions.map((one, at) => ({ ...one, ...ranges[at], bytes: sizes?.get(topic)?.[one.partition] }));
 }
 
-const number = (title, value, format, isMinor) => ({ title, value, isMinor, isNumber: true, show: (row) => format(value(row)) });
+const number = (title, value, format, isMinor) => ({
+  title,
+  value,
+  isMinor,
+  isNumber: true,
+  show: (row) => format(value(row)),
+});
 const COLUMNS = [
-  { title: "Partition", value: (one) => one.partition, show: (one) => html`${one.partition} <${Trouble} partitions=${[one]} />` },
+  {
+    title: "Partition",
+    value: (one) => one.partition,
+    show: (one) => html`${one.partition} <${Trouble} partitions=${[one]} />`,
+  },
   {
     title: "Leader",
     value: (one) => one.leaderId,
-    show: ({ leaderId }) => (leaderId < 0 ? undefined : html`<${Name} text="Node ${leaderId}" to=${["nodes", leaderId]} />`),
+    show: ({ leaderId }) =>
+      leaderId < 0 ? undefined : html`<${Name} text="Node ${leaderId}" to=${["nodes", leaderId]} />`,
   },
   { title: "Replicas", isMinor: true, show: (one) => one.replicas.join(", ") },
-  { title: "In sync (ISR)", show: (one) => one.replicas.filter((node) => one.inSyncReplicas.includes(node)).join(", ") || "none" },
+  {
+    title: "In sync (ISR)",
+    show: (one) => one.replicas.filter((node) => one.inSyncReplicas.includes(node)).join(", ") || "none",
+  },
   number("First offset", (one) => one.start, count, true),
   number("Next offset", (one) => one.end, count, true),
   number("Size", (one) => one.bytes, size),

@@ -15,7 +15,8 @@ import { Table } from "../ui/table.js";
 /** The most partitions whose offsets the list asks for. Beyond them, only the page of a topic has its number. */
 const COUNTED_MAX = 2000;
 
-export const CreateTopicButton = () => html`<${ChangeButton} label="Create topic" kind="primary" icon="plus" dialog=${CreateTopic} />`;
+export const CreateTopicButton = () =>
+  html`<${ChangeButton} label="Create topic" kind="primary" icon="plus" dialog=${CreateTopic} />`;
 
 export function Topics() {
   const session = useSession();
@@ -23,13 +24,19 @@ export function Topics() {
   // These two wait for the list, so that they do not delay it.
   const isListed = Boolean(state.data) && !state.isPartial;
   const wantsSizes = isListed && session.mayDescribeCluster;
-  const sizes = useLoad(async (options) => (wantsSizes ? partitionSizes([], options) : undefined), [wantsSizes]).data;
-  const unhealthy = useLoad(async (options) => (isListed ? unhealthyByTopic(options) : undefined), [isListed]).data;
+  const sizes = useLoad((options) => (wantsSizes ? partitionSizes([], options) : undefined), [wantsSizes]).data;
+  const unhealthy = useLoad((options) => (isListed ? unhealthyByTopic(options) : undefined), [isListed]).data;
   const rows = useMemo(
-    () => state.data?.map((topic) => ({ ...topic, bytes: sizes?.has(topic.name) ? sum(sizes.get(topic.name)) : undefined })),
+    () =>
+      state.data?.map((topic) => ({
+        ...topic,
+        bytes: sizes?.has(topic.name) ? sum(sizes.get(topic.name)) : undefined,
+      })),
     [state.data, sizes],
   );
-  const name = (topic) => html`<${Name} text=${topic.name} to=${["topics", topic.name]} /> <${Trouble} partitions=${unhealthy?.get(topic.name)} />`;
+  const name = (topic) =>
+    html`<${Name} text=${topic.name} to=${["topics", topic.name]} />
+      <${Trouble} partitions=${unhealthy?.get(topic.name)} />`;
   const columns = [
     { title: "Name", value: (topic) => topic.name, show: name },
     { title: "Partitions", isNumber: true, value: (topic) => topic.partitionCount },
@@ -38,14 +45,26 @@ export function Topics() {
     { title: "Size", isNumber: true, value: (topic) => topic.bytes, show: (topic) => size(topic.bytes) },
   ];
   const empty = session.mayDescribeCluster
-    ? html`<${Empty} title="No topics yet" command=${command(session, "produce", ["greetings"], { "--whole-files": true }, "hello")}>
+    ? html`<${Empty}
+        title="No topics yet"
+        command=${command(session, "produce", ["greetings"], { "--whole-files": true }, "hello")}
+      >
         Create one, or write a first record from a terminal. It appears here by itself.
       <//>`
-    : html`<${Empty} title="No topics that you may see">A topic is listed for users who have the permission Describe on it.<//>`;
+    : html`<${Empty} title="No topics that you may see">
+        A topic is listed for users who have the permission Describe on it.
+      <//>`;
   return html`
     <${Page} title="Topics" actions=${html`<${CreateTopicButton} />`}>
       <${Loaded} state=${state}>
-        ${() => html`<${Table} label="Topics" isSearchable isPartial=${state.isPartial} details=${recordCounts} ...${{ columns, rows, empty }} />`}
+        ${() =>
+          html`<${Table}
+            label="Topics"
+            isSearchable
+            isPartial=${state.isPartial}
+            details=${recordCounts}
+            ...${{ columns, rows, empty }}
+          />`}
       <//>
     <//>
   `;
@@ -53,13 +72,20 @@ export function Topics() {
 
 export function Trouble({ partitions = [] }) {
   if (partitions.some((one) => one.leaderId < 0)) return html`<${Badge} tone="critical">offline<//>`;
-  const isShort = (one) => one.replicas.some((node) => !one.inSyncReplicas.includes(node) && !one.addingReplicas.includes(node));
+  const isShort = (one) =>
+    one.replicas.some((node) => !one.inSyncReplicas.includes(node) && !one.addingReplicas.includes(node));
   if (partitions.some(isShort)) return html`<${Badge} tone="warning">under-replicated<//>`;
-  return partitions.some((one) => one.addingReplicas.length + one.removingReplicas.length) && html`<${Badge} tone="note">moving<//>`;
+  return (
+    partitions.some((one) => one.addingReplicas.length + one.removingReplicas.length) &&
+    html`<${Badge} tone="note">moving<//>`
+  );
 }
 
 async function unhealthyByTopic({ signal }) {
-  return Map.groupBy(await list("TopicService/ListPartitions", "partitions", { onlyUnhealthy: true }, { signal }), (one) => one.topic);
+  return Map.groupBy(
+    await list("TopicService/ListPartitions", "partitions", { onlyUnhealthy: true }, { signal }),
+    (one) => one.topic,
+  );
 }
 
 async function recordCounts(topics, options) {
@@ -73,4 +99,5 @@ async function recordCounts(topics, options) {
 }
 
 /** The offsets between the ends, so markers and records that compaction has removed count too. */
-export const recordCount = (ranges) => (ranges?.every((one) => one.end !== undefined) ? sum(ranges.map((one) => one.end - one.start)) : undefined);
+export const recordCount = (ranges) =>
+  ranges?.every((one) => one.end !== undefined) ? sum(ranges.map((one) => one.end - one.start)) : undefined;

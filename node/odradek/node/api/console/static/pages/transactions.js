@@ -22,24 +22,56 @@ async function load({ signal }) {
 }
 
 const details = (rows, { signal }) =>
-  callEach(rows, async ({ transactionalId }) => (await call("TransactionService/GetTransaction", { transactionalId }, { signal })).transaction);
+  callEach(
+    rows,
+    async ({ transactionalId }) =>
+      (await call("TransactionService/GetTransaction", { transactionalId }, { signal })).transaction,
+  );
 
 const stateOf = (one) => words(one.state, "TRANSACTION_STATE_");
 const COLUMNS = [
-  { title: "Transactional id", isId: true, value: (one) => one.transactionalId, show: (one) => html`<${Name} text=${one.transactionalId} />` },
+  {
+    title: "Transactional id",
+    isId: true,
+    value: (one) => one.transactionalId,
+    show: (one) => html`<${Name} text=${one.transactionalId} />`,
+  },
   { title: "State", isMinor: true, value: stateOf, show: (one) => html`<${Badge} tone="note">${stateOf(one)}<//>` },
-  { title: "Partitions", show: (_, detail) => detail && [partitionList(detail.partitions), detail.hasOffsets && "offsets of a group"].filter(Boolean).join("; ") },
+  {
+    title: "Partitions",
+    show: (_, detail) =>
+      detail &&
+      [partitionList(detail.partitions), detail.hasOffsets && "offsets of a group"].filter(Boolean).join("; "),
+  },
   { title: "Producer id", isNumber: true, isMinor: true, value: (one) => one.producerId },
   { title: "Open for", isNumber: true, value: (one) => one.ageMs, show: (one) => duration(one.ageMs) },
-  { title: "Timeout", isNumber: true, isMinor: true, value: (one) => one.timeoutMs, show: (one) => duration(one.timeoutMs) },
-  { isNumber: true, show: (one) => one.state === ONGOING && html`<${ChangeButton} label="Abort" kind="quiet" dialog=${Abort} id=${one.transactionalId} />` },
+  {
+    title: "Timeout",
+    isNumber: true,
+    isMinor: true,
+    value: (one) => one.timeoutMs,
+    show: (one) => duration(one.timeoutMs),
+  },
+  {
+    isNumber: true,
+    show: (one) =>
+      one.state === ONGOING &&
+      html`<${ChangeButton} label="Abort" kind="quiet" dialog=${Abort} id=${one.transactionalId} />`,
+  },
 ];
 
 export function Transactions() {
-  const empty = html`<${Empty} title="No open transactions">One is listed from its first record until its end, for users who may describe its id.<//>`;
+  const empty = html`<${Empty} title="No open transactions">
+    One is listed from its first record until its end, for users who may describe its id.
+  <//>`;
   return html`
-    <${Page} title="Transactions" about="Consumers of committed records wait for the oldest open transaction of a partition.">
-      <${Loaded} state=${useLoad(load, [], 2000)}>${(rows) => html`<${Table} label="Open transactions" columns=${COLUMNS} ...${{ rows, details, empty }} />`}<//>
+    <${Page}
+      title="Transactions"
+      about="Consumers of committed records wait for the oldest open transaction of a partition."
+    >
+      <${Loaded} state=${useLoad(load, [], 2000)}>
+        ${(rows) => html`<${Table} label="Open transactions" columns=${COLUMNS} ...${{ rows, details, empty }} />`}
+      <//>
     <//>
   `;
 }
@@ -49,7 +81,14 @@ function Abort({ id }) {
     await call("TransactionService/TerminateTransaction", { transactionalId: id });
     return `The transaction of ${visible(id)} is aborted.`;
   };
-  const effect = html`Aborts the open transaction of <${Name} text=${id} />, so its records are never committed. Its producer is fenced, and has to start again.`;
+  const effect = html`Aborts the open transaction of <${Name} text=${id} />, so its records are never committed. Its
+    producer is fenced, and has to start again.`;
   const same = command(useSession(), "transaction abort", [id]);
-  return html`<${Change} title="Abort the transaction" verb="Abort" destroys=${id} command=${same} ...${{ effect, run }} />`;
+  return html`<${Change}
+    title="Abort the transaction"
+    verb="Abort"
+    destroys=${id}
+    command=${same}
+    ...${{ effect, run }}
+  />`;
 }

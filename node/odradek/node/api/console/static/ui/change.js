@@ -48,36 +48,67 @@ export function Change({ title, verb, effect, problem, command, destroys, run, c
     }
   };
   return html`
-    <dialog ref=${dialog} aria-label=${title} onClose=${close} onCancel=${(event) => isRunning && event.preventDefault()}>
+    <dialog
+      ref=${dialog}
+      aria-label=${title}
+      onClose=${close}
+      onCancel=${(event) => isRunning && event.preventDefault()}
+    >
       <form class="stack" onSubmit=${submit}>
         <h2>${title}</h2>
         ${children}
         <div class="effect stack ${destroys === undefined ? "" : "critical"}">
           ${problem ? html`<p class="muted">${problem}</p>` : html`<div>${effect}</div>`}
-          ${!problem && (command ? html`<${Command} text=${command} />` : html`<p class="muted">No command can express this.</p>`)}
+          ${
+            !problem &&
+            (command ? html`<${Command} text=${command} />` : html`<p class="muted">No command can express this.</p>`)
+          }
         </div>
-        ${destroys !== undefined &&
-        html`<${Field} label=${html`Type <${Name} text=${destroys} /> to confirm`} value=${typed} onInput=${(event) => setTyped(event.target.value)} />`}
-        ${error &&
-        html`<${Failure} error=${error}>
-          ${["unreachable", "deadline_exceeded"].includes(error.code) && "The change may have been made: look before you repeat it."}
-        <//>`}
+        ${
+          destroys !== undefined &&
+          html`<${Field}
+            label=${html`Type <${Name} text=${destroys} /> to confirm`}
+            value=${typed}
+            onInput=${(event) => setTyped(event.target.value)}
+          />`
+        }
+        ${
+          error &&
+          html`<${Failure} error=${error}>
+            ${
+              ["unreachable", "deadline_exceeded"].includes(error.code) &&
+              "The change may have been made: look before you repeat it."
+            }
+          <//>`
+        }
         <div class="row">
-          <button type="button" class="push" disabled=${isRunning} onClick=${() => dialog.current.close()}>Cancel</button>
-          <button class=${destroys === undefined ? "primary" : "destructive"} disabled=${!isReady} aria-busy=${isRunning}>${verb}</button>
+          <button type="button" class="push" disabled=${isRunning} onClick=${() => dialog.current.close()}>
+            Cancel
+          </button>
+          <button
+            class=${destroys === undefined ? "primary" : "destructive"}
+            disabled=${!isReady}
+            aria-busy=${isRunning}
+          >
+            ${verb}
+          </button>
         </div>
       </form>
     </dialog>
   `;
 }
 
-/** An input with its label. With `choices`, pairs of a value and its label, it is a menu, and with `rows` a text area. */
+/** An input with its label. `choices`, pairs of a value and its label, make it a menu, and `rows` a text area. */
 export function Field({ label, hint, choices, ...input }) {
   const plain = { spellcheck: false, autocomplete: "off", autocapitalize: "off", ...input };
   const control = choices
-    ? html`<select ...${input}>${choices.map(([value, text]) => html`<option value=${value}>${text}</option>`)}</select>`
+    ? html`<select ...${input}>
+        ${choices.map(([value, text]) => html`<option value=${value}>${text}</option>`)}
+      </select>`
     : html`<${input.rows ? "textarea" : "input"} ...${plain} />`;
-  return html`<label class="field"><span>${label}${hint && html` <span class="muted">${hint}</span>`}</span>${control}</label>`;
+  return html`<label class="field">
+    <span>${label}${hint && html` <span class="muted">${hint}</span>`}</span>${control}
+  </label>`;
 }
 
 export const Check = ({ label, checked, onInput }) => html`
@@ -89,13 +120,19 @@ export function useForm(initial) {
   const [form, setForm] = useState(initial);
   const bind = (name) => {
     const property = typeof initial[name] === "boolean" ? "checked" : "value";
-    return { [property]: form[name], onInput: (event) => setForm((old) => ({ ...old, [name]: event.target[property] })) };
+    return {
+      [property]: form[name],
+      onInput: (event) => setForm((old) => ({ ...old, [name]: event.target[property] })),
+    };
   };
   return [form, bind];
 }
 
 /** Splits lines of NAME=VALUE into pairs. Returns undefined if a line has no name or no "=". */
 export function pairs(text) {
-  const found = text.split("\n").filter((line) => line.trim()).map((line) => /^([^=]+)=(.*)$/s.exec(line)?.slice(1));
+  const found = text
+    .split("\n")
+    .filter((line) => line.trim())
+    .map((line) => /^([^=]+)=(.*)$/s.exec(line)?.slice(1));
   return found.includes(undefined) ? undefined : found;
 }

@@ -28,4 +28,5 @@ const PATHS = {
   logout: "M6.5 2.5h-4v11h4M6.5 8H14M11 5l3 3-3 3",
 };
 
-export const Icon = ({ name }) => html`<svg class="icon" viewBox="0 0 16 16" aria-hidden="true"><path d=${PATHS[name]} /></svg>`;
+export const Icon = ({ name }) =>
+  html`<svg class="icon" viewBox="0 0 16 16" aria-hidden="true"><path d=${PATHS[name]} /></svg>`;

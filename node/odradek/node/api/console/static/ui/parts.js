@@ -34,7 +34,10 @@ export function Page({ title, parent, about, actions, children }) {
 
 export const Section = ({ title, about, children }) => html`
   <section class="section">
-    <header><h2>${title}</h2>${about && html`<p class="muted">${about}</p>`}</header>
+    <header>
+      <h2>${title}</h2>
+      ${about && html`<p class="muted">${about}</p>`}
+    </header>
     ${children}
   </section>
 `;
@@ -51,20 +54,28 @@ export const Tabs = ({ path, tabs, current }) => html`
 /** A row of figures. Each is [label, value, tone]. */
 export const Figures = ({ figures }) => html`
   <dl class="figures card">
-    ${figures.map(([label, value, tone]) => html`<div><dt>${label}</dt><dd class=${tone || ""}>${value}</dd></div>`)}
+    ${figures.map(
+      ([label, value, tone]) =>
+        html`<div>
+          <dt>${label}</dt>
+          <dd class=${tone || ""}>${value}</dd>
+        </div>`,
+    )}
   </dl>
 `;
 
 export const Notice = ({ tone = "note", children }) => html`
-  <div class="notice ${tone}" role=${tone === "critical" ? "alert" : "status"}><${Icon} name=${tone} /><div>${children}</div></div>
+  <div class="notice ${tone}" role=${tone === "critical" ? "alert" : "status"}>
+    <${Icon} name=${tone} />
+    <div>${children}</div>
+  </div>
 `;
 
 /** Says that there is nothing to show, and what to do about it. */
 export const Empty = ({ title, command, children }) => html`
   <div class="empty card">
     <p class="strong">${title}</p>
-    ${children && html`<p class="muted">${children}</p>`}
-    ${command && html`<${Command} text=${command} />`}
+    ${children && html`<p class="muted">${children}</p>`} ${command && html`<${Command} text=${command} />`}
   </div>
 `;
 
@@ -90,7 +101,9 @@ export function Loaded({ state: { data, error }, children }) {
   const isOutdated = error && error.code !== "unreachable";
   return html`
     ${isOutdated && html`<${Failure} error=${error} tone="warning">This is what was loaded last.<//>`}
-    ${data.errors?.length > 0 && html`<${Notice} tone="warning">This list is incomplete: ${data.errors.join("; ")}.<//>`}
+    ${
+      data.errors?.length > 0 && html`<${Notice} tone="warning">This list is incomplete: ${data.errors.join("; ")}.<//>`
+    }
     ${children(data)}
   `;
 }

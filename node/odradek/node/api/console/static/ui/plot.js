@@ -34,11 +34,16 @@ export function Plot({ title, note, times, series, format, isBytes }) {
   return html`
     <figure class="plot card" ref=${figure}>
       <figcaption>
-        <div class="row"><h3>${title}</h3><span class="muted push">${pointed === null ? note : time(times[at] * 1000).slice(11)}</span></div>
+        <div class="row">
+          <h3>${title}</h3>
+          <span class="muted push">${pointed === null ? note : time(times[at] * 1000).slice(11)}</span>
+        </div>
         <div class="row">
           ${series.map(
             ({ label, values }, index) => html`
-              <span><i class="swatch series-${index}" /><b>${format(values[at])}</b> <span class="muted">${label}</span></span>
+              <span>
+                <i class="swatch series-${index}" /><b>${format(values[at])}</b> <span class="muted">${label}</span>
+              </span>
             `,
           )}
         </div>
@@ -51,7 +56,11 @@ export function Plot({ title, note, times, series, format, isBytes }) {
 function options(figure, series, format, isBytes, setPointed) {
   // Colours are functions, so that a redraw finds those of the current theme.
   const style = (selector, property) => () => getComputedStyle(figure.querySelector(selector) ?? figure)[property];
-  const axis = { stroke: style(".muted", "color"), font: `11px ${getComputedStyle(figure).fontFamily}`, ticks: { show: false } };
+  const axis = {
+    stroke: style(".muted", "color"),
+    font: `11px ${getComputedStyle(figure).fontFamily}`,
+    ticks: { show: false },
+  };
   const clock = (_, ticks, __, ___, step) => ticks.map((one) => time(one * 1000).slice(11, step < 60 ? 19 : 16));
   return {
     width: 0,
@@ -89,4 +98,5 @@ function options(figure, series, format, isBytes, setPointed) {
 }
 
 const span = (first, last) => [Math.min(first, last - SPAN_S_MIN), last];
-const alone = (values) => [...values.keys()].filter((at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null);
+const alone = (values) =>
+  [...values.keys()].filter((at) => values[at] !== null && (values[at - 1] ?? values[at + 1] ?? null) === null);

@@ -26,12 +26,19 @@ export function RecordList({ items, columns = [], unfolded, onUnfold }) {
             <th scope="col" class="time minor">Time</th>
             <th scope="col" class="key">Key</th>
             <th scope="col">Value</th>
-            ${columns.map(({ title, isMinor, isWide }) => html`<th scope="col" class="${isWide ? "wide" : "narrow"} ${isMinor ? "minor" : ""}">${title}</th>`)}
+            ${columns.map(
+              ({ title, isMinor, isWide }) =>
+                html`<th scope="col" class="${isWide ? "wide" : "narrow"} ${isMinor ? "minor" : ""}">${title}</th>`,
+            )}
           </tr>
         </thead>
         <tbody>
           ${items.map(
-            (item) => html`<${Row} key="${item.topic}/${item.partition}/${item.record.offset}" ...${{ item, columns, unfolded, onUnfold }} />`,
+            (item) =>
+              html`<${Row}
+                key="${item.topic}/${item.partition}/${item.record.offset}"
+                ...${{ item, columns, unfolded, onUnfold }}
+              />`,
           )}
         </tbody>
       </table>
@@ -50,7 +57,9 @@ function Row({ item, columns, unfolded, onUnfold }) {
   return html`
     <tr class="record" onClick=${toggle}>
       <td class="offset">
-        <button aria-expanded=${isOpen} aria-label="Offset ${offset} of partition ${item.partition}"><${Icon} name="right" />${offset}</button>
+        <button aria-expanded=${isOpen} aria-label="Offset ${offset} of partition ${item.partition}">
+          <${Icon} name="right" />${offset}
+        </button>
       </td>
       <td class="partition minor">${item.partition}</td>
       <td class="time minor muted">${time(timestampMs, true)}</td>
@@ -58,7 +67,12 @@ function Row({ item, columns, unfolded, onUnfold }) {
       <td><${Summary} item=${item} /></td>
       ${columns.map(({ show, isMinor }) => html`<td class=${isMinor ? "minor" : ""}>${show(item)}</td>`)}
     </tr>
-    ${isOpen && html`<tr class="unfolded"><td colspan=${5 + columns.length}>${unfolded(item)}</td></tr>`}
+    ${
+      isOpen &&
+      html`<tr class="unfolded">
+        <td colspan=${5 + columns.length}>${unfolded(item)}</td>
+      </tr>`
+    }
   `;
 }
 
@@ -88,15 +102,23 @@ export function Record({ item, facts = [], actions }) {
   return html`
     <div class="record-whole">
       <div class="stack">
-        ${isMarker(item)
-          ? html`<p>This ${words(item.kind, "RECORD_KIND_")} ends a transaction. Consumers do not get it.</p>`
-          : value === undefined
-            ? html`<p>A tombstone has no value. In a compacted topic it deletes the earlier records of its key.</p>`
-            : html`<${Value} label="Value" base64=${value} length=${lengthOf(value, item.valueBytes)} />`}
+        ${
+          isMarker(item)
+            ? html`<p>This ${words(item.kind, "RECORD_KIND_")} ends a transaction. Consumers do not get it.</p>`
+            : value === undefined
+              ? html`<p>A tombstone has no value. In a compacted topic it deletes the earlier records of its key.</p>`
+              : html`<${Value} label="Value" base64=${value} length=${lengthOf(value, item.valueBytes)} />`
+        }
         ${keyBytes > SHORT_KEY_BYTES && html`<${Value} label="Key" base64=${key} length=${keyBytes} />`}
       </div>
       <div class="stack">
-        <dl class="facts">${all.filter(Boolean).map(([label, fact]) => html`<dt>${label}</dt><dd>${fact}</dd>`)}</dl>
+        <dl class="facts">
+          ${all.filter(Boolean).map(
+            ([label, fact]) =>
+              html`<dt>${label}</dt>
+                <dd>${fact}</dd>`,
+          )}
+        </dl>
         ${headers.length > 0 && html`<${Headers} headers=${headers} />`}
         <div class="row">${actions}</div>
       </div>
@@ -108,10 +130,18 @@ const Headers = ({ headers }) => html`
   <p class="strong">Headers</p>
   <dl class="facts">
     ${headers.slice(0, HEADERS_MAX).map(
-      ({ key, value }) => html`<dt><${Name} text=${key} /></dt><dd><${Line} base64=${value} most=${HEADER_BYTES} /></dd>`,
+      ({ key, value }) =>
+        html`<dt><${Name} text=${key} /></dt>
+          <dd><${Line} base64=${value} most=${HEADER_BYTES} /></dd>`,
     )}
   </dl>
-  ${headers.length > HEADERS_MAX && html`<p class="muted">${count(headers.length - HEADERS_MAX)} more are left out.</p>`}
+  ${
+    headers.length > HEADERS_MAX && html`<p class="muted">${count(headers.length - HEADERS_MAX)} more are left out.</p>`
+  }
 `;
 
-export const SIZE_COLUMN = { title: "Size", isMinor: true, show: (item) => !isMarker(item) && size(item.keyBytes + item.valueBytes) };
+export const SIZE_COLUMN = {
+  title: "Size",
+  isMinor: true,
+  show: (item) => !isMarker(item) && size(item.keyBytes + item.valueBytes),
+};

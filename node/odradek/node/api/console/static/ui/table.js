@@ -19,10 +19,13 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
   const [search, setSearch] = useState("");
   const [order, setOrder] = useState({});
   const [wanted, setPage] = useState(0);
-  const found = useMemo(() => sorted(matching(rows, columns, search), columns[order.by], order.isDown), [rows, search, order]);
+  const found = useMemo(
+    () => sorted(matching(rows, columns, search), columns[order.by], order.isDown),
+    [rows, search, order],
+  );
   const page = Math.max(0, Math.min(wanted, Math.ceil(found.length / PAGE_ROWS) - 1));
   const shown = found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS);
-  const loaded = useLoad(async (options) => details?.(shown, options), details ? shown.map(columns[0].value) : []);
+  const loaded = useLoad((options) => details?.(shown, options), details ? shown.map(columns[0].value) : []);
   if (!rows.length) return empty;
 
   const sortBy = (by) => {
@@ -34,12 +37,18 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
     setPage(0);
   };
   const head = (column, by) => html`
-    <th scope="col" class=${classOf(column)} aria-sort=${by === order.by ? (order.isDown ? "descending" : "ascending") : undefined}>
-      ${column.value && rows.length > 1
-        ? html`<button onClick=${() => sortBy(by)}>
-            ${column.title}${by === order.by && html`<${Icon} name=${order.isDown ? "down" : "up"} />`}
-          </button>`
-        : column.title || html`<span class="unseen">Actions</span>`}
+    <th
+      scope="col"
+      class=${classOf(column)}
+      aria-sort=${by === order.by ? (order.isDown ? "descending" : "ascending") : undefined}
+    >
+      ${
+        column.value && rows.length > 1
+          ? html`<button onClick=${() => sortBy(by)}>
+              ${column.title}${by === order.by && html`<${Icon} name=${order.isDown ? "down" : "up"} />`}
+            </button>`
+          : column.title || html`<span class="unseen">Actions</span>`
+      }
     </th>
   `;
   const cell = (column, row, detail) => html`
@@ -47,19 +56,32 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
   `;
   return html`
     <div class="card">
-      ${isSearchable &&
-      html`<div class="toolbar">
-        <${Search} label="Search ${label.toLowerCase()}" value=${search} onInput=${onSearch} />
-        ${tools}
-        <span class="muted push" role="status">
-          ${search && `${count(found.length)} of `}${count(rows.length)}${isPartial ? " so far" : search ? "" : " in all"}
-        </span>
-      </div>`}
+      ${
+        isSearchable &&
+        html`<div class="toolbar">
+          <${Search} label="Search ${label.toLowerCase()}" value=${search} onInput=${onSearch} />
+          ${tools}
+          <span class="muted push" role="status">
+            ${
+              search && `${count(found.length)} of `
+            }${count(rows.length)}${isPartial ? " so far" : search ? "" : " in all"}
+          </span>
+        </div>`
+      }
       <div class="scroll" tabindex="0" role="group" aria-label=${label}>
         <table aria-label=${label}>
-          <thead><tr>${columns.map(head)}</tr></thead>
+          <thead>
+            <tr>
+              ${columns.map(head)}
+            </tr>
+          </thead>
           <tbody>
-            ${shown.map((row, at) => html`<tr key=${keyOf(row, at, columns)}>${columns.map((one) => cell(one, row, loaded.data?.[at]))}</tr>`)}
+            ${shown.map(
+              (row, at) =>
+                html`<tr key=${keyOf(row, at, columns)}>
+                  ${columns.map((one) => cell(one, row, loaded.data?.[at]))}
+                </tr>`,
+            )}
           </tbody>
         </table>
       </div>
@@ -72,7 +94,14 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
 export const Search = ({ label, ...input }) => html`
   <span class="search">
     <${Icon} name="search" />
-    <input type="search" aria-label=${label} placeholder=${label} spellcheck=${false} autocapitalize="off" ...${input} />
+    <input
+      type="search"
+      aria-label=${label}
+      placeholder=${label}
+      spellcheck=${false}
+      autocapitalize="off"
+      ...${input}
+    />
   </span>
 `;
 
@@ -81,8 +110,12 @@ function Pager({ page, total, setPage }) {
   return html`
     <div class="table-end row">
       <span class="muted push">${count(page * PAGE_ROWS + 1)}–${count(last)} of ${count(total)}</span>
-      <button aria-label="Previous page" disabled=${page === 0} onClick=${() => setPage(page - 1)}><${Icon} name="left" /></button>
-      <button aria-label="Next page" disabled=${last === total} onClick=${() => setPage(page + 1)}><${Icon} name="right" /></button>
+      <button aria-label="Previous page" disabled=${page === 0} onClick=${() => setPage(page - 1)}>
+        <${Icon} name="left" />
+      </button>
+      <button aria-label="Next page" disabled=${last === total} onClick=${() => setPage(page + 1)}>
+        <${Icon} name="right" />
+      </button>
     </div>
   `;
 }
@@ -95,7 +128,9 @@ const classOf = (column) => `${column.isNumber ? "number" : ""} ${column.isMinor
 function matching(rows, columns, search) {
   const needle = search.trim().toLowerCase();
   const searched = columns.filter((column) => column.value && !column.isNumber);
-  return needle ? rows.filter((row) => searched.some((one) => String(one.value(row)).toLowerCase().includes(needle))) : rows;
+  return needle
+    ? rows.filter((row) => searched.some((one) => String(one.value(row)).toLowerCase().includes(needle)))
+    : rows;
 }
 
 function sorted(rows, column, isDown) {

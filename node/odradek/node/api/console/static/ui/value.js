@@ -31,6 +31,11 @@ export function Value({ label, base64, length }) {
   const [chosen, choose] = useState();
   const view = views.includes(chosen) ? chosen : views[0];
   const shown = view === "Hex" ? Math.min(bytes.length, DUMP_BYTES) : bytes.length;
+  const content = {
+    JSON: () => html`<${Json} node=${json} depth=${0} />`,
+    Text: () => visibleLines(text),
+    Hex: () => hexDump(bytes.subarray(0, shown)),
+  };
   return html`
     <div class="value">
       <div class="row">
@@ -39,11 +44,7 @@ export function Value({ label, base64, length }) {
           ${views.map((one) => html`<button aria-pressed=${one === view} onClick=${() => choose(one)}>${one}</button>`)}
         </span>
       </div>
-      <div class="code ${view.toLowerCase()}" tabindex="0" role="group" aria-label=${label}>
-        ${view === "JSON" && html`<${Json} node=${json} depth=${0} />`}
-        ${view === "Text" && visibleLines(text)}
-        ${view === "Hex" && hexDump(bytes.subarray(0, shown))}
-      </div>
+      <div class="code ${view.toLowerCase()}" tabindex="0" role="group" aria-label=${label}>${content[view]()}</div>
       ${shown < length && html`<p class="muted">These are the first ${size(shown)}. A download has all of it.</p>`}
     </div>
   `;
@@ -53,18 +54,26 @@ function Json({ node: { key, text, children }, depth }) {
   const [isOpen, setOpen] = useState(depth === 0 || (depth === 1 && children?.length <= 5));
   const [most, setMost] = useState(CHILDREN_AT_ONCE);
   const name = key && html`<bdi class="json-key">${visible(key)}</bdi>: `;
-  if (!children) return html`<div>${name}<bdi class=${text[0] === '"' ? "json-text" : "json-number"}>${visible(text)}</bdi></div>`;
+  if (!children)
+    return html`<div>${name}<bdi class=${text[0] === '"' ? "json-text" : "json-number"}>${visible(text)}</bdi></div>`;
   const [end, noun] = text === "{" ? ["}", "field"] : ["]", "item"];
   if (!children.length) return html`<div>${name}${text}${end}</div>`;
   return html`
     <details open=${isOpen} onToggle=${(event) => setOpen(event.currentTarget.open)}>
-      <summary>${name}${text}${!isOpen && html` <span class="muted">${plural(children.length, noun)}</span> ${end}`}</summary>
-      ${isOpen &&
-      html`<div class="json-children">
-          ${children.slice(0, most).map((child) => html`<${Json} node=${child} depth=${depth + 1} />`)}
-          ${children.length > most && html`<button onClick=${() => setMost(5 * most)}>Show more of ${count(children.length)}</button>`}
-        </div>
-        ${end}`}
+      <summary>
+        ${name}${text}${!isOpen && html` <span class="muted">${plural(children.length, noun)}</span> ${end}`}
+      </summary>
+      ${
+        isOpen &&
+        html`<div class="json-children">
+            ${children.slice(0, most).map((child) => html`<${Json} node=${child} depth=${depth + 1} />`)}
+            ${
+              children.length > most &&
+              html`<button onClick=${() => setMost(5 * most)}>Show more of ${count(children.length)}</button>`
+            }
+          </div>
+          ${end}`
+      }
     </details>
   `;
 }
