@@ -13,7 +13,7 @@ from tests.browser.demo import Shop
 from tests.browser.nodes import Nodes, SecuredNodes
 from tests.browser.pages import FLAGS, TIMEOUT_MS, Faults, browser_context, find_chromium, screenshot
 
-from odradek.client.sync import Admin
+from odradek.client.sync import Admin, Producer
 
 expect.set_options(timeout=TIMEOUT_MS)
 
@@ -44,7 +44,22 @@ def nodes(_shop_nodes):
 
 @pytest.fixture
 def admin(nodes):
+    """A client that deletes the test's own topics and groups afterwards, so that they are in no screenshot."""
     with Admin(nodes.grpc) as client:
+        topics, groups = (
+            {one.name for one in client.list_topics()},
+            {one.group_id for one in client.list_groups()},
+        )
+        yield client
+        for name in {one.group_id for one in client.list_groups()} - groups:
+            client.delete_group(name)
+        for name in {one.name for one in client.list_topics()} - topics:
+            client.delete_topic(name)
+
+
+@pytest.fixture
+def producer(nodes, admin):
+    with Producer(nodes.grpc) as client:
         yield client
 
 

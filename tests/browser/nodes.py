@@ -1,11 +1,13 @@
 """Three nodes in processes of their own that serve the console, without logins or with them."""
 
+import itertools
+
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import HOST, quiet_ports
 
 from odradek.client import Security
 from odradek.client.descriptions import Acl
-from odradek.client.sync import Admin, Producer
+from odradek.client.sync import Admin, Consumer, Producer
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 
 IDS = (1, 2, 3)
@@ -42,6 +44,11 @@ class Nodes(Cluster):
     def url(self):
         """The console of node 1."""
         return self.urls[1]
+
+    def read(self, topic, count):
+        """The first records of a topic, each as (key, value, headers)."""
+        with Consumer(self.grpc, topics=[topic]) as consumer:
+            return [record[-3:] for record in itertools.islice(consumer, count)]
 
 
 class SecuredNodes(Nodes):

@@ -1,13 +1,17 @@
-"""Chromium, the faults of its pages, and what tests do with any page: axe-core and screenshots."""
+"""Chromium, the faults of its pages, and what tests do with any page: axe-core, screenshots and dialogs."""
 
 import contextlib
 import os
 import re
 import shutil
+import subprocess
+import sys
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect
 from tests.support.places import ROOT
 
 SCREENSHOTS = ROOT / "build/screenshots"
@@ -113,3 +117,43 @@ def browser_context(browser, **options):
     with contextlib.closing(browser.new_context(**defaults | options)) as context:
         context.set_default_timeout(TIMEOUT_MS)
         yield context
+
+
+def open_dialog(page, button, fields=None):
+    """Open the dialog of a change, fill in its fields by their labels, and return it."""
+    page.get_by_role("button", name=button, exact=True).first.click()
+    dialog = page.get_by_role("dialog")
+    for label, value in (fields or {}).items():
+        field = dialog.get_by_label(re.compile(f"^ *{label}"))
+        if field.evaluate("one => one.tagName") == "SELECT":
+            field.select_option(label=value)
+        elif value is True:
+            field.check()
+        else:
+            field.fill(value)
+    return dialog
+
+
+def submit(dialog, name=None):
+    """Make the change of a dialog. With `name`, check that the dialog insists on it."""
+    button = dialog.locator("button.primary, button.destructive")
+    if name is not None:
+        dialog.get_by_label("to confirm").fill(name[:-1])
+        expect(button).to_be_disabled()
+        dialog.get_by_label("to confirm").fill(name)
+    button.click()
+    expect(dialog).to_have_count(0)
+
+
+def run_command(place, folder, option=""):
+    """Run the command that a part of a page shows, with bash in an empty folder, and return its output."""
+    text = place.locator(".command code").text_content()
+    if option:
+        text = text.replace(" -s ", f" {option} -s ")
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    done = subprocess.run(
+        ["bash", "-c", text], cwd=folder, env={"PATH": path, "HOME": folder}, capture_output=True, timeout=60
+    )
+    assert done.returncode == 0, f"{text}\n{done.stderr.decode()}"
+    assert not os.listdir(folder), f"{text} ran more than one command"
+    return done.stdout.decode()

@@ -16,7 +16,7 @@ const RETRY_MS = 2000;
 
 /**
  * Reads a page for `request`, a ReadRecordsRequest. While `isLive`, a backward read also gets the new records.
- * Returns the `items`, the progress, and the functions `more` and `stop`.
+ * Returns the `items`, the progress, and the functions `more`, `stop` and `restart`.
  */
 export function useReading(request, isLive) {
   const [round, setRound] = useState(0);
@@ -93,6 +93,7 @@ export function useReading(request, isLive) {
     ...reading,
     error: reading.error ?? (tails ? reading.tailError : undefined),
     more,
+    restart,
     stop: () => reading.paging.abort(),
   };
 }

@@ -50,7 +50,7 @@ export function Messages({ topic, query }) {
       <//>`
     }
     <div class="card">
-      <${Controls} key=${JSON.stringify(query)} ...${{ topic, query }}>
+      <${Controls} ...${{ topic, query }} onRepeat=${reading.restart}>
         ${
           request.backward &&
           html`<button type="button" class="live" aria-pressed=${isLive} onClick=${() => setLive(!isLive)}>
@@ -100,19 +100,23 @@ function requestOf(topic, { from, at, partition, q, in: place }) {
   return { topic, partitions: partition ? [partition] : [], start, backward: !start, filter, includeMarkers: !filter };
 }
 
-function Controls({ topic, query, children }) {
+function Controls({ topic, query, onRepeat, children }) {
   const localTime = (ms) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toJSON()?.slice(0, 19) ?? "";
-  const [form, bind] = useForm({
-    from: query.from ?? "",
-    offset: query.from === "offset" ? query.at : "0",
-    time: localTime(query.from === "time" ? Number(query.at) : Date.now() - 3_600_000),
-    partition: query.partition ?? "",
-    in: query.in ?? "",
-    q: query.q ?? "",
-  });
+  const [form, bind] = useForm(
+    {
+      from: query.from ?? "",
+      offset: query.from === "offset" ? query.at : "0",
+      time: localTime(query.from === "time" ? Number(query.at) : Date.now() - 3_600_000),
+      partition: query.partition ?? "",
+      in: query.in ?? "",
+      q: query.q ?? "",
+    },
+    JSON.stringify(query),
+  );
   const submit = (event) => {
     event.preventDefault();
     const at = { offset: form.offset, time: +new Date(form.time) }[form.from];
+    const before = location.hash;
     go(["topics", topic.name, "messages"], {
       from: form.from,
       at,
@@ -120,9 +124,13 @@ function Controls({ topic, query, children }) {
       in: form.q && form.in,
       q: form.q,
     });
+    if (location.hash === before) onRepeat();
   };
+  // A choice takes effect at once, unless it needs something typed.
+  const choose = ({ target }) =>
+    ["offset", "time", "key", "header"].includes(target.value) || setTimeout(() => target.form.requestSubmit());
   const menu = (label, name, choices) => html`
-    <select aria-label=${label} ...${bind(name)}>
+    <select aria-label=${label} onChange=${choose} ...${bind(name)}>
       ${choices.map(([value, text]) => html`<option value=${value}>${text}</option>`)}
     </select>
   `;

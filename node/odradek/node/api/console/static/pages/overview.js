@@ -57,20 +57,8 @@ function Health({ cluster }) {
   const { data, error } = useLoad((options) => post("console/findings", {}, options), []);
   const [most, setMost] = useState(FINDINGS_AT_FIRST);
   const findings = data?.findings ?? [];
-  const problems = findings.filter((one) => one.severity !== "note");
   const alive = cluster.nodes.filter((node) => node.alive).length;
-  // The findings may be some seconds older than these numbers.
-  const isDown =
-    cluster.controllerId < 0 || cluster.leaderlessPartitionCount + cluster.underMinInSyncPartitionCount > 0;
-  const isAtRisk = alive < cluster.nodes.length || problems.length > 0;
-  const [tone, verdict] =
-    isDown || problems[0]?.severity === "critical"
-      ? ["critical", "A part of the cluster does not work"]
-      : isAtRisk
-        ? ["warning", "The cluster works, but needs attention"]
-        : data && !error
-          ? ["good", "The cluster is well"]
-          : ["note", "Checking the cluster…"];
+  const [tone, verdict] = verdictOf(cluster, data?.findings, error);
   const facts = [
     `${alive} of ${plural(cluster.nodes.length, "broker")} up`,
     plural(cluster.topicCount, "topic"),
@@ -100,6 +88,18 @@ function Health({ cluster }) {
       }
     </section>
   `;
+}
+
+function verdictOf(cluster, findings, error) {
+  if (error?.code === "unreachable") return ["note", "The state of the cluster is not known"];
+  // The cluster's own numbers count too, because the findings may be some seconds older.
+  const has = (severity) => findings?.some((one) => one.severity === severity);
+  const failing = cluster.leaderlessPartitionCount + cluster.underMinInSyncPartitionCount;
+  if (has("critical") || failing > 0 || cluster.controllerId < 0)
+    return ["critical", "A part of the cluster does not work"];
+  if (has("warning") || cluster.nodes.some((node) => !node.alive))
+    return ["warning", "The cluster works, but needs attention"];
+  return findings && !error ? ["good", "The cluster is well"] : ["note", "Checking the cluster…"];
 }
 
 function Finding({ severity, subject, problem, advice }) {

@@ -2,7 +2,7 @@
 
 import { events } from "../lib/api.js";
 import { visible } from "../lib/format.js";
-import { createContext, html, useContext, useEffect, useRef, useState } from "../lib/preact.js";
+import { createContext, html, useContext, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Icon } from "./icons.js";
 import { Command, Failure, Name } from "./parts.js";
@@ -115,9 +115,13 @@ export const Check = ({ label, checked, onInput }) => html`
   <label class="check"><input type="checkbox" checked=${checked} onInput=${onInput} />${label}</label>
 `;
 
-/** Returns the values of a form, and `bind(name)`, which gives the properties that tie a Field or Check to one. */
-export function useForm(initial) {
+/**
+ * Returns the values of a form, and `bind(name)`, which gives the properties that tie a Field or Check to one.
+ * The form gets the `initial` values again when `id` changes.
+ */
+export function useForm(initial, id) {
   const [form, setForm] = useState(initial);
+  useLayoutEffect(() => setForm(initial), [id]);
   const bind = (name) => {
     const property = typeof initial[name] === "boolean" ? "checked" : "value";
     return {

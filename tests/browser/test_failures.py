@@ -1,0 +1,44 @@
+"""Kills nodes while the console is open."""
+
+from playwright.sync_api import expect
+from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
+
+RECOVERY_MS = 60_000
+
+
+def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(page, nodes, admin, new_page, faults):
+    faults.expect_refused(503, 504)  # until the cluster has noticed
+    admin.create_topic("survivors", partition_count=3)
+    lost = nodes.controller()
+    other = new_page(nodes.urls[lost])
+    page = new_page(nodes.urls[lost % 3 + 1])
+    row = page.get_by_role("table", name="Nodes").get_by_role("row", name=f"Node {lost}")
+    for one in page, other:
+        one.goto("")
+        expect(one.locator("main")).to_contain_text("3 of 3 brokers up")
+    expect(row).to_contain_text("up")
+
+    faults.expect_refused("ERR_", url=nodes.urls[lost])
+    nodes.kill(lost)
+    expect(row).to_contain_text("down", timeout=RECOVERY_MS)
+    expect(page.locator(".health")).to_contain_text(
+        f"odradek cluster decommission {lost}", timeout=RECOVERY_MS
+    )
+    expect(page.locator(".health")).to_contain_text("The cluster works, but needs attention")
+    expect(page.get_by_role("table", name="Voters").get_by_role("row", name=f"Node {lost}")).to_contain_text(
+        "does not answer"
+    )
+    assert_accessible(page)
+    screenshot(page, "node-down", full_page=True)
+    expect(other.get_by_role("alert")).to_contain_text("does not answer")
+    expect(other.locator("main")).not_to_contain_text("The cluster is well")
+    screenshot(other, "own-node-down")
+
+    page.goto("#/topics/survivors")
+    expect(page.locator(".page-head")).to_contain_text("under-replicated")
+    submit(open_dialog(page, "Publish", {"Value": "still here"}))
+    expect(page.locator("tr.record")).to_contain_text(["still here"])
+
+    nodes.start([lost])
+    expect(other.locator("main")).to_contain_text("The cluster is well", timeout=RECOVERY_MS)
+    expect(other.get_by_role("alert")).to_have_count(0)
