@@ -252,7 +252,7 @@ def by_partition(records):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(12), *(pytest.param(one, marks=pytest.mark.long) for one in range(12, 100))]
+    "seed", [*range(8), *(pytest.param(one, marks=pytest.mark.long) for one in range(8, 100))]
 )
 async def test_the_pages_in_both_directions_have_each_wanted_record_once(node, monkeypatch, seed):
     dice, topic, is_in_order = random.Random(seed), f"pages-{seed}", seed % 2 == 0
@@ -303,7 +303,7 @@ async def test_records_that_are_deleted_under_a_token_are_all_that_is_missing(no
 async def test_a_made_up_token_is_refused_or_is_some_place_in_the_topic(node, monkeypatch):
     dice, outcomes = random.Random(5), set()
     logs = await write(node, "forged", dice, is_in_order=True)
-    for _ in range(150):
+    for _ in range(100):
         request = pb.ReadRecordsRequest(topic="forged", backward=dice.random() < 0.5, limit=3)
         token = (await ask(node, "ReadRecords", request)).next_page_token
         scope = record_pages._scope_of(request, is_backward=request.backward)

@@ -7,14 +7,14 @@ from contextlib import suppress
 from typing import Final
 
 from odradek.common.slices import Steps, in_order, run
-from odradek.node.api.grpc.arguments import PATTERN_LENGTH_MAX, required
+from odradek.node.api.grpc.arguments import required
 from odradek.node.api.grpc.log_service import FETCH_WAIT_MS_MAX, isolation_of, timestamp_of
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import PAGE_SIZE, PAGE_SIZE_MAX, foreign_token, opened, sealed
 from odradek.node.api.grpc.refusal import RefusalError, error_of, invalid, refused
 from odradek.node.gateway.browse.bookmark import Bookmark, Place, topic_id_in
 from odradek.node.gateway.browse.leaders import Leaders
-from odradek.node.gateway.browse.matching import Matcher
+from odradek.node.gateway.browse.matching import TEXT_LENGTH_MAX, Matcher
 from odradek.node.gateway.browse.reader import Page, PageReader
 from odradek.node.gateway.browse.scan import PAGE_BYTES_MAX, Outcome, Selection
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
@@ -25,6 +25,9 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
+FILTER_BYTES_MAX: Final = 1024 * 1024
+_TOKEN_LENGTH_MAX: Final = 100
+"""For each partition. A longer token is not decoded."""
 _OUTCOMES: Final = {
     None: pb.RECORD_OUTCOME_UNSPECIFIED,
     Outcome.OPEN: pb.RECORD_OUTCOME_OPEN,
@@ -95,9 +98,11 @@ def _selection_of(request: pb.ReadRecordsRequest) -> Selection:
         if getattr(request, field) < 0:
             raise invalid(f"{field} {getattr(request, field)}: must not be negative", field=field)
     asked, matcher = request.filter, None
-    if len(asked.text) > PATTERN_LENGTH_MAX:
-        message = f"filter.text has {len(asked.text)} characters; at most {PATTERN_LENGTH_MAX} are allowed"
+    if len(asked.text) > TEXT_LENGTH_MAX:
+        message = f"filter.text has {len(asked.text)} characters; at most {TEXT_LENGTH_MAX} are allowed"
         raise invalid(message, field="filter.text")
+    if len(asked.key) + len(asked.header_key) + len(asked.header_value) > FILTER_BYTES_MAX:
+        raise invalid(f"filter has more than {FILTER_BYTES_MAX} bytes", field="filter")
     if asked.ListFields():
         key = asked.key if asked.HasField("key") else None
         header_value = asked.header_value if asked.HasField("header_value") else None
@@ -142,6 +147,8 @@ def _start_of(request: pb.ReadRecordsRequest, topic: TopicImage | None) -> Steps
 def _bookmark_in(
     request: pb.ReadRecordsRequest, topic: TopicImage, partitions: Sequence[int]
 ) -> Steps[Bookmark]:
+    if len(request.page_token) > _TOKEN_LENGTH_MAX * max(len(partitions), PAGE_SIZE_MAX):
+        raise foreign_token()
     packed = opened(_scope_of(request, is_backward=request.backward), request.page_token)
     if len(topic_id := topic_id_in(packed)) == len(topic.topic_id) and topic_id != topic.topic_id:
         message = (

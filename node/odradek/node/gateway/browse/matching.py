@@ -14,7 +14,10 @@ STEP_BYTES: Final = 256 * 1024
 FIRST_STEP_BYTES: Final = 4096
 """A search begins with a short step, so that a near hit costs no large copy."""
 _NEEDLE_BYTES_MAX: Final = 256
-_PATTERN_BYTES_MAX: Final = 1 << 20
+TEXT_LENGTH_MAX: Final = 256
+"""RE2's automaton for a text such as "aaa...b" grows with the square of its length. If that does not fit into
+`_PATTERN_BYTES_MAX`, RE2 uses another method, and one step takes seconds."""
+_PATTERN_BYTES_MAX: Final = 8 << 20
 
 RawHeader = tuple[Buffer, Buffer | None]
 

@@ -37,7 +37,6 @@ PENDING_BYTES_MAX: Final = 8 * 1024 * 1024
 INFLATED_BYTES_MAX: Final = 2 * 1024 * 1024
 """A batch that decompresses to more waits until no other call has such a batch in memory."""
 _FETCHED_AT_ONCE: Final = 32
-_FEW: Final = 4
 _RETRY_S: Final = 2.0
 """The longest wait for new records while a partition cannot be read."""
 _PAUSE_S: Final = 0.1
@@ -166,7 +165,7 @@ class PageReader:
         """Learn from the headers of batches when the next records are, which is cheaper than to fetch them all."""
         is_backward = self._selection.is_backward
         unknown = [one for one in self._cursors if one.time_ms is None and one.remaining]
-        if len(unknown) > _FEW:
+        if len(unknown) > 1:
             timestamp = LATEST if is_backward else EARLIEST
             found = await self._leaders.list_offsets(
                 unknown, timestamp, lambda one: one.position - is_backward

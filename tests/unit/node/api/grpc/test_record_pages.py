@@ -8,11 +8,13 @@ import pytest
 from tests.support.waiting import until
 from tests.unit.node.api.grpc.cluster import at, fields
 
+from odradek.node.api.grpc import log_service
 from odradek.node.gateway.browse import leaders, reader
-from odradek.node.requests.router import NoAnswerError
+from odradek.node.offsets_view.log import SLOT
+from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.compression import ZSTD
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.fetch import FetchRequest
+from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.record_batch import build_new_batch
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1 import transaction_service_pb2 as transaction_pb
@@ -49,10 +51,12 @@ def freeze(client, monkeypatch):
     async def frozen(context, request, deadline, *, to=None, **more):
         if to != other or context.is_node:
             return await attempt(context, request, deadline, to=to, **more)
-        await asyncio.sleep(0.1)
+        await asyncio.sleep(deadline - after(0))
         raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, "frozen")
 
     def freeze():
+        monkeypatch.setattr(leaders, "TIMEOUT_S", 0.2)
+        monkeypatch.setattr(log_service, "LEADER_TIMEOUT_S", 0.1)
         monkeypatch.setattr(client.node.router, "attempt", frozen)
 
     freeze.node_id = other
@@ -115,7 +119,7 @@ async def test_a_leader_that_does_not_answer_leaves_out_only_its_partitions(
     freeze()
     began = time.monotonic()
     pages = await asyncio.gather(*(client.ask("ReadRecords", topic=topic, backward=True) for _ in range(40)))
-    assert time.monotonic() - began < 3, "the calls have waited for the leader one after another"
+    assert time.monotonic() - began < 5, "the calls have waited for the leader one after another"
     for page in pages:
         assert places(page) == [(0, 1), (0, 0)] and page.remaining_offsets == 0
         assert unread(page) == [(1, "NETWORK_EXCEPTION")]
@@ -159,7 +163,8 @@ async def test_a_token_notices_that_its_topic_was_created_again(cluster, client)
         ({"partitions": [-1]}, "NOT_FOUND .* no partition -1"),
         ({"limit": -1}, "INVALID_ARGUMENT .* limit -1"),
         ({"start": {"timestamp_ms": -2}}, "INVALID_ARGUMENT .* timestamp_ms -2"),
-        ({"filter": {"text": "a" * 1001}}, "INVALID_ARGUMENT .* filter.text has 1001"),
+        ({"filter": {"text": "a" * 257}}, "INVALID_ARGUMENT .* filter.text has 257"),
+        ({"filter": {"key": bytes(2**20 + 1)}}, "INVALID_ARGUMENT .* filter has more than"),
         ({"backward": True}, "INVALID_ARGUMENT .* page_token does not belong"),
         ({"filter": {"key": b""}}, "INVALID_ARGUMENT .* page_token does not belong"),
     ],
@@ -173,7 +178,7 @@ async def test_a_wrong_request_says_what_is_wrong(cluster, client, request_field
     assert client.node.image.topic("absent") is None
 
 
-@pytest.mark.parametrize("text", ["k" * 1000, "ǅ" * 1000, "?{1000}\\p\\E(" * 80, "\0\n"])
+@pytest.mark.parametrize("text", ["k" * 256, "ǅ" * 256, "?{1000}\\p\\E(" * 20, "\0\n"])
 async def test_any_text_is_searched_as_it_is(cluster, client, text):
     topic = await cluster.topic([1])
     for value in text[1:], f"<{text.swapcase()}>":
@@ -263,28 +268,77 @@ async def test_a_wait_brings_no_records_and_calls_take_turns_to_fetch(cluster, c
     assert max(sizes) <= leaders.TURNS_AT_ONCE and traffic.bytes_out < 1_050_000
 
 
-async def test_the_commits_of_groups_are_read_in_both_directions(cluster, client):
-    topic = await cluster.topic([1], records=9)
-    for offset in range(9):
-        await client.ask(
-            "SetGroupOffsets",
-            group_id=f"group-{offset % 4}",
-            positions=[at(topic, position={"offset": offset})],
-        )
+async def test_records_before_a_damaged_batch_come_and_then_its_partition_is_unread(
+    cluster, client, monkeypatch
+):
+    topic = await cluster.topic([client.node_id % 3 + 1], [client.node_id])
+    for value in b"before", b"damaged", b"after":
+        await publish(client, topic, 0, 1, value=value)
+    attempt = client.node.router.attempt
+
+    async def damaging(*arguments, **more):
+        response = await attempt(*arguments, **more)
+        for one in response.responses[0].partitions if isinstance(response, FetchResponse) else ():
+            one.records = bytes(one.records).replace(b"damaged", b"DAMAGED")
+        return response
+
+    monkeypatch.setattr(client.node.router, "attempt", damaging)
+    for backward, first in (False, 0), (True, 2):
+        page = await client.ask("ReadRecords", topic=topic, backward=backward)
+        assert sorted(places(page)) == [(0, first), (1, 0), (1, 1), (1, 2)]
+        assert unread(page) == [(0, "CORRUPT_MESSAGE")]
+
+
+@pytest.mark.parametrize(("offset", "end"), [(5, 3), (3, 2)], ids=["truncated", "stale end"])
+async def test_a_place_beyond_the_end_moves_only_if_the_log_is_really_shorter(
+    cluster, client, monkeypatch, offset, end
+):
+    topic = await cluster.topic([1], records=3)
+    list_offsets = leaders.Leaders.list_offsets
+
+    async def with_end(self, cursors, timestamp):
+        found = await list_offsets(self, cursors, timestamp)
+        found[topic, 0].offset = listed_end if timestamp == -1 else 0
+        return found
+
+    monkeypatch.setattr(leaders.Leaders, "list_offsets", with_end)
+    listed_end = offset
+    began = await client.ask("ReadRecords", topic=topic, start=LATEST)
+    listed_end = end
+    older = await client.ask("ReadRecords", topic=topic, backward=True, page_token=began.reverse_page_token)
+    newer = await client.ask("ReadRecords", topic=topic, page_token=began.next_page_token)
+    assert (places(older), places(newer)) == ([(0, 2), (0, 1), (0, 0)], [])
+    await publish(client, topic, 0)
+    listed_end = 4
+    assert places(await client.ask("ReadRecords", topic=topic, page_token=newer.next_page_token)) == [(0, 3)]
+
+
+async def test_the_commits_of_groups_are_read_in_both_directions(cluster, client, monkeypatch):
+    monkeypatch.setattr(reader, "SEARCH_BYTES", 2000)
+    topic = await cluster.topic(*[[1]] * 250)
+
+    async def commit(partitions):
+        positions = [at(topic, index, position={"offset": 0}) for index in range(partitions)]
+        await client.ask("SetGroupOffsets", group_id=topic, positions=positions)
 
     async def read(**asked):
+        asked |= {"topic": "__consumer_offsets", "limit": 70, "filter": {"text": topic}}
         found, token = [], ""
         while True:
-            page = await client.ask(
-                "ReadRecords", topic="__consumer_offsets", page_token=token, limit=2, **asked
-            )
+            page = await client.ask("ReadRecords", page_token=token, **asked)
             found, token = found + places(page), page.next_page_token
             if not page.remaining_offsets and not page.unread:
                 return found
 
-    commits = {"filter": {"text": topic}}
-    forward = await read(**commits)
-    assert len(forward) == 9
-    assert sorted(await read(backward=True, **commits)) == sorted(forward)
-    assert sorted(await read(backward=True)) == sorted(await read())
-    assert await read(**commits) == forward, "a backward read has made the view forget its history"
+    await commit(250)
+    await commit(1)
+    index, last = (await read())[-1]
+    await read(
+        partitions=[index], start={"offset": last - SLOT // 2}
+    )  # the view now begins with a whole state
+    for _ in range(5):
+        await commit(1)
+    forward = await read()
+    assert len(forward) == 250 + 5
+    assert await read(backward=True) == forward[::-1]
+    assert await read() == forward, "a backward read has made the view forget its history"
