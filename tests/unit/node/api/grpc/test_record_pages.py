@@ -313,6 +313,22 @@ async def test_a_place_beyond_the_end_moves_only_if_the_log_is_really_shorter(
     assert places(await client.ask("ReadRecords", topic=topic, page_token=newer.next_page_token)) == [(0, 3)]
 
 
+@pytest.mark.parametrize(("backward", "offsets"), [(False, [3, 4]), (True, [4, 3])])
+async def test_records_that_are_deleted_during_a_call_are_passed(
+    cluster, client, monkeypatch, backward, offsets
+):
+    topic, fetch = await cluster.topic([1], records=5), leaders.Leaders.fetch
+
+    async def too_late(*arguments):
+        await client.ask("DeleteRecords", before=[at(topic, offset=3)])
+        await fetch(*arguments)
+
+    monkeypatch.setattr(leaders.Leaders, "fetch", too_late)
+    monkeypatch.setattr(reader, "WORK_S", 10)
+    page = await client.ask("ReadRecords", topic=topic, backward=backward)
+    assert (places(page), unread(page), page.remaining_offsets) == ([(0, one) for one in offsets], [], 0)
+
+
 async def test_the_commits_of_groups_are_read_in_both_directions(cluster, client, monkeypatch):
     monkeypatch.setattr(reader, "SEARCH_BYTES", 2000)
     topic = await cluster.topic(*[[1]] * 250)
