@@ -15,8 +15,8 @@ from odradek.node.api.grpc.refusal import RefusalError, error_of, invalid, refus
 from odradek.node.gateway.browse.bookmark import Bookmark, Place, topic_id_in
 from odradek.node.gateway.browse.leaders import Leaders
 from odradek.node.gateway.browse.matching import TEXT_LENGTH_MAX, Matcher
-from odradek.node.gateway.browse.reader import Page, PageReader
-from odradek.node.gateway.browse.scan import PAGE_BYTES_MAX, Outcome, Selection
+from odradek.node.gateway.browse.reader import PageReader, RecordPage
+from odradek.node.gateway.browse.scan import PAGE_BYTES_MAX, Selection, TransactionFate
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import TopicImage
@@ -30,10 +30,10 @@ _TOKEN_LENGTH_MAX: Final = 100
 """For each partition. A longer token is not decoded."""
 _OUTCOMES: Final = {
     None: pb.RECORD_OUTCOME_UNSPECIFIED,
-    Outcome.OPEN: pb.RECORD_OUTCOME_OPEN,
-    Outcome.COMMITTED: pb.RECORD_OUTCOME_COMMITTED,
-    Outcome.ABORTED: pb.RECORD_OUTCOME_ABORTED,
-    Outcome.UNKNOWN: pb.RECORD_OUTCOME_UNKNOWN,
+    TransactionFate.OPEN: pb.RECORD_OUTCOME_OPEN,
+    TransactionFate.COMMITTED: pb.RECORD_OUTCOME_COMMITTED,
+    TransactionFate.ABORTED: pb.RECORD_OUTCOME_ABORTED,
+    TransactionFate.UNKNOWN: pb.RECORD_OUTCOME_UNKNOWN,
 }
 _WHY_UNREAD: Final = {
     ErrorCode.NETWORK_EXCEPTION: "the leader of the partition does not answer",
@@ -174,7 +174,7 @@ def _scope_of(request: pb.ReadRecordsRequest, *, is_backward: bool) -> bytes:
 
 
 def _answer_of(
-    request: pb.ReadRecordsRequest, page: Page, fetched_bytes: int
+    request: pb.ReadRecordsRequest, page: RecordPage, fetched_bytes: int
 ) -> Steps[pb.ReadRecordsResponse]:
     ended, began = (yield from page.ended.pack()), (yield from page.began.pack())
     answer = pb.ReadRecordsResponse(
@@ -191,7 +191,9 @@ def _answer_of(
         yield
     for index, one in drained(page.records):
         marker = (
-            pb.RECORD_KIND_COMMIT_MARKER if one.outcome is Outcome.COMMITTED else pb.RECORD_KIND_ABORT_MARKER
+            pb.RECORD_KIND_COMMIT_MARKER
+            if one.outcome is TransactionFate.COMMITTED
+            else pb.RECORD_KIND_ABORT_MARKER
         )
         record = answer.records.add(
             partition=index,

@@ -10,7 +10,7 @@ import math
 from typing import Final
 
 from odradek.node.gateway.browse.bookmark import Place
-from odradek.node.gateway.browse.scan import PageRecord, Scan
+from odradek.node.gateway.browse.scan import BatchScan, PageRecord
 from odradek.node.offsets_view.log import SLOT, state_index
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -20,7 +20,7 @@ _WINDOW_GROWTH: Final = 4
 _TAKEN_MIN: Final = 8
 
 
-class Cursor:
+class PageCursor:
     """The reader's state in one partition. `is_view` is for `__consumer_offsets`.
 
     The place is always right for a token: before the first pending record, or after all that was scanned."""
@@ -80,7 +80,7 @@ class Cursor:
         span = max(1, int(_WINDOW_PART * (fetched_end - offset)), (self.position - offset) // _WINDOW_GROWTH)
         self._window_start = max(fetched_end, self._aligned(self.position - span, fetched_end - 1))
 
-    def take(self, scan: Scan, fetched_part: float) -> None:
+    def take(self, scan: BatchScan, fetched_part: float) -> None:
         """Take the result of a scan. `fetched_part` is the size of its batches, as a part of what a fetch may have."""
         window_start = self._window_start
         if self._is_backward and scan.position == scan.low:

@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 
 from odradek.common.slices import collect, run
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_TOPIC_IDS
-from odradek.node.gateway.browse.cursor import Cursor
+from odradek.node.gateway.browse.cursor import PageCursor
 from odradek.node.gateway.partition_requests import (
     PARTITIONS_MAX,
     SEARCHES_MAX,
@@ -45,7 +45,7 @@ _SHORT_WAIT_MS: Final = 100
 """The wait of a fetch for records that exist, but are not ready, as while `__consumer_offsets` is being opened."""
 _NO_ANSWER: Final = FetchResponse(error_code=ErrorCode.NETWORK_EXCEPTION)
 
-Answers = list[tuple[Cursor, FetchResponse.PartitionData]]
+Answers = list[tuple[PageCursor, FetchResponse.PartitionData]]
 
 
 class _Gate:
@@ -81,7 +81,10 @@ class Leaders:
         self.give_up_s = give_up_s
 
     async def list_offsets(
-        self, cursors: Sequence[Cursor], timestamp: int, batch_at: Callable[[Cursor], int] | None = None
+        self,
+        cursors: Sequence[PageCursor],
+        timestamp: int,
+        batch_at: Callable[[PageCursor], int] | None = None,
     ) -> dict[tuple[str, int], ListedOffset]:
         name, partitions = self.topic.name, self.topic.partitions
         asked = (
@@ -108,7 +111,7 @@ class Leaders:
 
     async def fetch(
         self,
-        offsets: dict[Cursor, int],
+        offsets: dict[PageCursor, int],
         partition_bytes: int,
         claim: MemoryClaim,
         use: Callable[[Answers], Awaitable[None]],
@@ -129,7 +132,7 @@ class Leaders:
         finally:
             claim.release()
 
-    async def wait_for_records(self, cursors: Sequence[Cursor], wait_s: float) -> Answers:
+    async def wait_for_records(self, cursors: Sequence[PageCursor], wait_s: float) -> Answers:
         """Wait until one of these partitions of one leader has a record at its position. Only offsets are returned."""
         request = await self._request({one: one.position for one in cursors}, 0, int(wait_s * 1000))
         request.omit_records = True
@@ -145,7 +148,9 @@ class Leaders:
         while self._current() == self.topic:  # noqa: ASYNC110
             await asyncio.sleep(_WATCH_S)
 
-    async def _request(self, offsets: dict[Cursor, int], partition_bytes: int, wait_ms: int) -> FetchRequest:
+    async def _request(
+        self, offsets: dict[PageCursor, int], partition_bytes: int, wait_ms: int
+    ) -> FetchRequest:
         asked = (
             FetchRequest.FetchPartition(
                 partition=one.index,
@@ -190,7 +195,7 @@ class Leaders:
         return self._router.attempt(self._context, request, deadline, to=leader, version=version)
 
 
-def _answers(cursors: Iterable[Cursor], response: FetchResponse) -> Answers:
+def _answers(cursors: Iterable[PageCursor], response: FetchResponse) -> Answers:
     found = {one.partition_index: one for topic in response.responses for one in topic.partitions}
     missing = FetchResponse.PartitionData(error_code=response.error_code, high_watermark=-1)
     return [(one, found.get(one.index, missing)) for one in cursors]

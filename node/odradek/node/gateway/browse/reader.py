@@ -14,9 +14,9 @@ from weakref import WeakValueDictionary
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.gateway.browse.bookmark import Bookmark, Place
-from odradek.node.gateway.browse.cursor import Cursor
+from odradek.node.gateway.browse.cursor import PageCursor
 from odradek.node.gateway.browse.leaders import FETCH_BYTES_MAX, Answers, Leaders
-from odradek.node.gateway.browse.scan import PAGE_BYTES_MAX, Effort, PageRecord, Scan, Selection
+from odradek.node.gateway.browse.scan import PAGE_BYTES_MAX, BatchScan, Effort, PageRecord, Selection
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
 from odradek.node.requests.router import after
@@ -43,10 +43,10 @@ _PAUSE_S: Final = 0.1
 
 _large_batch_locks: WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakValueDictionary()
 
-_Turn = tuple[tuple[float, bool, int], Cursor]
+_Turn = tuple[tuple[float, bool, int], PageCursor]
 
 
-class Page(NamedTuple):
+class RecordPage(NamedTuple):
     """The result of a call. `records` has pairs of partition and record. `began` is for the other direction."""
 
     records: list[tuple[int, PageRecord]]
@@ -76,14 +76,14 @@ class PageReader:
         self._charge = charge
         usual = max(FETCH_BYTES_MIN, limit * _BYTES_PER_RECORD)
         self._partition_bytes = SEARCH_BYTES if selection.matcher else min(SEARCH_BYTES, usual)
-        self._cursors: list[Cursor] = []
+        self._cursors: list[PageCursor] = []
         self._turns: list[_Turn] = []  # a heap of the partitions that have more to read
         self._records: list[tuple[int, PageRecord]] = []
         self._page_bytes = self._pending_bytes = 0
         self._work_s = 0.0
         self.fetched_bytes = 0
 
-    async def read(self, bookmark: Bookmark, now_ms: int, wait_s: float) -> Page:
+    async def read(self, bookmark: Bookmark, now_ms: int, wait_s: float) -> RecordPage:
         """Read from `bookmark` on. A forward reader that finds nothing waits up to `wait_s` for new records."""
         wait_until_s = min(after(wait_s), self._leaders.give_up_s - WORK_S)
         try:
@@ -102,7 +102,7 @@ class PageReader:
             ended = await run(self._places(lambda one: one.place))
         finally:
             self._claim.release()
-        return Page(
+        return RecordPage(
             self._records,
             Bookmark(*anchor, began),
             Bookmark(*anchor, ended),
@@ -111,7 +111,7 @@ class PageReader:
             [(one.index, one.error) for one in self._cursors if one.error],
         )
 
-    def _places(self, place_of: Callable[[Cursor], Place]) -> Steps[dict[int, Place]]:
+    def _places(self, place_of: Callable[[PageCursor], Place]) -> Steps[dict[int, Place]]:
         places = {}
         for one in self._cursors:
             places[one.index] = place_of(one)
@@ -129,7 +129,9 @@ class PageReader:
         )
         cursors = self._cursors = await run(
             collect(
-                Cursor(index, topic.partitions[index].leader, place, is_backward=is_backward, is_view=is_view)
+                PageCursor(
+                    index, topic.partitions[index].leader, place, is_backward=is_backward, is_view=is_view
+                )
                 for index, place in bookmark.places.items()
             )
         )
@@ -244,7 +246,7 @@ class PageReader:
         await _together([*waits, self._leaders.until_changed()], asyncio.FIRST_COMPLETED)
         return any(one.remaining for one in readable)
 
-    async def _watch(self, cursors: Sequence[Cursor], wait_s: float) -> None:
+    async def _watch(self, cursors: Sequence[PageCursor], wait_s: float) -> None:
         """Learn the ends of one leader's partitions when one has a record at its position, or after `wait_s`."""
 
         def note(answers: Answers) -> Steps[None]:
@@ -258,7 +260,7 @@ class PageReader:
 
         await run(note(await self._leaders.wait_for_records(cursors, wait_s)))
 
-    async def _fetch(self, cursors: Sequence[Cursor]) -> None:
+    async def _fetch(self, cursors: Sequence[PageCursor]) -> None:
         """Fetch from one leader, and scan what comes."""
         offsets = {one: one.fetch_offset(self._limit - len(self._records)) for one in cursors}
 
@@ -276,7 +278,7 @@ class PageReader:
 
         await self._leaders.fetch(offsets, self._partition_bytes, MemoryClaim(self._memory), use)
 
-    def _on_error(self, cursor: Cursor, offset: int, answer: FetchResponse.PartitionData) -> None:
+    def _on_error(self, cursor: PageCursor, offset: int, answer: FetchResponse.PartitionData) -> None:
         if answer.error_code != ErrorCode.OFFSET_OUT_OF_RANGE:
             cursor.error = ErrorCode(answer.error_code)
         elif offset < answer.log_start_offset:
@@ -290,7 +292,7 @@ class PageReader:
 
     async def _scan(
         self,
-        cursor: Cursor,
+        cursor: PageCursor,
         offset: int,
         answer: FetchResponse.PartitionData,
         effort: Effort,
@@ -299,7 +301,9 @@ class PageReader:
     ) -> None:
         is_backward = self._selection.is_backward
         most = cursor.share_of(self._limit - len(self._records), len(self._turns) + 1)
-        scan = Scan(self._selection, answer, offset, cursor.position if is_backward else cursor.end, most)
+        scan = BatchScan(
+            self._selection, answer, offset, cursor.position if is_backward else cursor.end, most
+        )
         try:
             await run(scan.survey(max(cursor.start, answer.log_start_offset)))
             if is_backward and scan.fetched_end < cursor.position:
@@ -314,7 +318,7 @@ class PageReader:
         cursor.take(scan, len(answer.records or b"") / self._partition_bytes)
         self._count(cursor.pending_bytes)
 
-    async def _search(self, scan: Scan, effort: Effort) -> None:
+    async def _search(self, scan: BatchScan, effort: Effort) -> None:
         claim = MemoryClaim(self._memory)
         try:
             claim.hold(INFLATED_BYTES_MAX)
@@ -332,8 +336,8 @@ class PageReader:
                 claim.release()
 
 
-def _by_leader(cursors: Iterable[Cursor]) -> Iterable[list[Cursor]]:
-    grouped: dict[int, list[Cursor]] = {}
+def _by_leader(cursors: Iterable[PageCursor]) -> Iterable[list[PageCursor]]:
+    grouped: dict[int, list[PageCursor]] = {}
     for one in cursors:
         grouped.setdefault(one.leader, []).append(one)
     return grouped.values()

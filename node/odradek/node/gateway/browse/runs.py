@@ -26,7 +26,7 @@ RawRecord = tuple[int, int, Buffer | None, Buffer | None, "_Encoded | _Undecoded
 """Offset, timestamp, key, value and headers."""
 
 
-class Run(NamedTuple):
+class RecordRun(NamedTuple):
     """Some consecutive records of a batch, and the positions between which they are."""
 
     start: int
@@ -34,7 +34,7 @@ class Run(NamedTuple):
     records: int
 
 
-def divide(data: Buffer, count: int) -> Steps[list[Run]]:
+def divide(data: Buffer, count: int) -> Steps[list[RecordRun]]:
     """Divide the `count` records that fill `data`. Raises RecordError."""
     runs, pos = [], 0
     usual = max(1, min(RUN_RECORDS, count * RUN_BYTES_MAX // 2 // max(len(data), 1)))
@@ -42,13 +42,13 @@ def divide(data: Buffer, count: int) -> Steps[list[Run]]:
         records = min(usual, count - first)
         end = scan_run(data, pos, 0, records)[5] if records > 1 else -1
         if 0 <= end - pos <= RUN_BYTES_MAX:
-            runs.append(Run(pos, end, records))
+            runs.append(RecordRun(pos, end, records))
         else:
             for _ in range(records):
                 length, body = read_varint(data, pos, len(data))
                 if not 0 < length <= len(data) - body:
                     raise RecordError(f"record length {length} at {pos} with {len(data) - body} bytes left")
-                runs.append(Run(pos, body + length, 1))
+                runs.append(RecordRun(pos, body + length, 1))
                 pos = body + length
         pos = runs[-1].end
         yield
@@ -57,11 +57,11 @@ def divide(data: Buffer, count: int) -> Steps[list[Run]]:
     return runs
 
 
-def first_offset(data: Buffer, header: BatchHeader, run: Run) -> int:
+def first_offset(data: Buffer, header: BatchHeader, run: RecordRun) -> int:
     return header.base_offset + _head(data, run)[0]
 
 
-def decode(data: Buffer, header: BatchHeader, run: Run) -> list[RawRecord]:
+def decode(data: Buffer, header: BatchHeader, run: RecordRun) -> list[RawRecord]:
     """Decode a run. Raises RecordError, and so may the iteration over the headers of a large record."""
     records: list[RawRecord]
     if run.end - run.start <= RUN_BYTES_MAX:
@@ -79,7 +79,7 @@ def decode(data: Buffer, header: BatchHeader, run: Run) -> list[RawRecord]:
     return records
 
 
-def _head(data: Buffer, run: Run) -> tuple[int, int, int]:
+def _head(data: Buffer, run: RecordRun) -> tuple[int, int, int]:
     """Return the offset delta and the timestamp delta of a run's first record, and the position of its key."""
     _, pos = read_varint(data, run.start, run.end)
     timestamp_delta, pos = read_varint(data, pos + 1, run.end, 64)

@@ -36,7 +36,7 @@ _RECORD_BYTES, _HEADER_BYTES = 64, 64
 _BATCHES_PER_STEP: Final = 256
 
 
-class Outcome(Enum):
+class TransactionFate(Enum):
     """What has become of the transaction of a record."""
 
     OPEN = auto()
@@ -61,7 +61,7 @@ class PageRecord(NamedTuple):
     offset: int
     timestamp: int
     producer_id: int
-    outcome: Outcome | None
+    outcome: TransactionFate | None
     is_marker: bool = False
     key: bytes | None = None
     value: bytes | None = None
@@ -92,7 +92,7 @@ class _Batch(NamedTuple):
     is_aborted: bool
 
 
-class Scan:
+class BatchScan:
     """Collects up to `most` records of one partition's fetched batches. Call `survey`, and then `search`.
 
     It takes only the offsets from `low` to below `high`. Whenever it stops, it has dealt with all up to `position`."""
@@ -192,7 +192,7 @@ class Scan:
             raise InvalidBatchError(f"the batch at offset {header.base_offset} has a wrong checksum")
         if header.is_control:
             if (marker := parse_end_txn_marker(self._data, at)) is not None:
-                ended = Outcome.COMMITTED if marker.is_commit else Outcome.ABORTED
+                ended = TransactionFate.COMMITTED if marker.is_commit else TransactionFate.ABORTED
                 self.found.append(
                     PageRecord(header.base_offset, header.max_timestamp, header.producer_id, ended, True)
                 )
@@ -226,18 +226,18 @@ class Scan:
                     yield
         return True
 
-    def _outcome_of(self, batch: _Batch) -> Outcome | None:
+    def _outcome_of(self, batch: _Batch) -> TransactionFate | None:
         header = batch.header
         if not header.is_transactional:
             return None
         if batch.is_aborted:
-            return Outcome.ABORTED
+            return TransactionFate.ABORTED
         if self._fetched.aborted_transactions is None:
-            return Outcome.UNKNOWN
+            return TransactionFate.UNKNOWN
         is_open = self._open.get(header.producer_id, header.base_offset + 1) <= header.base_offset
-        return Outcome.OPEN if is_open else Outcome.COMMITTED
+        return TransactionFate.OPEN if is_open else TransactionFate.COMMITTED
 
-    def _take(self, record: runs.RawRecord, producer_id: int, outcome: Outcome | None) -> Steps[None]:
+    def _take(self, record: runs.RawRecord, producer_id: int, outcome: TransactionFate | None) -> Steps[None]:
         offset, timestamp, key, value, headers = record
         bytes_max = self._selection.field_bytes_max or None
         size, is_cut = _RECORD_BYTES, False
