@@ -56,7 +56,7 @@ def test_a_topic_is_created_changed_purged_and_deleted(page, admin, producer, ch
     assert producer.publish("invoices", b"new", partition=1).offset == 1
     expect(page.locator(".page-head")).to_contain_text("1 record ")
 
-    faults.expect_refused(404)  # the page of the topic asks for it once more
+    faults.expect_refused(404)  # the open page may ask for the topic once more
     change("Delete", name="invoices")
     page.goto("#/topics")
     expect(page.locator("tbody")).to_contain_text("orders")

@@ -16,7 +16,7 @@ PAGES = {
     "no-messages": ("topics/returns", ["No messages yet", "odradek produce returns"]),
     "message": ("topics/orders/messages/0/3", ['"currency": "EUR"', "trace-id"]),
     "partitions": ("topics/orders/partitions", ["In sync (ISR)", "KiB"]),
-    "settings": ("topics/orders/settings", ["2592000000 30 d", "segment.bytes"]),
+    "settings": ("topics/orders/settings", ["2592000000 (30 d)", "segment.bytes"]),
     "groups": ("groups", ["billing", "analytics", "nightly-export", "stable"]),
     "classic-group": ("groups/billing", ["classic protocol", "orders 0–2", "joined", "Lag in time"]),
     "consumer-group": ("groups/analytics", ["consumer protocol", "analytics-2", "page-views"]),
@@ -53,7 +53,7 @@ def test_every_page_opens_without_a_fault(nodes, new_page, look):
 
 def test_the_picture_of_the_readme(page):
     """`cp build/screenshots/console.png docs/` renews it."""
-    page.set_viewport_size({"width": 1200, "height": 660})
+    page.set_viewport_size({"width": 1240, "height": 760})
     page.goto("#/topics/orders")
     page.locator("tr.record").nth(2).click()
     expect(page.get_by_role("group", name="Value", exact=True)).to_contain_text('"currency": "EUR"')

@@ -139,8 +139,8 @@ function Result() {
   const [text, setText] = useState();
   useEffect(() => {
     const show = (event) => setText(event.detail);
-    events.addEventListener("changed", show);
-    return () => events.removeEventListener("changed", show);
+    events.addEventListener("result", show);
+    return () => events.removeEventListener("result", show);
   }, []);
   useEffect(() => {
     const timer = setTimeout(setText, RESULT_MS);

@@ -5,7 +5,7 @@ const SESSION_KEY = "odradek.session";
 const TIMEOUT_MS = 15_000;
 const PAGE_SIZE = 1000;
 
-/** Sends "login-needed" when the node asks for a login, and "changed" after the user has changed something. */
+/** Sends "login-needed" when the node asks for a login. After a change by the user, it sends "result" and "changed". */
 export const events = new EventTarget();
 
 /** A failed call. `code` is gRPC's status in lower case, or "unreachable". `reason` is Kafka's name of the error. */

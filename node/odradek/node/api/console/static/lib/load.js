@@ -3,8 +3,9 @@
 import { events } from "./api.js";
 import { useEffect, useState } from "./preact.js";
 
-/** A slow load is repeated less often, so that it keeps the node busy for at most a tenth of the time. */
-const PAUSE_PER_LOAD_TIME = 9;
+/** A load that is slow or has many items is repeated less often, so that many open tabs do not keep a node busy. */
+const PAUSE_PER_LOAD_TIME = 4;
+const PAUSE_MS_PER_ITEM = 5;
 const PAUSE_MS_MAX = 60_000;
 const RETRY_MS = 3000;
 
@@ -28,7 +29,8 @@ export function useLoad(load, keys, everyMs = 5000) {
         try {
           const loaded = await load({ signal, show, previous: data });
           if (!signal.aborted) update({ data: (data = loaded) });
-          await pause(Math.max(everyMs, PAUSE_PER_LOAD_TIME * (performance.now() - began)), signal);
+          const [tookMs, items] = [performance.now() - began, loaded?.length ?? loaded?.size ?? 0];
+          await pause(Math.max(everyMs, PAUSE_PER_LOAD_TIME * tookMs, PAUSE_MS_PER_ITEM * items), signal);
         } catch (error) {
           const isFinal = ["not_found", "permission_denied", "invalid_argument", "failed_precondition"].includes(
             error.code,

@@ -16,7 +16,11 @@ export function html(strings, ...values) {
   if (!spaced.has(strings))
     spaced.set(
       strings,
-      strings.map((one) => one.replace(/\s*\n\s*/g, " ")),
+      strings
+        .join("\0")
+        .trim()
+        .replace(/\s*\n\s*/g, " ")
+        .split("\0"),
     );
   return build(spaced.get(strings), ...values);
 }

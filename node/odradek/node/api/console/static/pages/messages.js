@@ -1,7 +1,7 @@
 // The messages of a topic: the newest, or from a position, with a search and a live tail.
 
 import { fromBase64, download, toBase64, utf8 } from "../lib/bytes.js";
-import { command } from "../lib/command.js";
+import { helloCommand } from "../lib/command.js";
 import { count, plural, size } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
 import { PAGE_RECORDS, readOne, useReading } from "../lib/reading.js";
@@ -206,7 +206,7 @@ function NoMessages({ request, isLive }) {
     <div class="empty">
       <p class="strong">No messages yet</p>
       <p class="muted">Publish one here, or from a terminal.${isLive && " It appears by itself."}</p>
-      <${Command} text=${command(session, "produce", [request.topic], { "--whole-files": true }, "hello")} />
+      <${Command} text=${helloCommand(session, request.topic)} />
     </div>
   `;
 }

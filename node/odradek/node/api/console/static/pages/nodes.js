@@ -106,7 +106,7 @@ export function Quorum() {
     {
       title: "Log end",
       isNumber: true,
-      show: (voter) => (voter.logEndIndex < 0 ? undefined : count(voter.logEndIndex)),
+      show: (voter) => (voter.lastHeardMs < 0 ? undefined : count(voter.logEndIndex)),
     },
     {
       title: "Last heard",

@@ -1,6 +1,7 @@
 // The first page: whether the cluster is well, its traffic, its nodes and its quorum.
 
 import { call, post } from "../lib/api.js";
+import { forCluster } from "../lib/command.js";
 import { count, duration, plural, roughly, size, visible } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html, useMemo, useState } from "../lib/preact.js";
@@ -61,7 +62,7 @@ function Health({ cluster }) {
   const [tone, verdict] = verdictOf(cluster, data?.findings, error);
   const facts = [
     `${alive} of ${plural(cluster.nodes.length, "broker")} up`,
-    plural(cluster.topicCount, "topic"),
+    html`<${Name} text=${plural(cluster.topicCount, "topic")} to=${["topics"]} />`,
     plural(cluster.partitionCount, "partition"),
     cluster.underReplicatedPartitionCount > 0 && `${count(cluster.underReplicatedPartitionCount)} under-replicated`,
     cluster.leaderlessPartitionCount > 0 && `${count(cluster.leaderlessPartitionCount)} without a leader`,
@@ -71,7 +72,7 @@ function Health({ cluster }) {
       <header class=${tone}>
         <${Icon} name=${tone} />
         <h2>${verdict}</h2>
-        <span class="muted push">${facts.filter(Boolean).join(" · ")}</span>
+        <p class="muted push">${facts.filter(Boolean).map((fact, at) => [at > 0 && " · ", fact])}</p>
       </header>
       ${error && error.code !== "unreachable" && html`<${Failure} error=${error} tone="warning" />`}
       ${
@@ -99,13 +100,19 @@ function verdictOf(cluster, findings, error) {
     return ["critical", "A part of the cluster does not work"];
   if (has("warning") || cluster.nodes.some((node) => !node.alive))
     return ["warning", "The cluster works, but needs attention"];
-  return findings && !error ? ["good", "The cluster is well"] : ["note", "Checking the cluster…"];
+  if (error || findings?.some((one) => one.check === "unknown")) return ["note", "Not everything could be checked"];
+  return findings ? ["good", "The cluster is well"] : ["note", "Checking the cluster…"];
 }
 
 function Finding({ severity, subject, problem, advice }) {
+  const session = useSession();
   // The doctor writes commands in backquotes.
   const part = (text, at) =>
-    at % 2 === 0 ? text : text.startsWith("odradek ") ? html`<${Command} text=${text} />` : html`<code>${text}</code>`;
+    at % 2 === 0
+      ? text
+      : text.startsWith("odradek ")
+        ? html`<${Command} text=${forCluster(session, text)} />`
+        : html`<code>${text}</code>`;
   return html`
     <li class=${severity}>
       <${Icon} name=${severity} />

@@ -2,7 +2,7 @@
 
 import { CreateTopic } from "../changes/topics.js";
 import { list } from "../lib/api.js";
-import { command } from "../lib/command.js";
+import { helloCommand } from "../lib/command.js";
 import { count, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html, useMemo } from "../lib/preact.js";
@@ -45,10 +45,7 @@ export function Topics() {
     { title: "Size", isNumber: true, value: (topic) => topic.bytes, show: (topic) => size(topic.bytes) },
   ];
   const empty = session.mayDescribeCluster
-    ? html`<${Empty}
-        title="No topics yet"
-        command=${command(session, "produce", ["greetings"], { "--whole-files": true }, "hello")}
-      >
+    ? html`<${Empty} title="No topics yet" command=${helloCommand(session, "greetings")}>
         Create one, or write a first record from a terminal. It appears here by itself.
       <//>`
     : html`<${Empty} title="No topics that you may see">

@@ -40,9 +40,12 @@ export function Change({ title, verb, effect, problem, command, destroys, run, c
     if (!isReady || isRunning) return;
     setState({ isRunning: true });
     try {
+      const page = location.hash;
       const result = await run();
       dialog.current?.close();
-      events.dispatchEvent(new CustomEvent("changed", { detail: result }));
+      events.dispatchEvent(new CustomEvent("result", { detail: result }));
+      // A change that leads to another page may have deleted what this one shows.
+      if (location.hash === page) events.dispatchEvent(new Event("changed"));
     } catch (error) {
       setState({ error });
     }

@@ -74,7 +74,7 @@ function options(figure, series, format, isBytes, setPointed) {
       y: { range: (_, __, most) => [0, Math.max(2, 1.15 * most)] },
     },
     axes: [
-      { ...axis, size: 24, space: 80, grid: { show: false }, values: clock },
+      { ...axis, size: 24, space: 56, grid: { show: false }, values: clock },
       {
         ...axis,
         size: isBytes ? 70 : 56,

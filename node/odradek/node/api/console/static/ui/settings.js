@@ -65,5 +65,6 @@ function SettingValue({ config: { name, value, sensitive } }) {
   if (!value) return html`<span class="muted absent">${sensitive ? "hidden" : value === "" ? "empty" : "none"}</span>`;
   const format = /\.ms$/.test(name) ? duration : /\.bytes$/.test(name) && size;
   const hint = format && value >= 1000 && value < 2 ** 53 && format(value);
-  return html`<span class="mono"><${Name} text=${value} /></span> <span class="muted">${hint}</span>`;
+  return html`<span class="mono"><${Name} text=${value} /></span>
+    ${hint && html`<span class="muted">(${hint})</span>`}`;
 }
