@@ -30,7 +30,7 @@ test: $(VENV)/.installed-test ## run the tests, with real clients against real n
 test-clients: $(VENV)/.installed-test ## the long tests of real nodes, containers, the Helm chart, clients of other languages, Kafka Streams and Connect; skips those whose tools are missing; 30 minutes
 	$(PY) -m pytest -m 'clients or long' tests/compat tests/apis -n 2 --dist loadfile -rfEs $(ARGS)
 
-test-console: $(VENV)/.installed-browser ## test the web console in headless Chromium, from the PATH or CHROMIUM=path; screenshots go to build/screenshots
+test-console: $(VENV)/.installed-browser ## lint the web console, and test it in headless Chromium, from the PATH or CHROMIUM=path; screenshots go to build/screenshots
 	$(PY) -m pytest -q tests/browser $(ARGS)
 
 test-languages: $(VENV)/.installed-test ## run client/examples in five languages while a node is killed; skips as above

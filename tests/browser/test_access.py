@@ -148,7 +148,8 @@ def other_site():
 
 
 def test_another_site_can_neither_read_nor_change_nor_frame_but_link(browser, nodes, admin, other_site):
-    attempt = """([url, mode, type]) => fetch(url, {method: "POST", mode, headers: {"content-type": type}, body: '{"name": "forged"}'})
+    attempt = """([url, mode, type]) =>
+        fetch(url, {method: "POST", mode, headers: {"content-type": type}, body: '{"name": "forged"}'})
         .then((response) => response.text(), () => "")"""
     with browser.new_context() as context:
         page = context.new_page()

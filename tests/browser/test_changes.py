@@ -115,7 +115,8 @@ def test_a_dead_letter_is_redriven_and_a_queue_is_purged_and_deleted(
     change("Redrive", {"At most": "1"}, effect="Makes 1 dead message of jobs ready")
     expect(page.locator("tr.record")).to_have_count(2)
     with QueueConsumer(nodes.grpc, "jobs") as worker:
-        assert (message := worker.receive()).value == b"job 0"
+        message = worker.receive()
+        assert message.value == b"job 0"
         worker.accept(message)
 
     producer.publish("jobs", b"waiting")

@@ -21,9 +21,7 @@ def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(page, nodes, 
     faults.expect_refused("ERR_", url=nodes.urls[lost])
     nodes.kill(lost)
     expect(row).to_contain_text("down", timeout=RECOVERY_MS)
-    expect(page.locator(".health")).to_contain_text(
-        f"cluster decommission {lost}", timeout=RECOVERY_MS
-    )
+    expect(page.locator(".health")).to_contain_text(f"cluster decommission {lost}", timeout=RECOVERY_MS)
     expect(page.locator(".health")).to_contain_text("The cluster works, but needs attention")
     expect(page.get_by_role("table", name="Voters").get_by_role("row", name=f"Node {lost}")).to_contain_text(
         "does not answer"

@@ -105,7 +105,7 @@ def test_the_keyboard_alone_publishes_a_message_and_opens_it(page, admin):
 
     admin.create_topic("typed", partition_count=1)
     page.goto("")
-    tab_to(page.get_by_role("link", name="Topics"))
+    tab_to(page.get_by_role("link", name="Topics", exact=True))
     tab_to(page.get_by_role("link", name="typed"))
     publish = page.get_by_role("button", name="Publish")
     tab_to(publish)

@@ -1,3 +1,15 @@
+// Writes the `odradek` commands that the console shows. Users' text in them is one word, whatever it contains.
+
+import { HIDDEN } from "./format.js";
+
+/** Quotes a word for bash and zsh. Backslashes stand outside the quotes, inside which fish would interpret them. */
+export function quote(word) {
+  if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word;
+  const octal = (text) => Array.from(new TextEncoder().encode(text), (one) => `\\${one.toString(8).padStart(3, "0")}`);
+  const inside = word.replace(/['\\]/g, "'\\$&'").replace(HIDDEN, (one) => `'$'${octal(one).join("")}''`);
+  return `'${inside}'`;
+}
+
 /**
  * Returns the command for this cluster and user, or undefined if a shell cannot pass one of its words.
  * `options` has a value for each name: true for a flag, a list to repeat it, and undefined or "" to leave it out.

@@ -11,16 +11,10 @@ const isContent = (child, at, all) => child !== " " || (at > 0 && at < all.lengt
 const build = htm.bind((type, properties, ...children) => h(type, properties, ...children.filter(isContent)));
 const spaced = new WeakMap();
 
+const unwrapped = (source) => source.replace(/^\n\s*|\n\s*$/g, "").replace(/\n\s*/g, " ");
+
 /** As in HTML, a line break is a space. htm alone would drop it, and join the words of a long sentence. */
 export function html(strings, ...values) {
-  if (!spaced.has(strings))
-    spaced.set(
-      strings,
-      strings
-        .join("\0")
-        .trim()
-        .replace(/\s*\n\s*/g, " ")
-        .split("\0"),
-    );
+  if (!spaced.has(strings)) spaced.set(strings, unwrapped(strings.join("\0")).split("\0"));
   return build(spaced.get(strings), ...values);
 }

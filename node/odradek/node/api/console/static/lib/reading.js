@@ -101,11 +101,11 @@ export function useReading(request, isLive) {
 /** Returns the record at an offset, or undefined if the partition has none there. `maxFieldBytes` 0 cuts nothing. */
 export async function readOne(topic, partition, offset, maxFieldBytes, options) {
   const request = { topic, partitions: [partition], start: { offset }, limit: 1, includeMarkers: true, maxFieldBytes };
-  for (let pageToken; ;) {
-    const page = await call("RecordService/ReadRecords", { ...request, pageToken }, options);
+  while (true) {
+    const page = await call("RecordService/ReadRecords", request, options);
     if (page.unread.length) throw new Error(page.unread[0].error.message);
     if (page.records.length || page.remainingOffsets === "0")
       return page.records.find((one) => one.record.offset === offset);
-    pageToken = page.nextPageToken;
+    request.pageToken = page.nextPageToken;
   }
 }

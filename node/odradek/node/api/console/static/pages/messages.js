@@ -26,6 +26,7 @@ const PLACES = [
   ["header", "Header"],
 ];
 const HINTS = { "": "Search for text", key: "Search for a whole key", header: "Search for NAME or NAME=VALUE" };
+const SEARCH_CHARACTERS_MAX = 256;
 /** With more partitions than this, a partition is typed and not chosen from a menu. */
 const MENU_PARTITIONS_MAX = 100;
 
@@ -168,7 +169,11 @@ function Controls({ topic, query, onRepeat, children }) {
             />`
           : topic.partitionCount > 1 && menu("Partition", "partition", partitions())
       }
-      <${Search} label=${HINTS[form.in] ?? HINTS[""]} ...${bind("q")} />
+      <${Search}
+        maxlength=${form.in ? undefined : SEARCH_CHARACTERS_MAX}
+        label=${HINTS[form.in] ?? HINTS[""]}
+        ...${bind("q")}
+      />
       ${menu("Where to search", "in", PLACES)}
       <button>Show</button>
       <span class="row push">${children}</span>

@@ -96,11 +96,11 @@ export const Loading = () => html`<div class="loading card" role="status" aria-l
 
 /** Shows the result of `useLoad`: a placeholder, the error, or `children(data)`. */
 export function Loaded({ state: { data, error }, children }) {
-  if (data === undefined) return error ? html`<${Failure} error=${error} />` : html`<${Loading} />`;
   // `app.js` tells once for the whole page that the node does not answer.
-  const isOutdated = error && error.code !== "unreachable";
+  const hasFailed = error && error.code !== "unreachable";
+  if (data === undefined) return hasFailed ? html`<${Failure} error=${error} />` : html`<${Loading} />`;
   return html`
-    ${isOutdated && html`<${Failure} error=${error} tone="warning">This is what was loaded last.<//>`}
+    ${hasFailed && html`<${Failure} error=${error} tone="warning">This is what was loaded last.<//>`}
     ${
       data.errors?.length > 0 && html`<${Notice} tone="warning">This list is incomplete: ${data.errors.join("; ")}.<//>`
     }
