@@ -105,7 +105,11 @@ class ConsoleApp:
         call = GrpcCall(node, await self._logins.admit(request), protocol.deadline_of(request))
         until_sent.callback(call.claim.release)
         policy.check_method(node, name)
-        admitted_s = call.now_s()
+        admitted_s, only_reads = call.now_s(), name in policy.READING
+
+        async def admit_again() -> None:
+            if call.now_s() - admitted_s > LATE_REQUEST_S:
+                await self._logins.admit(request)
 
         async def receive() -> Any:
             bytes_max = min(BODY_BYTES_MAX, 2 * (rpc.method.bytes_max or BODY_BYTES_MAX))
@@ -114,13 +118,15 @@ class ConsoleApp:
             )
             data = await run(to_protobuf(rpc.descriptor.input_type, body))
             del body
-            if call.now_s() - admitted_s > LATE_REQUEST_S:
-                await self._logins.admit(request)
+            await admit_again()
             message = await parse_request(call, rpc.method, data)
             policy.check_method(node, name, message)
             return message
 
-        return protocol.MessageResponse(call, await respond(call, rpc, receive))
+        answer = await respond(call, rpc, receive)
+        if only_reads:  # it may have waited for records that were written after its login had ended
+            await admit_again()
+        return protocol.MessageResponse(call, answer)
 
     async def _find(self, request: Request) -> dict[str, Any]:
         return await self._findings.of(await self._logins.admit(request))

@@ -134,3 +134,23 @@ async def test_quotas_hold_for_the_client_that_has_them(start, with_logins):
         answer, _ = await asyncio.gather(slow.post(name, request), root.ok(name, request))
         assert (answer.status, answer.json["reason"]) == (429, "THROTTLING_QUOTA_EXCEEDED")
         assert int(answer.headers["retry-after"]) * 1000 >= answer.json["retryDelayMs"] > 10_000
+
+
+async def test_a_waiting_read_gives_nothing_to_a_login_that_has_ended(start, with_logins, monkeypatch):
+    monkeypatch.setattr(app, "LATE_REQUEST_S", 0)
+    api = await start(with_logins)
+    root = api.with_headers(authorization=basic("root"))
+    await root.ok("CreateTopic", {"name": "t"})
+    await root.ok("SetUser", {"name": "bob", "password": "first"})
+    await grant(api.node, "bob", "READ TOPIC t")
+    await grant(api.node, "alice", "READ TOPIC t")
+    leaving, staying = [await logged_in(api, basic("alice")) for _ in range(2)]
+    readers = leaving, api.with_headers(authorization=basic("bob", "first")), staying
+    tail = {"topic": "t", "waitMs": 60_000}
+    reading = asyncio.gather(*(one.post("ReadRecords", tail) for one in readers))
+    await until(lambda: api.server._http._open.console_requests == 3)
+    await asyncio.sleep(0.05)
+    await leaving.ok("/console/logout")
+    await root.ok("DeleteUser", {"name": "bob"})
+    await root.ok("Publish", {"topic": "t", "records": [{"value": "YQ=="}]})
+    assert [one.status for one in await reading] == [401, 401, 200]
