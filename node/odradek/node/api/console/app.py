@@ -19,7 +19,7 @@ from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import run
 from odradek.node.api.console import files, openapi, policy, protocol
-from odradek.node.api.console.calls import ApiCalls, ApiMethod, respond
+from odradek.node.api.console.calls import ELEMENTS_MAX, ApiCalls, ApiMethod, reserve_for_lists, respond
 from odradek.node.api.console.findings import Findings
 from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
@@ -55,6 +55,7 @@ class ConsoleApp:
         self._logins = HttpLogins(node, is_joined)
         self._findings = Findings(node, self._calls.invoke)
         self._openapi = b""
+        self._describing = asyncio.Lock()
         self._actions = {
             "/console/session": self._logins.describe,
             "/console/login": self._logins.log_in,
@@ -95,7 +96,8 @@ class ConsoleApp:
         if path == "/":
             return await files.page(request)
         if path == "/openapi.json":
-            self._openapi = self._openapi or await run(openapi.describe(self._calls.rpcs))
+            async with self._describing:
+                self._openapi = self._openapi or await run(openapi.describe(self._calls.rpcs))
             return files.cacheable(request, self._openapi, protocol.JSON)
         return await files.static_file(request, path.removeprefix("/console/"))
 
@@ -116,11 +118,15 @@ class ConsoleApp:
             body = await protocol.read_body(
                 request, call, min(bytes_max, node.config.socket_request_max_bytes)
             )
-            data = await run(to_protobuf(rpc.descriptor.input_type, body))
+            data = await run(
+                to_protobuf(rpc.descriptor.input_type, body, ELEMENTS_MAX if only_reads else None)
+            )
             del body
             await admit_again()
             message = await parse_request(call, rpc.method, data)
             policy.check_method(node, name, message)
+            if only_reads:
+                await reserve_for_lists(call, message)
             return message
 
         answer = await respond(call, rpc, receive)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from google.protobuf import descriptor_pool
 from google.protobuf.message_factory import GetMessageClass
 
 from odradek.common.slices import run
+from odradek.node.api.console.fields import fields_of
 from odradek.node.api.console.policy import READING
 from odradek.node.api.grpc import large_messages
 from odradek.node.api.grpc.message_memory import parse_request
@@ -23,6 +24,12 @@ from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
+
+ELEMENTS_MAX: Final = 100_000
+"""The longest list in a request that only reads, which a client without a login may be able to send."""
+_ELEMENT_BYTES: Final = 512
+"""About what a method allocates for an element of such a list, of which the JSON may have only three bytes."""
+_FEW_ELEMENTS: Final = 1000
 
 
 class ApiMethod(NamedTuple):
@@ -60,6 +67,16 @@ class ApiCalls:
             return await respond(call, rpc, receive)
         finally:
             call.claim.release()
+
+
+async def reserve_for_lists(call: GrpcCall, request: Any) -> None:
+    """Wait until `call.claim` has the memory that a method needs for the long lists of a request."""
+    count = sum(len(getattr(request, one.name)) for one in fields_of(request.DESCRIPTOR) if one.is_repeated)
+    if count > _FEW_ELEMENTS:
+        claim, size = call.claim, call.claim.size
+        claim.release()  # a claim has only one reservation
+        claim.hold(size)
+        await claim.reserved(size + count * _ELEMENT_BYTES, "HTTP lists")
 
 
 async def respond(call: GrpcCall, rpc: ApiMethod, receive: Callable[[], Awaitable[Any]]) -> Any:

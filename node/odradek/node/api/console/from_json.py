@@ -46,11 +46,13 @@ _EXPECTED: Final = {
 }
 
 
-def to_protobuf(descriptor: Any, text: bytes | bytearray) -> Steps[bytes]:
-    """Encode the message that `text` has as JSON. No text is the empty message. Raises RefusalError."""
+def to_protobuf(descriptor: Any, text: bytes | bytearray, elements_max: int | None = None) -> Steps[bytes]:
+    """Encode the message that `text` has as JSON. No text is the empty message. Raises RefusalError.
+
+    `elements_max` limits the length of each list."""
     if encoding := marked_encoding(text):
         raise invalid(f"the request is in {encoding.upper()}: send it in UTF-8")
-    reader = _JsonReader(text)
+    reader = _JsonReader(text, elements_max)
     if (yield from reader.peek()):
         yield from reader.message(descriptor)
     if (yield from reader.peek()):
@@ -67,8 +69,9 @@ def _by_name(descriptor: Any) -> dict[str, JsonField]:
 class _JsonReader:
     """Reads JSON from the front of a text, and appends its protobuf encoding to `encoded`."""
 
-    def __init__(self, text: bytes | bytearray) -> None:
+    def __init__(self, text: bytes | bytearray, elements_max: int | None) -> None:
         self._text = text
+        self._elements_max = elements_max
         self._at = len(MARK.encode()) if text.startswith(MARK.encode()) else 0
         self._path: list[str] = []
         self.encoded = bytearray()
@@ -98,6 +101,8 @@ class _JsonReader:
     def _list(self, field: JsonField) -> Steps[None]:
         has_more, index = (yield from self._open("[", "]", "a list")), 0
         while has_more:
+            if index == self._elements_max:
+                raise self._fault(f"the list has more than {index} elements: divide it among several calls")
             self._path.append(f"[{index}]")
             yield from self._value(field)
             self._path.pop()

@@ -11,7 +11,7 @@ import pytest
 from tests.support.clients.http_api import PATHS, UNARY
 from tests.support.waiting import until
 
-from odradek.node.api.console import protocol
+from odradek.node.api.console import app, protocol
 from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.grpc.refusal import RefusalError, status_of
 from odradek.node.api.http import connection
@@ -107,6 +107,21 @@ async def test_a_large_page_without_memory_is_dropped_and_read_again(api):
     await until(lambda: memory.waiters and memory.used_bytes == 200_000)
     other.release()
     assert [one["valueBytes"] for one in (await reading)["records"]] == [100_000]
+
+
+async def test_the_lists_of_a_read_are_limited_and_wait_for_memory(api, monkeypatch):
+    monkeypatch.setattr(app, "ELEMENTS_MAX", 2000)
+    answer = await api.post("Metadata", {"topics": ["t"] * 2001})
+    assert answer.status == 400 and answer.message.startswith("topics: the list has more than 2000")
+    await api.ok("Publish", {"topic": "t", "records": [{}] * 2001})
+    memory = api.node.memory
+    other, memory.limit_bytes = MemoryClaim(memory), 1_500_000
+    await other.reserved(1_000_000, "HTTP lists")
+    reading = asyncio.create_task(api.ok("Metadata", {"topics": ["t"] * 2000}))
+    await until(lambda: memory.waiters)
+    other.release()
+    await reading
+    await until(lambda: not memory.used_bytes)
 
 
 async def test_a_body_that_does_not_come_ends_the_connection(api, monkeypatch):
