@@ -34,7 +34,7 @@ from odradek.node.security.tls.transport import TlsTransport
 
 CONNECTIONS_MAX: Final = 512
 CONSOLE_REQUESTS_MAX: Final = CONNECTIONS_MAX - 64
-"""The rest is for health checks and metrics: an idle connection of the console gives way to a new one."""
+"""The most calls that have passed the login. The other connections of the console give way to new ones."""
 HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 4 * 1024
 REQUEST_S: Final = 5.0
@@ -79,8 +79,9 @@ class HttpConnections(ServerState):
         super().__init__()
         self.has_console = node.config.http_api != "off"
         self.console_requests = 0
-        self.idle_consoles: dict[HttpConnection, None] = {}
-        """The connections whose last request was for the console, with the one that is idle the longest first."""
+        self.yielding: dict[HttpConnection, None] = {}
+        """The connections that give way to a new one, oldest first: those without a request so far, and those of the
+        console without a call that has passed the login."""
         self._load_console = load_console
         self._console: ASGIApp | None = None
         self._loading = asyncio.Lock()
@@ -139,18 +140,19 @@ class HttpConnection(H11Protocol):
         super().connection_made(transport)
         self.app_state["peer_host"] = (transport.get_extra_info("peername") or ("",))[0]
         self._abort_in(IDLE_S)
+        self._shared.yielding[self] = None
         if len(self.connections) > CONNECTIONS_MAX:
-            surplus = next(iter(self._shared.idle_consoles), self)
+            surplus = next(iter(self._shared.yielding))
             if surplus is self:
                 text = "HTTP connection rejected: the limit of %d open connections is reached"
                 self._shared.refusals.warn("", text, CONNECTIONS_MAX)
-            self._shared.idle_consoles.pop(surplus, None)
+            del self._shared.yielding[surplus]
             self.connections.discard(surplus)
             surplus.transport.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(None)  # after an error, uvicorn's timer would keep the connection in memory
-        self._shared.idle_consoles.pop(self, None)
+        self._shared.yielding.pop(self, None)
         for pending in self._timer, self._task:
             if pending is not None:
                 pending.cancel()
@@ -164,7 +166,6 @@ class HttpConnection(H11Protocol):
         """Parse what has arrived. uvicorn calls this after each read and after each response."""
         if self._is_idle and self.conn.trailing_data[0]:
             self._is_idle = False
-            self._shared.idle_consoles.pop(self, None)
             self._abort_in(REQUEST_S)
         super().handle_events()
         if self.conn.their_state in (h11.DONE, h11.MUST_CLOSE):
@@ -172,8 +173,9 @@ class HttpConnection(H11Protocol):
 
     def on_response_complete(self) -> None:
         self._is_idle = True
+        self._shared.yielding.pop(self, None)
         if self._shared.has_console and is_for_console(self.scope) and self in self.connections:
-            self._shared.idle_consoles[self] = None
+            self._shared.yielding[self] = None
         self._abort_in(RESPONSE_S if self.transport.is_closing() else IDLE_S)
         super().on_response_complete()
 
@@ -209,12 +211,8 @@ class HttpConnection(H11Protocol):
                     raise
 
         try:
-            if not (self._shared.has_console and is_for_console(scope)):
-                await self._serve_small(scope, receive, send_if_open)
-            elif self._shared.console_requests >= CONSOLE_REQUESTS_MAX:
-                self._refuse(HTTPStatus.SERVICE_UNAVAILABLE, _BUSY, "application/json")
-            else:
-                await self._serve_console(scope, receive, send_if_open)
+            is_console = self._shared.has_console and is_for_console(scope)
+            await (self._serve_console if is_console else self._serve_small)(scope, receive, send_if_open)
         except asyncio.CancelledError:
             self.transport.abort()
         except Exception:
@@ -236,17 +234,28 @@ class HttpConnection(H11Protocol):
         if len(body) > BODY_BYTES_MAX:
             self._refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "a request must not have a body")
         elif not self.transport.is_closing():
+            self._shared.yielding.pop(self, None)
             self.flow.pause_reading()  # `receive` has resumed it
             self._abort_in(RESPONSE_S)
             unread = [{**message, "body": body}]
             await self.config.loaded_app(scope, receive_again, send)
 
     async def _serve_console(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Run the console. The client's time runs only while the node waits for it."""
-        cycle, request_s, response_s = self.cycle, REQUEST_S, RESPONSE_S
+        """Run the console. The client's time runs only while the node waits for it.
+
+        The console asks for a body only after the login. That is when a request takes one of the places for calls."""
+        cycle, shared, request_s, response_s = self.cycle, self._shared, REQUEST_S, RESPONSE_S
+        has_place = False
 
         async def receive_in_time() -> Message:
-            nonlocal request_s
+            nonlocal request_s, has_place
+            if not has_place:
+                if shared.console_requests >= CONSOLE_REQUESTS_MAX:
+                    self._refuse(HTTPStatus.SERVICE_UNAVAILABLE, _BUSY, "application/json")
+                    return {"type": "http.disconnect"}
+                has_place = True
+                shared.console_requests += 1
+                shared.yielding.pop(self, None)
             self._abort_in(request_s)
             began_s, message = self.loop.time(), await receive()
             request_s += len(message.get("body", b"")) / BYTES_PER_S_MIN - (self.loop.time() - began_s)
@@ -264,12 +273,13 @@ class HttpConnection(H11Protocol):
             response_s += len(message.get("body", b"")) / BYTES_PER_S_MIN - (self.loop.time() - began_s)
             response_s = min(response_s, RESPONSE_S)
 
-        self._shared.console_requests += 1
         try:
+            if self in self.connections:
+                shared.yielding[self] = None
             self._watch_client()
-            await (await self._shared.console())(scope, receive_in_time, send_in_time)
+            await (await shared.console())(scope, receive_in_time, send_in_time)
         finally:
-            self._shared.console_requests -= 1
+            shared.console_requests -= has_place
 
     async def _skip_body(self, receive: Receive) -> None:
         """Drop the body of a refused request: many clients read the response only when they have sent all of it."""

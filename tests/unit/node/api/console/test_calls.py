@@ -9,6 +9,7 @@ from base64 import b64decode, b64encode
 
 import pytest
 from tests.support.clients.http_api import PATHS, UNARY
+from tests.support.security.secured import basic
 from tests.support.waiting import until
 
 from odradek.node.api.console import app, protocol
@@ -165,6 +166,30 @@ async def test_fifty_tabs_are_served_and_no_number_of_them_locks_out_the_health_
     assert {await reader.readline() for reader, _ in polls} == {b"HTTP/1.1 200 OK\r\n"}
     for _, writer in polls + idle:
         writer.close()
+
+
+async def test_clients_without_a_login_lock_nobody_out(start, with_logins, monkeypatch):
+    monkeypatch.setattr(connection, "CONNECTIONS_MAX", 8)
+    monkeypatch.setattr(connection, "CONSOLE_REQUESTS_MAX", 4)
+    api = await start(with_logins)
+    root = api.with_headers(authorization=basic("root"))
+    shared = await create(root)
+    reader, waiting = await api.begin("Fetch", WAIT, headers=f"authorization: {basic('root')}\r\n")
+    await until(lambda: shared.console_requests == 1)
+    without_body = f"POST {PATHS['ListTopics']} HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n"
+    for begun in b"", b"GET /", without_body.encode():
+        await until(lambda: len(shared.connections) == 1)
+        others = [(await asyncio.open_connection("127.0.0.1", api.port))[1] for _ in range(7)]
+        for writer in others:
+            writer.write(begun)
+        await until(lambda: len(shared.connections) == 8)
+        assert (await api.send("GET", "/healthz/live")).status == 200
+        await root.ok("ListTopics")
+        for writer in others:
+            writer.close()
+    await root.ok("Publish", publishing(b"v"))
+    assert b" 200 " in await reader.readline()
+    waiting.close()
 
 
 async def test_a_node_outside_its_cluster_serves_no_call(api, monkeypatch):
