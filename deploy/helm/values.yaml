@@ -15,7 +15,8 @@ separateRoles: false
 settings:
   default.replication.factor: 3
   min.insync.replicas: 2
-  # Without `auth`, the console on port 9644 is read-only. read-write allows changes, and "off" leaves only the metrics.
+  # Without `auth`, the console on port 9644 is read-only, or with `tls` refuses all calls until this is set.
+  # read-only allows reading, read-write also changes, and "off" leaves only the metrics.
   # odradek.http.api: read-write
 
 tls:

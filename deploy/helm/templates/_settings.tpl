@@ -40,7 +40,12 @@ super.users: {{ prepend $auth.superUsers $tls.subject | join ";User:" | print "U
 
 {{/* The file server.properties. It has JSON's escapes, and toJson writes large numbers without an exponent. */}}
 {{- define "odradek.properties" -}}
-{{- range $name, $value := include "odradek.ownSettings" . | fromYaml | merge (deepCopy .Values.settings) -}}
+{{- $settings := include "odradek.ownSettings" . | fromYaml | merge (deepCopy .Values.settings) -}}
+{{- /* Not SERVICE.NAMESPACE: with a namespace such as dev or shop, that is a public name which anybody may own. */ -}}
+{{- $service := include "odradek.name" . -}}
+{{- $hosts := list $service (printf "%s.%s.svc" $service .Release.Namespace) (include "odradek.service" .) (get $settings "odradek.http.hosts") -}}
+{{- $_ := compact $hosts | join "," | set $settings "odradek.http.hosts" -}}
+{{- range $name, $value := $settings -}}
 {{- if not (kindIs "invalid" $value) -}}
 {{ $name }}={{ toJson $value | trimPrefix "\"" | trimSuffix "\"" }}
 {{ end -}}

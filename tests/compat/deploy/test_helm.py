@@ -76,6 +76,13 @@ def test_settings_reach_the_node_as_given_and_restart_the_pods():
     assert pods_of(objects)["odradek-0"] != pods_of(rendered({}))["odradek-0"]
 
 
+@pytest.mark.parametrize("more", [[], ["a.test", "b.test"]])
+def test_the_console_knows_the_names_of_the_service(more):
+    objects = rendered({"settings": {"odradek.http.hosts": ",".join(more)}} if more else {})
+    found = parse_properties(objects["ConfigMap", "odradek"]["data"]["server.properties"])
+    assert found["odradek.http.hosts"].split(",") == ["odradek", "odradek.shop.svc", SERVICE, *more]
+
+
 @pytest.mark.parametrize("values", [{}, SEPARATE | SECURED | MONITORED], ids=["default", "all"])
 def test_scaling_changes_nothing_but_the_number_of_pods(values):
     three, five = rendered(values), rendered(values | {"replicas": 5})
