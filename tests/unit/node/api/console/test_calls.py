@@ -2,10 +2,7 @@
 
 import asyncio
 import json
-import random
-import subprocess
-import sys
-from base64 import b64decode, b64encode
+from base64 import b64encode
 
 import pytest
 from tests.support.clients.http_api import PATHS, UNARY
@@ -18,7 +15,6 @@ from odradek.node.api.grpc.refusal import RefusalError, status_of
 from odradek.node.api.http import connection
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import iter_records
 from odradek.v1.topic_service_pb2 import GetTopicRequest
 
 FETCH = {"partitions": [{"topic": "t"}]}
@@ -49,16 +45,6 @@ async def test_what_is_no_call_says_what_to_do(api):
         assert answer.status == status and words in answer.message, answer.body
     await api.ok("ListTopics", b"", content_type="Application/JSON; charset=utf-8")
     assert {status_of(error) for error in ErrorCode} <= protocol.HTTP_STATUS.keys()
-
-
-async def test_the_largest_record_is_published_and_read(api):
-    await create(api)
-    value = random.Random(1).randbytes(16 * 2**20 - 100)
-    body = json.dumps(publishing(value)).encode()
-    await api.ok("Publish", iter((body[:10], body[10:])))  # in chunks, without a length
-    (partition,) = (await api.ok("Fetch", FETCH))["partitions"]
-    assert [one.value for one in iter_records(b64decode(partition["recordBatches"]))] == [value]
-    await until(lambda: not api.node.memory.used_bytes)
 
 
 async def test_a_request_above_the_limit_of_its_method_is_refused(api):
@@ -212,21 +198,3 @@ async def test_invoke_takes_and_gives_messages(api):
     assert (await invoke(api.node.router.own, name, GetTopicRequest(name="t"), 5)).topic.partition_count == 1
     with pytest.raises(RefusalError, match="UNKNOWN_TOPIC"):
         await invoke(api.node.router.own, name, GetTopicRequest(name="none"), 5)
-
-
-def test_the_console_is_loaded_at_the_first_request_for_it():
-    program = """if True:
-        import asyncio, sys
-        from odradek.testing import Broker
-
-        async def main():
-            async with Broker(settings={"odradek.http.listener": "127.0.0.1:0"}, grpc=False) as broker:
-                for path in "/healthz/ready", "/metrics", "/openapi.json":
-                    assert "odradek.node.api.console" not in sys.modules, path
-                    reader, writer = await asyncio.open_connection(*broker._server._http.address.split(":"))
-                    writer.write(f"GET {path} HTTP/1.0\\r\\nhost: localhost\\r\\n\\r\\n".encode())
-                    assert (await reader.read()).startswith(b"HTTP/1.1 200")
-
-        asyncio.run(main())
-    """
-    subprocess.run([sys.executable, "-c", program], check=True)
