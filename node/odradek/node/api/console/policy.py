@@ -65,7 +65,10 @@ def check_method(node: Node, name: str, request: Any = None) -> None:
 
 
 def _is_automatic_and_open(node: Node) -> bool:
-    return node.config.http_api == "auto" and not node.config.security_of(HTTP_LISTENER).authenticates_clients
+    security = node.config.security_of(HTTP_LISTENER)
+    # ssl.client.auth can change while the node runs, so ask the contexts by which `identify` goes.
+    needs_certificate = security.uses_tls and node.certificates.of(HTTP_LISTENER).client_auth == "required"
+    return node.config.http_api == "auto" and not (security.uses_sasl or needs_certificate)
 
 
 def _listener_with_logins(node: Node) -> str | None:
@@ -76,7 +79,7 @@ def _listener_with_logins(node: Node) -> str | None:
     if config.is_broker and config.grpc_listener:
         own.append(GRPC_LISTENER)
     for name in own:
-        if config.security_of(name).authenticates_clients:
+        if any(one.security_of(name).authenticates_clients for one in (config, node.node_config)):
             return name
     for broker in node.image.brokers.values():
         for name, endpoint in broker.endpoints.items():

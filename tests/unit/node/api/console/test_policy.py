@@ -5,6 +5,7 @@ from tests.support.clients.http_api import PATHS, UNARY
 from tests.support.security.grpc_permissions import ROWS, START, G, Q, begin, call
 from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.support.security.secured import basic, secured
+from tests.support.waiting import until
 
 from odradek.node.api.console.policy import READING
 
@@ -92,3 +93,27 @@ async def test_off_leaves_only_metrics_and_health(start):
         assert answer.status == 404 and b"odradek.http.api=off" in answer.body
     assert {(await api.post(name)).status for name in ("ListTopics", "/console/session")} == {405}
     assert (await api.send("GET", "/metrics")).status == 200
+
+
+async def set_client_auth(api, listener, value):
+    resource = {"type": "CONFIG_RESOURCE_TYPE_NODE", "name": "1"}
+    changes = [{"name": f"listener.name.{listener}.ssl.client.auth", "value": value}]
+    await call(api.node, {}, "UpdateConfigs", {"resource": resource, "changes": changes})
+
+
+async def test_certificates_count_as_logins_while_they_are_required(start, ca):
+    settings = secured(ca, "SSL") | {"odradek.http.listener": "0.0.0.0:0", "ssl.client.auth": "required"}
+    api = await start(settings, ca.client_context())
+    await set_client_auth(api, "http", "none")
+    await until(lambda: api.node.certificates.of("HTTP").client_auth == "none")
+    assert (await api.post("CreateTopic", {"name": "t"})).status == 403
+
+
+async def test_certificates_that_are_required_later_close_an_open_port(start, ca):
+    protocols = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,GRPC:SSL,HTTP:PLAINTEXT"
+    }
+    api = await start(secured(ca) | protocols, grpc=True)
+    await api.ok("ListTopics")
+    await set_client_auth(api, "grpc", "required")
+    assert (await api.post("ListTopics")).status == 403
