@@ -11,7 +11,7 @@ NATIVE := $(shell find $(addsuffix /odradek,$(SOURCES)) -name '*.[ch]')
 
 .DEFAULT_GOAL := help
 .PHONY: help start cluster test test-clients test-console test-languages sim mutants fuzz generate fix clean dist audit release
-.PHONY: bench bench-cluster bench-groups bench-queues bench-page bench-growth bench-instructions
+.PHONY: bench bench-cluster bench-groups bench-queues bench-page bench-growth bench-console bench-instructions
 .PHONY: jepsen jepsen-mutants jepsen-canary jepsen-tools
 .PHONY: check check-format check-lint check-types check-imports check-house
 
@@ -85,6 +85,9 @@ bench-queues: $(VENV)/.installed-test ## measure queues beside Apache Kafka, NAT
 
 bench-growth: $(VENV)/.installed-test ## measure how long others wait beside very large requests, and start and stop at large sizes
 	$(PY) -m tests.bench.growth $(ARGS)
+
+bench-console: $(VENV)/.installed-browser ## measure how long others wait beside the console, and write its section of docs/benchmarks.md (needs Chromium)
+	$(PY) -m tests.bench.console $(ARGS)
 
 bench-instructions: $(VENV)/.installed-test ## count the instructions of a Produce, a Fetch and a Heartbeat (needs valgrind)
 	$(PY) -m tests.bench.instructions $(ARGS)

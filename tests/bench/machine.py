@@ -17,15 +17,21 @@ CORE = "with the compiled core" if COMPILED else f"without the compiled core: {W
 _CHUNK = 64 << 20
 
 
-def facts():
-    """What the page states beside the figures. Needs Kafka's jars."""
-    (jar,) = Path(kafka_classpath()).parent.glob("kafka_2.13-*.jar")
+def own_facts():
+    """What the page states beside figures of Odradek alone."""
     file_system = output_of("df", "--output=fstype", ROOT).split()[-1]
     memory = f"{meminfo_bytes('MemTotal') / (1 << 30):.1f} GiB of memory"
     return {
         "Machine": f"{os.cpu_count()} cores ({_first_value('/proc/cpuinfo', 'model name')}), {memory}",
         "System": f"{platform.system()} {platform.release()}, {file_system}",
         "Odradek": f"{version('odradek')} on Python {platform.python_version()}, {CORE}",
+    }
+
+
+def facts():
+    """What the page states beside a comparison. Needs Kafka's jars."""
+    (jar,) = Path(kafka_classpath()).parent.glob("kafka_2.13-*.jar")
+    return own_facts() | {
         "Apache Kafka": f"{jar.stem.partition('-')[2]} on {' '.join(output_of('java', '--version').split()[:2])}",
         "librdkafka": libversion()[0],
     }

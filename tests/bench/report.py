@@ -68,9 +68,19 @@ compares Odradek with Kafka's defaults, and the next column with RabbitMQ. A tar
 
 {tables}
 """
+_CONSOLE = """
+`make bench-console` writes this section. Kafka has no console, so there is nothing to compare. The loads are pages in
+Chromium, which shares the cores with one node. Meanwhile another process sends small requests: *others wait* is its
+longest ApiVersions, with a target of 50 ms. A list of 10,000 rows should open within a second. Figures are medians of
+{rounds} rounds. The [method](benchmark-method.md#large-requests-and-large-nodes) explains the columns.
+
+{facts}
+{tables}
+"""
 OWN_SECTIONS = {
     "bench-groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
     "bench-queues": ("\n## Queues\n", _QUEUES, queues.SCENARIOS),
+    "bench-console": ("\n## The console\n", _CONSOLE, ()),
 }
 """By command, in the order of the page: the heading, the text and the scenarios."""
 
@@ -196,10 +206,14 @@ def _replace_part(heading, text):
 
 def write_section(command, results):
     """Replaces the section of a command, and leaves the rest of the page. Exits if a load has not run in full."""
-    heading, text, chosen = OWN_SECTIONS[command]
+    _, _, chosen = OWN_SECTIONS[command]
     _refuse_unless_whole(command, results, [load for one in chosen for load in one.loads])
-    body = tables(chosen, results["samples"]).rstrip()
-    _replace_part(heading, text.format(rounds=results["rounds"], facts=_facts(results), tables=body))
+    write_tables(command, results, tables(chosen, results["samples"]))
+
+
+def write_tables(command, results, body):
+    heading, text, _ = OWN_SECTIONS[command]
+    _replace_part(heading, text.format(rounds=results["rounds"], facts=_facts(results), tables=body.rstrip()))
 
 
 def page(results):

@@ -27,14 +27,11 @@ export async function post(path, request = {}, { signal, authorization } = {}) {
   const timeout = AbortSignal.timeout(2 * TIMEOUT_MS);
   let response, text;
   try {
-    // With its own credentials, the browser would answer a 401 with its login dialog. Client certificates need them.
-    const credentials = headers.authorization ? "omit" : "same-origin";
     const either = signal ? AbortSignal.any([signal, timeout]) : timeout;
     response = await fetch(path, {
       method: "POST",
       headers,
       body: JSON.stringify(request),
-      credentials,
       signal: either,
     });
     text = await response.text();

@@ -37,7 +37,8 @@ export function useLoad(load, keys, everyMs = 5000) {
           );
           if (isFinal) data = undefined;
           update({ data, error });
-          await pause(isFinal ? PAUSE_MS_MAX : RETRY_MS, signal);
+          // Each denied call is a line in the audit log.
+          await pause(error.code === "permission_denied" ? PAUSE_MS_MAX : RETRY_MS, signal);
         }
       }
     };
