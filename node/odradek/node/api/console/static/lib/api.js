@@ -1,7 +1,8 @@
 // Calls the node's HTTP API. Requests and responses are those of proto/odradek/v1, with names in lowerCamelCase.
 // 64-bit numbers arrive as strings, and bytes in base64.
 
-const SESSION_KEY = "odradek.session";
+/** With the path, because one proxy may serve several clusters. */
+const SESSION_KEY = `odradek.session${location.pathname}`;
 const TIMEOUT_MS = 15_000;
 const PAGE_SIZE = 1000;
 

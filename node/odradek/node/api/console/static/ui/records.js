@@ -12,6 +12,11 @@ const HEADER_BYTES = 3000;
 const SHORT_KEY_BYTES = 120;
 
 export const isMarker = ({ kind }) => Boolean(kind?.endsWith("_MARKER"));
+/** The label and the explanation of a record without a value. */
+const lack = ({ state }) =>
+  state === "MESSAGE_STATE_DEAD"
+    ? ["no copy", "The dead letter has no copy of a value. The message itself is in its topic."]
+    : ["tombstone", "A tombstone has no value. In a compacted topic it deletes the earlier records of its key."];
 const lengthOf = (base64, told) => told ?? (base64 ? fromBase64(base64).length : 0);
 
 /** `columns` are further ones, as for Table. `unfolded(item)` is shown below a row that the user has opened. */
@@ -81,7 +86,7 @@ function Summary({ item }) {
   return html`
     ${item.transaction === "RECORD_OUTCOME_ABORTED" && html`<${Badge} tone="critical">aborted<//>`}
     ${item.transaction === "RECORD_OUTCOME_OPEN" && html`<${Badge} tone="warning">uncommitted<//>`}
-    ${item.record.value === undefined ? html`<${Badge}>tombstone<//>` : html`<${Line} base64=${item.record.value} />`}
+    ${item.record.value === undefined ? html`<${Badge}>${lack(item)[0]}<//>` : html`<${Line} base64=${item.record.value} />`}
   `;
 }
 
@@ -106,7 +111,7 @@ export function Record({ item, facts = [], actions }) {
           isMarker(item)
             ? html`<p>This ${words(item.kind, "RECORD_KIND_")} ends a transaction. Consumers do not get it.</p>`
             : value === undefined
-              ? html`<p>A tombstone has no value. In a compacted topic it deletes the earlier records of its key.</p>`
+              ? html`<p>${lack(item)[1]}</p>`
               : html`<${Value} label="Value" base64=${value} length=${lengthOf(value, item.valueBytes)} />`
         }
         ${keyBytes > SHORT_KEY_BYTES && html`<${Value} label="Key" base64=${key} length=${keyBytes} />`}
