@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
@@ -9,7 +10,7 @@ from typing import Final
 from odradek.common.slices import Steps, in_order, run
 from odradek.node.api.grpc.arguments import required
 from odradek.node.api.grpc.log_service import FETCH_WAIT_MS_MAX, isolation_of, timestamp_of
-from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
 from odradek.node.api.grpc.paging import PAGE_SIZE, PAGE_SIZE_MAX, foreign_token, opened, sealed
 from odradek.node.api.grpc.refusal import RefusalError, error_of, invalid, refused
 from odradek.node.gateway.browse.bookmark import Bookmark, Place, topic_id_in
@@ -22,6 +23,7 @@ from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import TopicImage
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.api import Operation, Resource
+from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
@@ -67,16 +69,28 @@ async def serve(call: GrpcCall, request: pb.ReadRecordsRequest) -> pb.ReadRecord
     leaders = Leaders(
         node.router, node.node_id, call.context, topic, current, selection.is_committed, call.give_up_s
     )
-    quota = _ScanQuota(call)
     limit = min(request.limit or PAGE_SIZE, PAGE_SIZE_MAX)
-    reader, page_bytes = PageReader(leaders, node.memory, selection, limit, quota.charge), 0
-    try:
-        page = await reader.read(bookmark, node.wall_ms(), min(request.wait_ms, FETCH_WAIT_MS_MAX) / 1000)
-        page_bytes = sum(record.size for _, record in page.records)
-    finally:
-        quota.charge(reader.fetched_bytes, page_bytes)
-    call.claim.hold(call.claim.size + 2 * page_bytes)
-    return await run(_answer_of(request, page, reader.fetched_bytes))
+
+    async def read(wait_ms: int) -> tuple[RecordPage, int]:
+        """Return a page, and the memory that it needs until it is sent."""
+        quota = _ScanQuota(call)
+        reader, page_bytes = PageReader(leaders, node.memory, selection, limit, quota.charge), 0
+        try:
+            page = await reader.read(bookmark, node.wall_ms(), wait_ms / 1000)
+            page_bytes = sum(record.size for _, record in page.records)
+        finally:
+            quota.charge(reader.fetched_bytes, page_bytes)
+        return page, RESPONSE_COPIES * page_bytes
+
+    page, size = await read(min(request.wait_ms, FETCH_WAIT_MS_MAX))
+    call.claim.release()
+    has_room = asyncio.Event()
+    if size > SMALL_BYTES and not call.claim.reserve(size, "page of records", has_room.set):
+        del page  # the pages that wait would fill the memory
+        await has_room.wait()
+        page, size = await read(0)
+    call.claim.hold(size)
+    return await run(_answer_of(request, page))
 
 
 class _ScanQuota:
@@ -173,16 +187,14 @@ def _scope_of(request: pb.ReadRecordsRequest, *, is_backward: bool) -> bytes:
     return scope.SerializeToString()
 
 
-def _answer_of(
-    request: pb.ReadRecordsRequest, page: RecordPage, fetched_bytes: int
-) -> Steps[pb.ReadRecordsResponse]:
+def _answer_of(request: pb.ReadRecordsRequest, page: RecordPage) -> Steps[pb.ReadRecordsResponse]:
     ended, began = (yield from page.ended.pack()), (yield from page.began.pack())
     answer = pb.ReadRecordsResponse(
         next_page_token=sealed(_scope_of(request, is_backward=request.backward), ended),
         reverse_page_token=sealed(_scope_of(request, is_backward=not request.backward), began),
         remaining_offsets=min(page.remaining_offsets, 2**63 - 1),
         scanned_offsets=min(page.scanned_offsets, 2**63 - 1),
-        scanned_bytes=fetched_bytes,
+        scanned_bytes=page.scanned_bytes,
     )
     for index, error in page.unread:
         if error is ErrorCode.TOPIC_AUTHORIZATION_FAILED:

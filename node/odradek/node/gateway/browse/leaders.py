@@ -1,7 +1,8 @@
 """Sends the ListOffsets and Fetch requests of one page to the leaders of a topic, as the page's client.
 
 All calls of a node take turns at each leader. That bounds their memory, and the work that begins in one iteration of
-the event loop. It also keeps a busy node from taking its own queue for a leader that does not answer.
+the event loop. It also keeps a busy node from taking its own queue for a leader that does not answer. ListOffsets has
+a queue of its own, so that a tail without new records does not wait for the scans of searches.
 """
 
 from __future__ import annotations
@@ -35,6 +36,8 @@ from odradek.proto.kafka.schema import Message
 
 TIMEOUT_S: Final = 1.5
 """How long a leader may hold up the partitions of other leaders."""
+FETCH_TIMEOUT_S: Final = 10.0
+"""The same for records, of which one batch may have many megabytes. The leader has just answered a ListOffsets."""
 TURNS_AT_ONCE: Final = 2
 FETCH_BYTES_MAX: Final = 2 * 1024 * 1024
 _TIMES_MAX: Final = 10
@@ -49,14 +52,14 @@ Answers = list[tuple[PageCursor, FetchResponse.PartitionData]]
 
 
 class _Gate:
-    """The queue of a node's calls at one leader, and when that has last failed to answer."""
+    """The queue of a node's requests of one kind at one leader, and when that has last failed to answer."""
 
     def __init__(self) -> None:
         self.turns = asyncio.Semaphore(TURNS_AT_ONCE)
         self.failed_s = -math.inf
 
 
-_gates: WeakValueDictionary[tuple[Router, int], _Gate] = WeakValueDictionary()
+_gates: WeakValueDictionary[tuple[Router, int, type[Message]], _Gate] = WeakValueDictionary()
 
 
 class Leaders:
@@ -101,8 +104,8 @@ class Leaders:
         )
 
         async def ask(leader: int, request: Message) -> Any:
-            async with self._turn(leader):
-                return await self._ask(leader, request)
+            async with self._turn(leader, request):
+                return await self._ask(leader, request, TIMEOUT_S)
 
         most = _TIMES_MAX if timestamp >= 0 else SEARCHES_MAX if batch_at else PARTITIONS_MAX
         return await ask_leaders(
@@ -120,12 +123,12 @@ class Leaders:
         leader = next(iter(offsets)).leader
 
         def ask(request: FetchRequest) -> Awaitable[FetchResponse]:
-            return self._ask(leader, request, FIRST_WITH_TOPIC_IDS, request.max_wait_ms / 1000)
+            return self._ask(leader, request, FETCH_TIMEOUT_S, FIRST_WITH_TOPIC_IDS)
 
         request = await self._request(offsets, partition_bytes, _SHORT_WAIT_MS)
         request.include_outcomes = True
         try:
-            async with self._turn(leader):
+            async with self._turn(leader, request):
                 await use(_answers(offsets, await fetch_within_limit(ask, request, claim, _FETCHED_COPIES)))
         except NoAnswerError:
             await use(_answers(offsets, _NO_ANSWER))
@@ -138,7 +141,7 @@ class Leaders:
         request.omit_records = True
         try:
             return _answers(
-                cursors, await self._ask(cursors[0].leader, request, FIRST_WITH_TOPIC_IDS, wait_s)
+                cursors, await self._ask(cursors[0].leader, request, wait_s + TIMEOUT_S, FIRST_WITH_TOPIC_IDS)
             )
         except NoAnswerError:
             return _answers(cursors, _NO_ANSWER)
@@ -171,27 +174,26 @@ class Leaders:
         )
 
     @asynccontextmanager
-    async def _turn(self, leader: int) -> AsyncIterator[None]:
+    async def _turn(self, leader: int, request: Message) -> AsyncIterator[None]:
         """Wait for a turn at the leader. Raises NoAnswerError if that fails another call meanwhile."""
-        gate, came_s = _gates.setdefault((self._router, leader), _Gate()), after(0)
+        gate, came_s = _gates.setdefault((self._router, leader, type(request)), _Gate()), after(0)
         async with gate.turns:
             if gate.failed_s > came_s:
                 raise NoAnswerError(ErrorCode.NETWORK_EXCEPTION, f"node {leader} does not answer")
             try:
                 yield
             except NoAnswerError:
-                if (
-                    after(TIMEOUT_S / 10) < self.give_up_s
-                ):  # else the reason may be this call's short deadline
+                # Otherwise the reason may be this call's short deadline.
+                if after(TIMEOUT_S / 10) < self.give_up_s:
                     gate.failed_s = after(0)
                 raise
 
     def _ask(
-        self, leader: int, request: Message, version: int | None = None, wait_s: float = 0
+        self, leader: int, request: Message, timeout_s: float, version: int | None = None
     ) -> Awaitable[Any]:
         if leader == self._node_id:
             return settled(self._router.handle_locally(self._context, request, version))
-        deadline = min(after(wait_s + TIMEOUT_S), self.give_up_s)
+        deadline = min(after(timeout_s), self.give_up_s)
         return self._router.attempt(self._context, request, deadline, to=leader, version=version)
 
 

@@ -20,7 +20,7 @@ from odradek.node.gateway.browse.scan import PAGE_BYTES_MAX, BatchScan, Effort, 
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
 from odradek.node.requests.router import after
-from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.compression import DecompressionLimitError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
@@ -54,6 +54,7 @@ class RecordPage(NamedTuple):
     ended: Bookmark
     remaining_offsets: int
     scanned_offsets: int
+    scanned_bytes: int
     unread: list[tuple[int, ErrorCode]]
 
 
@@ -81,6 +82,9 @@ class PageReader:
         self._records: list[tuple[int, PageRecord]] = []
         self._page_bytes = self._pending_bytes = 0
         self._work_s = 0.0
+        self._is_frugal = (
+            False  # memory is short: fetch one partition at a time, and keep no records for later
+        )
         self.fetched_bytes = 0
 
     async def read(self, bookmark: Bookmark, now_ms: int, wait_s: float) -> RecordPage:
@@ -108,6 +112,7 @@ class PageReader:
             Bookmark(*anchor, ended),
             sum(one.remaining for one in self._cursors),
             sum(one.passed_offsets for one in self._cursors),
+            self.fetched_bytes,
             [(one.index, one.error) for one in self._cursors if one.error],
         )
 
@@ -184,18 +189,23 @@ class PageReader:
         began_s, may_fetch = after(0), True  # each call fetches at least once, and so makes progress
         await run(self._order())
         while await run(self._fill()) and may_fetch:
-            count = min(_FETCHED_AT_ONCE, self._limit - len(self._records), len(self._turns))
+            was_frugal = self._is_frugal
+            count = min(
+                1 if was_frugal else _FETCHED_AT_ONCE, self._limit - len(self._records), len(self._turns)
+            )
             next_ones = [heapq.heappop(self._turns)[1] for _ in range(count)]
-            await _together(map(self._fetch, _by_leader(one for one in next_ones if not one.pending)))
+            groups = _by_leader(one for one in next_ones if not one.pending)
+            await _together(self._fetch(ones, is_alone=len(groups) == 1) for ones in groups)
             for one in next_ones:
                 if one.remaining:
                     heapq.heappush(self._turns, (one.turn, one))
-            if self._pending_bytes > PENDING_BYTES_MAX:
+            if self._pending_bytes > (SMALL_BYTES if self._is_frugal else PENDING_BYTES_MAX):
                 await run(self._order(is_dropping=True))
             is_in_time = (
                 self._work_s + after(0) - began_s < WORK_S and after(WORK_S) < self._leaders.give_up_s
             )
             may_fetch = self._charge(self.fetched_bytes) and is_in_time
+            may_fetch |= self._is_frugal != was_frugal  # records were dropped, so this was no progress
         self._work_s += after(0) - began_s
         return may_fetch and not self._turns
 
@@ -204,8 +214,7 @@ class PageReader:
         first, self._turns = self._turns[0][1] if is_dropping and self._turns else None, []
         for one in self._cursors:
             if is_dropping and one is not first:
-                self._count(-one.pending_bytes)
-                one.drop_pending()
+                self._drop_pending(one)
             if one.remaining:
                 heapq.heappush(self._turns, (one.turn, one))
             yield
@@ -231,6 +240,10 @@ class PageReader:
     def _count(self, more_pending_bytes: int) -> None:
         self._pending_bytes += more_pending_bytes
         self._claim.hold(self._pending_bytes + self._page_bytes)
+
+    def _drop_pending(self, cursor: PageCursor) -> None:
+        self._count(-cursor.pending_bytes)
+        cursor.drop_pending()
 
     # -- fetching
 
@@ -260,8 +273,8 @@ class PageReader:
 
         await run(note(await self._leaders.wait_for_records(cursors, wait_s)))
 
-    async def _fetch(self, cursors: Sequence[PageCursor]) -> None:
-        """Fetch from one leader, and scan what comes."""
+    async def _fetch(self, cursors: Sequence[PageCursor], *, is_alone: bool) -> None:
+        """Fetch from one leader, and scan what comes. Unless `is_alone`, that then waits for other leaders."""
         offsets = {one: one.fetch_offset(self._limit - len(self._records)) for one in cursors}
 
         async def use(answers: Answers) -> None:
@@ -275,6 +288,9 @@ class PageReader:
                         one, offsets[one], answer, effort, had_room=room >= self._partition_bytes
                     )
                     room -= len(answer.records)
+                    if not is_alone and self._memory.is_tight and self._pending_bytes > SMALL_BYTES:
+                        self._is_frugal = True
+                        self._drop_pending(one)
 
         await self._leaders.fetch(offsets, self._partition_bytes, MemoryClaim(self._memory), use)
 
@@ -336,11 +352,11 @@ class PageReader:
                 claim.release()
 
 
-def _by_leader(cursors: Iterable[PageCursor]) -> Iterable[list[PageCursor]]:
+def _by_leader(cursors: Iterable[PageCursor]) -> list[list[PageCursor]]:
     grouped: dict[int, list[PageCursor]] = {}
     for one in cursors:
         grouped.setdefault(one.leader, []).append(one)
-    return grouped.values()
+    return list(grouped.values())
 
 
 async def _together(work: Iterable[Any], return_when: str = asyncio.FIRST_EXCEPTION) -> None:

@@ -8,7 +8,7 @@ import pytest
 from tests.support.waiting import until
 from tests.unit.node.api.grpc.cluster import at, fields
 
-from odradek.node.api.grpc import log_service
+from odradek.node.api.grpc import log_service, record_pages
 from odradek.node.gateway.browse import leaders, reader
 from odradek.node.offsets_view.log import SLOT
 from odradek.node.requests.router import NoAnswerError, after
@@ -266,6 +266,66 @@ async def test_a_wait_brings_no_records_and_calls_take_turns_to_fetch(cluster, c
     await publish(client, topic, 0, value=bytes(100_000))
     assert [places(page) for page in await asyncio.gather(*tails)] == [[(0, 1)]] * 10
     assert max(sizes) <= leaders.TURNS_AT_ONCE and traffic.bytes_out < 1_050_000
+
+
+async def test_a_slow_batch_comes_and_holds_up_no_call_that_fetches_nothing(cluster, client, monkeypatch):
+    attempt = client.node.router.attempt
+
+    async def slow(context, request, deadline, **more):
+        if isinstance(request, FetchRequest) and not request.omit_records:
+            await asyncio.sleep(min(0.4, deadline - after(0)))
+        return await attempt(context, request, deadline, **more)
+
+    monkeypatch.setattr(leaders, "TIMEOUT_S", 0.25)
+    monkeypatch.setattr(client.node.router, "attempt", slow)
+    topic = await cluster.topic([client.node_id % 3 + 1], records=1)
+    reads = [
+        asyncio.create_task(client.ask("ReadRecords", topic=topic)) for _ in range(leaders.TURNS_AT_ONCE)
+    ]
+    await asyncio.sleep(0.1)
+    at_the_end = await client.ask("ReadRecords", topic=topic, start=LATEST)
+    assert not at_the_end.unread and not any(one.done() for one in reads)
+    assert all(places(page) == [(0, 0)] for page in await asyncio.gather(*reads))
+
+
+async def test_large_pages_wait_for_memory(cluster, client, monkeypatch):
+    topic, value, memory = await cluster.topic([client.node_id]), bytes(500_000), client.node.memory
+    await publish(client, topic, 0, value=value)
+    answer_of, used = record_pages._answer_of, []
+
+    def slowly(*arguments):
+        until_s = time.monotonic() + 0.03
+        while time.monotonic() < until_s:
+            used.append(memory.used_bytes)
+            yield
+        return (yield from answer_of(*arguments))
+
+    monkeypatch.setattr(record_pages, "_answer_of", slowly)
+    monkeypatch.setattr(memory, "limit_bytes", 2_000_000)
+    pages = await asyncio.gather(*(client.ask("ReadRecords", topic=topic) for _ in range(16)))
+    assert all(fields(page.records, "record.value") == [(value,)] for page in pages)
+    assert max(used) < 8_000_000
+    await until(lambda: memory.used_bytes == 0)
+
+
+async def test_records_do_not_pile_up_while_their_calls_wait_for_another_leader(cluster, client, monkeypatch):
+    topic, value = await cluster.topic([client.node_id], [client.node_id % 3 + 1]), bytes(500_000)
+    await publish(client, topic, 0, value=value)
+    await publish(client, topic, 1)
+    attempt, memory, used = client.node.router.attempt, client.node.memory, []
+
+    async def slow_at_first(context, request, *arguments, **more):
+        if isinstance(request, FetchRequest) and len(used) < leaders.TURNS_AT_ONCE:
+            await asyncio.sleep(0.3)
+            used.append(memory.used_bytes)
+        return await attempt(context, request, *arguments, **more)
+
+    monkeypatch.setattr(client.node.router, "attempt", slow_at_first)
+    monkeypatch.setattr(memory, "limit_bytes", 2_000_000)
+    monkeypatch.setattr(reader, "WORK_S", 0)
+    pages = await asyncio.gather(*(client.ask("ReadRecords", topic=topic) for _ in range(16)))
+    assert all(page.records[0].record.value == value for page in pages)
+    assert max(used) < 5_000_000
 
 
 async def test_records_before_a_damaged_batch_come_and_then_its_partition_is_unread(
