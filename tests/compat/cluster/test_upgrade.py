@@ -1,5 +1,6 @@
 """Three nodes of an earlier commit are upgraded one by one while clients work, and then get share groups."""
 
+import grpc
 import pytest
 from confluent_kafka import KafkaException, TopicPartition
 from tests.compat.cluster.share_workers import ShareWorkers, configure_group
@@ -15,18 +16,30 @@ from odradek.client import sync
 from odradek.client.errors import OdradekError
 from odradek.common.version import VERSION
 from odradek.proto.kafka.api import ApiKey
+from odradek.v1.record_service_pb2 import ReadRecordsRequest
+from odradek.v1.record_service_pb2_grpc import RecordServiceStub
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 COMMITS = {"format 4": "f31506b", "format 8": "a8be4a4b"}
+
+
+def newest_values(address, topic):
+    with grpc.insecure_channel(address) as channel:
+        page = RecordServiceStub(channel).ReadRecords(
+            ReadRecordsRequest(topic=topic, backward=True), timeout=30
+        )
+    return [one.record.value for one in page.records]
 
 
 @pytest.mark.parametrize("release", COMMITS)
 def test_a_rolling_upgrade_keeps_records_and_offsets_and_then_allows_share_groups(release, tmp_path):
     (old := tmp_path / "old").mkdir()
     unpack_commit(COMMITS[release], old)
-    grpc = {node: {"odradek.grpc.listener": f"{HOST}:{free_port()}"} for node in (1, 2, 3)}
-    first = grpc[1]["odradek.grpc.listener"]
-    with Cluster(Checkout(old, OdradekFromFile()), tmp_path, 3, OF_THREE | QUICK_GROUPS, grpc) as cluster:
+    listeners = {node: {"odradek.grpc.listener": f"{HOST}:{free_port()}"} for node in (1, 2, 3)}
+    first = listeners[1]["odradek.grpc.listener"]
+    with Cluster(
+        Checkout(old, OdradekFromFile()), tmp_path, 3, OF_THREE | QUICK_GROUPS, listeners
+    ) as cluster:
         cluster.start()
         topic, admin = replicated_topic(cluster), confluent.admin(cluster)
         consumer = confluent.consumer(cluster, "billing")
@@ -42,6 +55,7 @@ def test_a_rolling_upgrade_keeps_records_and_offsets_and_then_allows_share_group
                 with sync.Admin(first) as own:
                     releases = [(one.reachable, one.version) for one in own.list_nodes()]
                 assert releases == [(True, VERSION if other < node else "") for other in cluster.nodes]
+                assert newest_values(first, topic) == [b"%d" % one for one in range(node, 0, -1)]
             cluster.stop(node)
             server.flavour = OdradekFromFile()
             cluster.start([node])

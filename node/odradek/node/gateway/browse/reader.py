@@ -255,7 +255,15 @@ class PageReader:
         if len(readable) < len(self._cursors):
             until_s = min(until_s, after(_RETRY_S))
         wait_s = max(0, until_s - after(0))
-        waits = [self._watch(ones, wait_s) for ones in _by_leader(readable)] or [asyncio.sleep(wait_s)]
+        groups = _by_leader(readable)
+
+        async def watch(cursors: list[PageCursor]) -> None:
+            await self._watch(cursors, wait_s)
+            if len(groups) > 1 and not any(one.remaining for one in cursors):
+                # The other leaders are about to answer too, and to cancel a request closes its connection.
+                await asyncio.sleep(_PAUSE_S)
+
+        waits = [watch(ones) for ones in groups] or [asyncio.sleep(wait_s)]
         await _together([*waits, self._leaders.until_changed()], asyncio.FIRST_COMPLETED)
         return any(one.remaining for one in readable)
 

@@ -328,6 +328,24 @@ async def test_records_do_not_pile_up_while_their_calls_wait_for_another_leader(
     assert max(used) < 5_000_000
 
 
+async def test_a_tail_that_finds_nothing_cancels_no_fetch_and_so_closes_no_connection(
+    cluster, client, monkeypatch
+):
+    topic, attempt, ended = await cluster.topic([1], [2], [3]), client.node.router.attempt, []
+
+    async def distant(context, request, *arguments, **more):
+        response = await attempt(context, request, *arguments, **more)
+        if isinstance(request, FetchRequest):
+            await asyncio.sleep(0.02)
+            ended.append(request)
+        return response
+
+    monkeypatch.setattr(client.node.router, "attempt", distant)
+    monkeypatch.setattr(reader, "_PAUSE_S", 0.3)
+    await client.ask("ReadRecords", topic=topic, wait_ms=400)
+    assert len(ended) == 2
+
+
 async def test_records_before_a_damaged_batch_come_and_then_its_partition_is_unread(
     cluster, client, monkeypatch
 ):
