@@ -11,6 +11,7 @@ from tests.support.waiting import until
 
 from odradek.node.api.console import app, protocol
 from odradek.node.api.console.calls import ApiCalls
+from odradek.node.api.grpc import record_pages
 from odradek.node.api.grpc.refusal import RefusalError, status_of
 from odradek.node.api.http import connection
 from odradek.node.runtime.memory_limit import MemoryClaim
@@ -84,7 +85,10 @@ async def test_a_response_counts_as_memory_until_its_stalled_reader_is_cut_off(a
     writer.close()
 
 
-async def test_a_large_page_without_memory_is_dropped_and_read_again(api):
+async def test_a_large_page_without_memory_is_dropped_and_read_again(api, monkeypatch):
+    monkeypatch.setattr(
+        record_pages, "SMALL_BYTES", 2**30
+    )  # like the methods that reserve nothing themselves
     await create(api)
     await api.ok("Publish", publishing(b"v" * 100_000))
     memory = api.node.memory

@@ -269,23 +269,21 @@ async def test_a_wait_brings_no_records_and_calls_take_turns_to_fetch(cluster, c
 
 
 async def test_a_slow_batch_comes_and_holds_up_no_call_that_fetches_nothing(cluster, client, monkeypatch):
-    attempt = client.node.router.attempt
+    topic = await cluster.topic([client.node_id % 3 + 1], records=1)
+    attempt, allowed_s, has_arrived = client.node.router.attempt, [], asyncio.Event()
 
     async def slow(context, request, deadline, **more):
-        if isinstance(request, FetchRequest) and not request.omit_records:
-            await asyncio.sleep(min(0.4, deadline - after(0)))
+        if isinstance(request, FetchRequest):
+            allowed_s.append(deadline - after(0))
+            await has_arrived.wait()
         return await attempt(context, request, deadline, **more)
 
-    monkeypatch.setattr(leaders, "TIMEOUT_S", 0.25)
     monkeypatch.setattr(client.node.router, "attempt", slow)
-    topic = await cluster.topic([client.node_id % 3 + 1], records=1)
-    reads = [
-        asyncio.create_task(client.ask("ReadRecords", topic=topic)) for _ in range(leaders.TURNS_AT_ONCE)
-    ]
-    await asyncio.sleep(0.1)
-    at_the_end = await client.ask("ReadRecords", topic=topic, start=LATEST)
-    assert not at_the_end.unread and not any(one.done() for one in reads)
-    assert all(places(page) == [(0, 0)] for page in await asyncio.gather(*reads))
+    reads = asyncio.gather(*(client.ask("ReadRecords", topic=topic) for _ in range(leaders.TURNS_AT_ONCE)))
+    await until(lambda: len(allowed_s) == leaders.TURNS_AT_ONCE)
+    assert not (await client.ask("ReadRecords", topic=topic, start=LATEST)).unread
+    has_arrived.set()
+    assert all(places(page) == [(0, 0)] for page in await reads) and min(allowed_s) > 5
 
 
 async def test_large_pages_wait_for_memory(cluster, client, monkeypatch):
