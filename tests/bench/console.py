@@ -17,8 +17,8 @@ from playwright.sync_api import expect, sync_playwright
 from tests.bench import growth, machine, report
 from tests.bench.growth_scenarios import Run, many_topics
 from tests.bench.report import say
-from tests.browser.pages import FLAGS, browser_context, find_chromium
 from tests.support.clients import wire
+from tests.support.clients.chromium import FLAGS, browser_context, find_chromium
 from tests.support.clients.large_requests import PATIENCE_S, produce
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import HOST, quiet_ports

@@ -11,7 +11,8 @@ import pytest
 from playwright.sync_api import expect, sync_playwright
 from tests.browser.demo import Shop
 from tests.browser.nodes import Nodes, SecuredNodes
-from tests.browser.pages import FLAGS, TIMEOUT_MS, Faults, browser_context, find_chromium, screenshot
+from tests.browser.pages import Faults, screenshot
+from tests.support.clients.chromium import FLAGS, TIMEOUT_MS, browser_context, find_chromium
 
 from odradek.client.sync import Admin, Producer
 

@@ -1,49 +1,22 @@
-"""Chromium, the faults of its pages, and what tests do with any page: axe-core, screenshots and dialogs."""
+"""The faults of pages, and what tests do with any page: axe-core, screenshots and dialogs."""
 
-import contextlib
 import os
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 from tests.support.places import ROOT
 
 SCREENSHOTS = ROOT / "build/screenshots"
-PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
-#: Without them, Chromium calls its maker's servers. Playwright adds --headless and --no-sandbox.
-FLAGS = [
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-gpu",
-    "--disable-quic",
-    "--disable-sync",
-    "--no-first-run",
-]
-TIMEOUT_MS = 15_000
 _REPORT_VIOLATIONS = """
 addEventListener("securitypolicyviolation", (event) =>
   console.error(`CSP violation: ${event.violatedDirective} ${event.blockedURI} ${event.sample}`), true);
 """
 _FAILED_REQUEST = re.compile(r"Failed to load resource: (?:.*status of (\d+)|net::(\w+))")
-
-
-def find_chromium():
-    """The path of the browser. Playwright's own is never downloaded."""
-    named = os.environ.get("CHROMIUM")
-    if found := next(filter(None, map(shutil.which, [named] if named else PROGRAMS)), None):
-        return found
-    problem = f"CHROMIUM={named} is no program" if named else f"none of {', '.join(PROGRAMS)} is on the PATH"
-    pytest.exit(
-        f"The tests of the console need Chromium, and {problem}. Install it (Debian: apt-get install chromium),"
-        " or name it or Chrome: make test-console CHROMIUM=/path/to/chrome",
-        returncode=1,
-    )
 
 
 class Faults:
@@ -110,15 +83,6 @@ def screenshot(page, name, **options):
     return path
 
 
-@contextlib.contextmanager
-def browser_context(browser, **options):
-    """A profile of its own, with the same window, language and time zone on every machine."""
-    defaults = {"viewport": {"width": 1280, "height": 800}, "locale": "en-US", "timezone_id": "UTC"}
-    with contextlib.closing(browser.new_context(**defaults | options)) as context:
-        context.set_default_timeout(TIMEOUT_MS)
-        yield context
-
-
 def open_dialog(page, button, fields=None):
     """Open the dialog of a change, fill in its fields by their labels, and return it."""
     page.get_by_role("button", name=button, exact=True).first.click()
@@ -145,14 +109,18 @@ def submit(dialog, name=None):
     expect(dialog).to_have_count(0)
 
 
-def run_command(place, folder, option=""):
+def run_command(place, folder, option="", **variables):
     """Run the command that a part of a page shows, with bash in an empty folder, and return its output."""
     text = place.locator(".command code").text_content()
     if option:
         text = text.replace(" -s ", f" {option} -s ")
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(
-        ["bash", "-c", text], cwd=folder, env={"PATH": path, "HOME": folder}, capture_output=True, timeout=60
+        ["bash", "-c", text],
+        cwd=folder,
+        env={"PATH": path, "HOME": folder, **variables},
+        capture_output=True,
+        timeout=60,
     )
     assert done.returncode == 0, f"{text}\n{done.stderr.decode()}"
     assert not os.listdir(folder), f"{text} ran more than one command"

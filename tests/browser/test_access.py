@@ -6,7 +6,7 @@ import threading
 import pytest
 from playwright.sync_api import expect
 from tests.browser.nodes import PASSWORDS, Nodes
-from tests.browser.pages import assert_accessible, open_dialog, screenshot
+from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot
 
 from odradek.client import TopicPartition
 from odradek.client.descriptions import Acl
@@ -73,7 +73,7 @@ def test_a_user_without_rights_sees_nothing(page, faults):
     page.goto("")
     log_in(page, "guest")
     for address, text in {
-        "": "You may not describe this cluster",
+        "overview": "You may not describe this cluster",
         "topics": "No topics that you may see",
         "groups": "No groups",
         "queues": "No queues",
@@ -104,6 +104,14 @@ def test_a_reader_sees_its_topic_and_cannot_write_to_it(page, faults):
     expect(dialog).to_contain_text("--username reader")
     dialog.get_by_role("button", name="Publish").click()
     expect(dialog.get_by_role("alert")).to_contain_text("can allow it")
+
+
+def test_a_shown_command_logs_in_as_the_user(page, owner, tmp_path):
+    page.goto("#/topics/payments/settings")
+    log_in(page, "admin")
+    dialog = open_dialog(page, "Change segment.ms", {"segment.ms": "3600000"})
+    run_command(dialog, tmp_path, ODRADEK_PASSWORD=PASSWORDS["admin"])
+    assert owner.get_topic("payments").configs == {"segment.ms": "3600000"}
 
 
 def test_a_long_list_is_searched_whole_and_shown_in_pages(page, owner):

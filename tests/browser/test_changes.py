@@ -5,7 +5,7 @@ from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot, submit
 
 from odradek.client import TopicPartition
-from odradek.client.sync import QueueConsumer
+from odradek.client.sync import Consumer, QueueConsumer
 
 
 @pytest.fixture(params=["console", "command"])
@@ -32,7 +32,7 @@ def test_a_topic_is_created_changed_purged_and_deleted(page, admin, producer, ch
         "Name": " invoices ",
         "Partitions": "2",
         "Replicas": "2",
-        "Settings": "retention.ms = 7200000\n",
+        "Settings": "retention.ms = 2h\n",
     }
     change("Create topic", fields, effect="with 2 partitions, and 2 replicas of each.")
     page.goto("#/topics/invoices/settings")
@@ -44,8 +44,9 @@ def test_a_topic_is_created_changed_purged_and_deleted(page, admin, producer, ch
         {"retention.ms": "7200000"},
     )
 
-    change("Change retention.ms", {"retention.ms": "9000000"})
-    expect(page.locator("tbody tr").first).to_contain_text("9000000", timeout=20_000)
+    change("Change retention.ms", {"retention.ms": "2.5 h"})
+    page.reload()
+    expect(page.locator("tbody tr").first).to_contain_text("9000000")
     change("Change retention.ms", {"retention.ms": "3600000"}, "invoices", "deleted for good", asks=False)
     assert admin.get_topic("invoices").configs == {"retention.ms": "3600000"}
 
@@ -90,7 +91,7 @@ def test_offsets_are_reset_and_a_group_is_deleted(page, admin, producer, change,
     admin.set_group_offsets("audit", {TopicPartition("left", 0): 6, TopicPartition("right", 0): 6})
     page.goto("#/groups/audit")
     fields = {"Topic": "left", "Continue at": "A time", "Local time": "2023-11-14T22:13:22"}
-    change("Reset offsets", fields, effect="read 4 records again, and skip 0 records")
+    change("Reset offsets", fields, effect="will read 4 records again.")
     assert offsets() == {"left": 2, "right": 6}
     change(
         "Reset offsets", {"Continue at": "After the newest record"}, "audit", "skip 12 records", asks=False
@@ -99,6 +100,22 @@ def test_offsets_are_reset_and_a_group_is_deleted(page, admin, producer, change,
     faults.expect_refused(404)
     change("Delete", name="audit")
     assert offsets() == {}
+
+
+def test_a_partition_without_a_committed_offset_is_shown_and_reset_too(page, nodes, admin, producer, change):
+    admin.create_topic("half", partition_count=3)
+    for partition in 0, 1, 1:
+        producer.publish("half", b"x", partition=partition)
+    admin.set_group_offsets("audit", {TopicPartition("half", 1): 1})
+    with Consumer(nodes.grpc, topics=["half"], group_id="audit") as consumer:
+        consumer.poll(1)
+        page.goto("#/groups/audit")
+        expect(page.locator(".figures")).to_contain_text("Lag in records at least 1")
+        expect(page.get_by_role("table", name="Offsets").locator("tbody tr")).to_have_count(3)
+    admin.delete_group_offsets("audit", [TopicPartition("half", 0)])
+    expect(page.locator("main")).to_contain_text("No members")
+    change("Reset offsets", {"Continue at": "After the newest record"}, "audit", "skip", asks=False)
+    assert [one.offset for one in admin.list_group_offsets("audit")] == [1, 2, 0]
 
 
 def test_a_dead_letter_is_redriven_and_a_queue_is_purged_and_deleted(

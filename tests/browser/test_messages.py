@@ -3,10 +3,13 @@
 import json
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
+
+from odradek.client.sync import Producer
 
 START_MS = 1_700_000_000_000
 
@@ -98,6 +101,27 @@ def test_the_tail_misses_nothing_and_waits_while_a_message_is_open(page, admin, 
     expect(shown.first).to_have_text("value 2999;")
     assert shown.count() <= 500
     assert [one.strip() for one in shown.all_text_contents()] == values(range(2999, 2999 - shown.count(), -1))
+
+
+def test_the_tail_tells_how_an_open_transaction_ended(page, nodes, admin):
+    admin.create_topic("drafts", partition_count=1)
+    page.goto("#/topics/drafts")
+    with (
+        Producer(nodes.grpc, transactional_id="drafter") as producer,
+        suppress(InterruptedError),
+        producer.transaction(),
+    ):
+        producer.publish("drafts", b"draft")
+        expect(page.locator("tr.record")).to_contain_text(["uncommitted"])
+        raise InterruptedError  # aborts it
+    expect(page.locator("tr.record")).to_contain_text(["abort marker", "aborted"])
+
+
+def test_a_record_without_a_time_does_not_hide_those_before_it(page, admin, producer):
+    numbered(admin, producer, 120)
+    producer.publish("numbers", b"timeless", partition=2, timestamp_ms=-1)
+    page.goto("#/topics/numbers")
+    expect(page.locator("tr.record")).to_contain_text(["timeless", "value 119;"])
 
 
 def test_a_search_shows_its_progress_stops_and_continues(page, admin, producer):

@@ -299,16 +299,18 @@ def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
 
 def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
     voters = facts.voters
+    down = {one.node_id for one in facts.statuses if not one.reachable}  # before the leader misses them
     if voters is None:
+        silent = ", ".join(map(str, sorted(down)))
+        who = f" Nodes {silent} do not answer." if len(down) > 1 else f" Node {silent} does not answer."
         yield DoctorFinding(
             "critical", "quorum", "metadata quorum",
-            "The metadata quorum has no leader.",
+            f"The metadata quorum has no leader.{who if down else ''}",
             "More than half of the voters have to run and reach each other: start those that are down.",
             "OdradekNoController",
         )  # fmt: skip
         return
     count, needed = len(voters), len(voters) // 2 + 1
-    down = {one.node_id for one in facts.statuses if not one.reachable}  # before the leader misses them
     lost = [one for one in voters if one.node_id in down or not 0 <= one.last_heard_ms <= VOTER_SILENT_MS]
     living = count - len(lost)
     names = ", ".join(str(voter.node_id) for voter in lost)

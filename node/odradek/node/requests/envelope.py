@@ -122,15 +122,18 @@ def wrap_response(envelope: EnvelopeRequest, data: Buffer) -> Steps[EnvelopeResp
 
 def unwrap_response(response: EnvelopeResponse) -> Steps[Buffer]:
     """Return the bytes of the response inside an Envelope response, decompressed. Raises ConnectionError if corrupt."""
-    rest = response.response_data or b""
+    packed = response.response_data or b""
     if not response.inflated_bytes:
-        return rest
+        return packed
     inflater, data = zlib.decompressobj(), bytearray()
     with suppress(zlib.error):
-        while len(data) <= response.inflated_bytes and (piece := inflater.decompress(rest, _STEP_BYTES)):
-            data += piece
-            rest = inflater.unconsumed_tail
-            yield
+        # The input goes in pieces too, because each step copies what it has not consumed.
+        for start in range(0, len(packed), _STEP_BYTES):
+            rest = packed[start : start + _STEP_BYTES]
+            while len(data) <= response.inflated_bytes and (piece := inflater.decompress(rest, _STEP_BYTES)):
+                data += piece
+                rest = inflater.unconsumed_tail
+                yield
     if not inflater.eof or len(data) != response.inflated_bytes:
         raise ConnectionError("the response of the active controller cannot be inflated")
     return data

@@ -43,7 +43,8 @@ class OwnSite:
         is_link = request.method == "GET" and headers.get("sec-fetch-dest") == "document"
         if headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link:
             raise denied("pages of other sites may not use the console and the HTTP API")
-        if (origin := headers.get("origin")) is None:
+        # GET gives only the page's own files. With them, the page can show this refusal behind an unknown proxy.
+        if (origin := headers.get("origin")) is None or request.method == "GET":
             return
         # The schemes are not compared, because a proxy may have ended TLS. It may also replace Host, or drop its port.
         name, origin_port = host_and_port(origin)

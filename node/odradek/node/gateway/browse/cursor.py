@@ -54,9 +54,12 @@ class PageCursor:
 
     @property
     def turn(self) -> tuple[float, bool, int]:
-        """The key by which partitions are merged. At the same time, one that needs no fetch comes first."""
-        time = -math.inf if self.time_ms is None else -self.time_ms if self._is_backward else self.time_ms
-        return time, not self.pending, self.index
+        """The key by which partitions are merged. At the same time, one that needs no fetch comes first.
+
+        A record without a timestamp is taken at once, or it would hide all that are behind it."""
+        if self.time_ms is None or self.time_ms < 0:
+            return -math.inf, not self.pending, self.index
+        return -self.time_ms if self._is_backward else self.time_ms, not self.pending, self.index
 
     def move_to(self, position: int) -> None:
         """Jump, as when retention has deleted the records at the place."""

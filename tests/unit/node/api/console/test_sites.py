@@ -47,6 +47,12 @@ async def test_only_the_own_page_may_call(start):
         assert not [name for name in answer.headers if name.startswith("access-control")]
 
 
+async def test_the_page_loads_behind_an_unknown_proxy_so_that_it_can_show_the_refusal(api):
+    proxied = api.with_headers(origin="https://proxy.test", sec_fetch_site="same-origin")
+    assert (await proxied.send("GET", "/console/app.js")).status == 200
+    assert "odradek.http.hosts" in (await proxied.post("/console/session")).message
+
+
 async def test_another_site_may_link_but_neither_embed_nor_send_a_form(api):
     other = api.with_headers(sec_fetch_site="cross-site")
     for destination, status in ("document", 200), ("iframe", 403), ("script", 403), ("empty", 403):

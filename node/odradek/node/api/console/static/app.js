@@ -38,13 +38,19 @@ const PAGES = new Map([
   ["access", [Access, Access]],
 ]);
 const THEME_KEY = "odradek.theme";
+/** A node that has not answered for this long is shown as gone. */
+const SILENT_MS = 8000;
 const RESULT_MS = 6000;
 
 const reload = () => events.dispatchEvent(new Event("changed"));
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 
 function App() {
-  const { data: session, error } = useLoad((options) => post("console/session", {}, options), []);
+  const { data: session, error } = useLoad(
+    (options) => post("console/session", {}, { ...options, timeoutMs: SILENT_MS }),
+    [],
+    3000,
+  );
   useEffect(() => {
     // Only once, or the pages that are refused would keep each other loading.
     events.addEventListener("login-needed", reload, { once: true });
@@ -65,7 +71,7 @@ function Frame({ session, error }) {
     path: [first, name, ...rest],
     query,
   } = useRoute();
-  const section = first || "overview";
+  const section = first || (session.mayDescribeCluster ? "overview" : "topics");
   const main = useRef(null);
   const isFirst = useRef(true);
   useEffect(() => {
@@ -164,4 +170,5 @@ function switchTheme() {
 
 applyTheme();
 prefersDark.addEventListener("change", applyTheme);
+document.getElementById("unloaded").remove();
 render(html`<${App} />`, document.getElementById("app"));

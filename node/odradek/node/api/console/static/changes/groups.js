@@ -3,6 +3,7 @@
 import { call, offsetsAt } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { plural, sum, visible } from "../lib/format.js";
+import { keyOf } from "../lib/lag.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { go } from "../lib/route.js";
@@ -23,10 +24,11 @@ const hasMembers = (group) =>
 
 export function ResetOffsets({ group, offsets }) {
   const [form, bind] = useForm({ topic: "", to: "start", time: "", offset: "" });
-  const chosen = offsets.filter((one) => [one.topic, ""].includes(form.topic));
+  const topics = [...new Set(offsets.map((one) => one.topic))];
+  const chosen = form.topic ? [form.topic] : topics;
   const { position, word } = targetOf(form);
-  const load = (options) => position && movesTo(position, chosen, options);
-  const { data: moves, error } = useLoad(load, [position, chosen.map((one) => [one.topic, one.partition, one.offset])]);
+  const load = (options) => position && movesTo(position, chosen, offsets, options);
+  const { data: moves, error } = useLoad(load, [position, chosen, offsets.map((one) => one.offset)]);
   const stuck = moves?.find((one) => one.problem);
   const problem =
     hasMembers(group) ||
@@ -41,15 +43,12 @@ export function ResetOffsets({ group, offsets }) {
     return `The offsets of ${visible(group.groupId)} are reset.`;
   };
   const [again, skipped] = [-1, 1].map((sign) =>
-    sum((moves ?? []).map((one) => Math.max(0, sign * (one.to - one.offset)))),
+    sum((moves ?? []).map((one) => Math.max(0, sign * (one.to - one.from)))),
   );
-  const effect = html`The group <${Name} text=${group.groupId} /> will read ${plural(again, "record")} again, and skip
-    ${plural(skipped, "record")}.`;
-  const partitions = [...Map.groupBy(chosen, (one) => one.topic)].map(
-    ([topic, some]) => `${topic}/${some.map((one) => one.partition)}`,
-  );
-  const same = command(useSession(), "group seek", [group.groupId], { "--to": word, "-t": form.topic && partitions });
-  const topics = [...new Set(offsets.map((one) => one.topic))];
+  const parts = [again && `read ${plural(again, "record")} again`, skipped && `skip ${plural(skipped, "record")}`];
+  const effect = html`The group <${Name} text=${group.groupId} /> will
+    ${parts.filter(Boolean).join(" and ") || "continue where it is"}.`;
+  const same = command(useSession(), "group seek", [group.groupId], { "--to": word, "-t": chosen });
   const columns = [
     { title: "Topic", show: (one) => html`<${Name} text=${one.topic} />` },
     { title: "Partition", isNumber: true, show: (one) => one.partition },
@@ -90,21 +89,32 @@ function targetOf({ to, time, offset }) {
   return date >= 0 ? { position: { timestampMs: String(+date) }, word: `@${date.toISOString()}` } : {};
 }
 
-/** Adds to each committed offset the one at the position, as `to`, or a `problem`. */
-async function movesTo(position, offsets, options) {
+/**
+ * Returns for each partition of the topics its committed `offset`, and the new one as `to`, or a `problem`.
+ * `from` is where the group would continue without the reset: at the oldest record, at worst, if it has no offset.
+ */
+async function movesTo(position, topics, offsets, options) {
+  const metadata = await call("LogService/Metadata", { topics }, options);
+  const partitions = metadata.topics.flatMap(({ name, partitions }) =>
+    partitions.map(({ partition }) => ({ topic: name, partition })),
+  );
+  const committed = new Map(offsets.map((one) => [keyOf(one), one.offset]));
   // The ends come first: no record with the time means that the group continues at an end, and that must skip none.
-  const ranges = await offsetRanges(offsets, options);
+  const ranges = await offsetRanges(partitions, options);
   const found = position.offset
-    ? offsets.map(() => Number(position.offset))
-    : await offsetsAt(offsets, position, options);
-  return offsets.map((one, at) => {
+    ? partitions.map(() => Number(position.offset))
+    : await offsetsAt(partitions, position, options);
+  return partitions.map((one, at) => {
     const { start, end } = ranges[at];
-    const to = found[at] === -1 ? end : found[at];
-    if (end === undefined || to === undefined) return { ...one, to: one.offset, problem: "has no leader that answers" };
+    const [offset, to] = [committed.get(keyOf(one)), found[at] === -1 ? end : found[at]];
+    if (end === undefined || to === undefined) return { ...one, from: 0, to: 0, problem: "has no leader that answers" };
+    const isOutside = position.offset && (to < start || to > end);
     return {
       ...one,
+      offset,
+      from: Math.max(start, offset ?? 0),
       to,
-      problem: (to < start || (position.offset && to > end)) && `has only the offsets ${start} to ${end}`,
+      problem: isOutside && `has only the offsets ${start} to ${end}`,
     };
   });
 }

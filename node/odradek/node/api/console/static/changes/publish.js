@@ -32,11 +32,7 @@ export function Publish({ topic }) {
   const effect = html`
     Writes ${form.isTombstone ? "a tombstone" : `a value of ${size(new Blob([value]).size)}`} to
     <${Name} text=${topic} />.
-    ${
-      form.isTombstone
-        ? "If the topic is compacted, that deletes the earlier records of the key."
-        : "Its consumers get it at once."
-    }
+    ${form.isTombstone && "If the topic is compacted, that deletes the earlier records of the key."}
   `;
   const options = {
     "-k": form.key,

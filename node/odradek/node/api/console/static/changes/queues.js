@@ -19,9 +19,9 @@ export function Redrive({ queue: { name, counts } }) {
       copy: form.copy,
     });
     return [
-      `Redrove ${plural(redriven, "message")}.`,
+      `Ready again: ${plural(redriven, "message")}.`,
       missing > 0 ? `The topic no longer has ${count(missing)}: redrive them as copies.` : "",
-      remaining > 0 ? `Not reached: ${count(remaining)}.` : "",
+      remaining > 0 ? `Still dead: ${count(remaining)}.` : "",
     ].join(" ");
   };
   const effect = html`
@@ -30,7 +30,13 @@ export function Redrive({ queue: { name, counts } }) {
   `;
   const same = command(useSession(), "queue redrive", [name], { "-n": limit, "--copy": form.copy });
   return html`
-    <${Change} title="Redrive dead messages" verb="Redrive" command=${same} ...${{ effect, run }}>
+    <${Change}
+      title="Redrive dead messages"
+      verb="Redrive"
+      problem=${limit < 1 && "Enter at least 1."}
+      command=${same}
+      ...${{ effect, run }}
+    >
       <${Field} label="At most" type="number" min="1" placeholder="all" ...${bind("limit")} />
       <${Check} label="Publish a copy of each message that the topic no longer has" ...${bind("copy")} />
     <//>

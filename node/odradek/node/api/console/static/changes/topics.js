@@ -8,6 +8,7 @@ import { go } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
 import { Change, Field, pairs, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
+import { withoutUnit } from "./settings.js";
 
 export function CreateTopic() {
   const [form, bind] = useForm({ name: "", partitions: "", replicas: "", settings: "" });
@@ -15,7 +16,7 @@ export function CreateTopic() {
   const [partitionCount, replicationFactor] = [form.partitions, form.replicas].map((text) =>
     text ? Number(text) : undefined,
   );
-  const settings = pairs(form.settings)?.map((pair) => pair.map((text) => text.trim()));
+  const settings = pairs(form.settings)?.map(([name, value]) => [name.trim(), withoutUnit(name.trim(), value.trim())]);
   const problem =
     (!name && "Enter a name.") ||
     (!/^[\w.-]{1,249}$/.test(name) && 'A name has at most 249 of a-z, A-Z, 0-9, ".", "_" and "-".') ||
@@ -50,14 +51,17 @@ export function CreateTopic() {
         label="Settings"
         hint="optional, one on each line"
         rows="2"
-        placeholder="retention.ms=86400000"
+        placeholder="retention.ms=7d"
         ...${bind("settings")}
       />
     <//>
   `;
 }
 
-export function PurgeTopic({ topic }) {
+export function PurgeTopic({ topic, policy = "delete" }) {
+  const problem =
+    !policy.includes("delete") &&
+    "A topic that is only compacted cannot be purged: publish tombstones, or add delete to its cleanup.policy.";
   const run = async () => {
     const partitions = await list("TopicService/ListPartitions", "partitions", { topic });
     await call("TopicService/DeleteRecords", {
@@ -73,7 +77,7 @@ export function PurgeTopic({ topic }) {
     verb="Purge"
     destroys=${topic}
     command=${same}
-    ...${{ effect, run }}
+    ...${{ effect, problem, run }}
   />`;
 }
 
@@ -84,7 +88,7 @@ export function DeleteTopic({ topic }) {
     return `The topic ${topic} is deleted.`;
   };
   const effect = html`Deletes <${Name} text=${topic} /> for good, with its records, its settings, and the offsets that
-    groups have in it.`;
+    groups have in it. Its queues lose their waiting messages.`;
   const same = command(useSession(), "topic delete", [topic]);
   return html`<${Change}
     title="Delete the topic"

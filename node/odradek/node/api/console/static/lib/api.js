@@ -11,13 +11,13 @@ export const events = new EventTarget();
 
 /** A failed call. `code` is gRPC's status in lower case, or "unreachable". `reason` is Kafka's name of the error. */
 export class ApiError extends Error {
-  constructor({ code = "unknown", message, reason = "" }) {
+  constructor({ code = "unknown", message, reason = "", retryDelayMs }) {
     super(message);
-    Object.assign(this, { code, reason });
+    Object.assign(this, { code, reason, retryDelayMs });
   }
 }
 
-export async function post(path, request = {}, { signal, authorization } = {}) {
+export async function post(path, request = {}, { signal, authorization, timeoutMs = 2 * TIMEOUT_MS } = {}) {
   const session = localStorage.getItem(SESSION_KEY);
   const headers = {
     "content-type": "application/json",
@@ -25,7 +25,7 @@ export async function post(path, request = {}, { signal, authorization } = {}) {
     "connect-timeout-ms": TIMEOUT_MS,
   };
   if (authorization ?? session) headers.authorization = authorization ?? `Session ${session}`;
-  const timeout = AbortSignal.timeout(2 * TIMEOUT_MS);
+  const timeout = AbortSignal.timeout(timeoutMs);
   let response, text;
   try {
     const either = signal ? AbortSignal.any([signal, timeout]) : timeout;
@@ -90,6 +90,8 @@ export async function callEach(items, ask) {
 export function orNothing(error) {
   if (!(error instanceof ApiError)) throw error;
 }
+
+export const wasLoggedIn = () => localStorage.getItem(SESSION_KEY) !== null;
 
 export async function logIn(authorization) {
   localStorage.setItem(SESSION_KEY, (await post("console/login", {}, { authorization })).session);

@@ -32,6 +32,7 @@ export const helloCommand = (session, topic) => `echo hello | ${command(session,
 const clusterOptions = ({ grpcAddress, grpcTls, logins, principal }) => ({
   "-s": grpcAddress,
   "--tls": grpcTls,
+  "--no-tls": !grpcTls && logins.length > 0,
   "--username": logins.includes("password") && principal.replace(/^User:/, ""),
 });
 

@@ -50,9 +50,13 @@ export const sentence = (text) =>
 export const HIDDEN = /[\0-\x09\x0b-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff]/g;
 
 /** Writes hidden characters as escapes, so that two different names never look the same. */
-export const visible = (text) => visibleLines(text.replaceAll("\n", "\\n").replaceAll("\t", "\\t"));
+export const visible = (text) =>
+  visibleLines(text.replaceAll("\r", "\\r").replaceAll("\n", "\\n").replaceAll("\t", "\\t"));
 
-/** The same, but line breaks and tabs stay. */
+/** The same, and a blank at the start or the end too. */
+export const visibleName = (text) => visible(text).replace(/^ | $/g, "\\u0020");
+
+/** The same as `visible`, but line breaks and tabs stay. */
 export const visibleLines = (text) =>
   text.replace(HIDDEN, (one, at) => {
     if (one === "\t" || (one === "\r" && text[at + 1] === "\n")) return one;

@@ -23,13 +23,27 @@ export function useReading(request, isLive) {
   const [, redraw] = useState();
   const current = useRef(null);
   const id = JSON.stringify([request, round]);
-  if (current.current?.id !== id)
-    current.current = { id, items: [], unread: [], scanned: 0, scannedBytes: 0, isBusy: true };
+  if (current.current?.id !== id) current.current = { id, items: [], unread: [], scanned: 0, isBusy: true };
   const reading = current.current;
   const update = (changes) => redraw({ ...Object.assign(reading, changes) });
   const restart = () => setRound((one) => one + 1);
-  const read = (fields, signal) =>
-    call("RecordService/ReadRecords", { ...request, maxFieldBytes: LIST_FIELD_BYTES, ...fields }, { signal });
+  const read = async (fields, signal) => {
+    while (true) {
+      try {
+        const page = await call(
+          "RecordService/ReadRecords",
+          { ...request, maxFieldBytes: LIST_FIELD_BYTES, ...fields },
+          { signal },
+        );
+        reading.quotaMs = undefined;
+        return page;
+      } catch (error) {
+        if (error.reason !== "THROTTLING_QUOTA_EXCEEDED") throw error;
+        update({ quotaMs: error.retryDelayMs });
+        await pause(RETRY_MS, signal);
+      }
+    }
+  };
 
   const more = async () => {
     const { signal } = (reading.paging = new AbortController());
@@ -45,7 +59,6 @@ export function useReading(request, isLive) {
           tailToken: reading.tailToken ?? page.reversePageToken,
           remaining: Number(page.remainingOffsets),
           scanned: reading.scanned + Number(page.scannedOffsets),
-          scannedBytes: reading.scannedBytes + Number(page.scannedBytes),
           unread: page.unread,
         });
       } while (missing > 0 && reading.remaining > 0);
@@ -71,10 +84,12 @@ export function useReading(request, isLive) {
           signal,
         );
         const isBehind = !request.filter && page.remainingOffsets > TAIL_RECORDS_MAX;
-        const items = [...page.records.reverse(), ...reading.items];
-        if (isBehind || (page.records.length && items.length > TAIL_RECORDS_MAX))
+        // The page lacks the older records of a partition that could not be read then.
+        const isRecovered = reading.unread.length > page.unread.length;
+        const items = withOutcomes([...page.records.reverse(), ...reading.items]);
+        if (isBehind || isRecovered || (page.records.length && items.length > TAIL_RECORDS_MAX))
           return pause(TAIL_WAIT_MS, signal).then(() => signal.aborted || restart());
-        update({ items, tailToken: page.nextPageToken, unread: page.unread, tailError: undefined });
+        update({ items, tailToken: page.nextPageToken, tailUnread: page.unread, tailError: undefined });
         await pause(TAIL_PAUSE_MS, signal);
       } catch (error) {
         if (!signal.aborted) update({ tailError: error });
@@ -91,11 +106,28 @@ export function useReading(request, isLive) {
 
   return {
     ...reading,
+    unread: reading.unread.length || !tails ? reading.unread : (reading.tailUnread ?? []),
     error: reading.error ?? (tails ? reading.tailError : undefined),
     more,
     restart,
     stop: () => reading.paging.abort(),
   };
+}
+
+/** Marks the open records of a list, newest first, with the outcome that a later marker in the list has. */
+function withOutcomes(items) {
+  const outcomes = {
+    RECORD_KIND_COMMIT_MARKER: "RECORD_OUTCOME_COMMITTED",
+    RECORD_KIND_ABORT_MARKER: "RECORD_OUTCOME_ABORTED",
+  };
+  const next = new Map();
+  return items.map((item) => {
+    const producer = `${item.partition}/${item.producerId}`;
+    if (item.kind in outcomes) next.set(producer, outcomes[item.kind]);
+    return item.transaction === "RECORD_OUTCOME_OPEN" && next.has(producer)
+      ? { ...item, transaction: next.get(producer) }
+      : item;
+  });
 }
 
 /** Returns the record at an offset, or undefined if the partition has none there. `maxFieldBytes` 0 cuts nothing. */

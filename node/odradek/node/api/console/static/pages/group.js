@@ -3,14 +3,15 @@
 import { DeleteGroup, ResetOffsets } from "../changes/groups.js";
 import { call } from "../lib/api.js";
 import { count, duration, partitionList, plural, ranges, time, visible, words } from "../lib/format.js";
+import { keyOf, loadOffsets, totalLag } from "../lib/lag.js";
 import { useLoad } from "../lib/load.js";
-import { html } from "../lib/preact.js";
+import { html, useRef } from "../lib/preact.js";
 import { link } from "../lib/route.js";
 import { ChangeButton } from "../ui/change.js";
 import { Badge, Empty, Figures, Loaded, Name, Page, Section, Tabs } from "../ui/parts.js";
 import { Settings } from "../ui/settings.js";
 import { Table } from "../ui/table.js";
-import { GroupState, isShare, loadOffsets, totalLag, typeOf } from "./groups.js";
+import { GroupState, isShare, typeOf } from "./groups.js";
 
 const TABS = { status: "Status", settings: "Settings" };
 
@@ -22,7 +23,11 @@ export function Group({ name, rest: [tab] }) {
   );
   const group = state.data;
   const hasOffsets = Boolean(group) && !isShare(group);
-  const offsets = useLoad((options) => (hasOffsets ? loadOffsets(name, options) : undefined), [hasOffsets], 3000);
+  // The newest members, without a new key, for which the table would show a placeholder again.
+  const newest = useRef(null);
+  newest.current = group;
+  const load = (options) => (hasOffsets ? loadOffsets(newest.current, options) : undefined);
+  const offsets = useLoad(load, [hasOffsets], 3000);
   const actions = hasOffsets
     ? html`<${ChangeButton} label="Delete" dialog=${DeleteGroup} group=${group} /> ${
           offsets.data?.length > 0 &&
@@ -57,8 +62,8 @@ function Status({ group, offsets }) {
     ...(isShare(group)
       ? []
       : [
-          ["Lag in records", count(lag.records)],
-          ["Lag in time", duration(lag.ms)],
+          ["Lag in records", lag.records],
+          ["Lag in time", lag.time],
         ]),
     [typeOf(group) === "classic" ? "Generation" : "Epoch", group.generation],
   ];
@@ -73,8 +78,8 @@ function Status({ group, offsets }) {
       <//>`
     }
     <${Section} title="Members">
-      <${Table} label="Members" columns=${MEMBER_COLUMNS} rows=${group.members} empty=${noMembers}
-    /><//>
+      <${Table} label="Members" columns=${MEMBER_COLUMNS} rows=${group.members} empty=${noMembers} />
+    <//>
     <${Section} title="Last rebalances">
       <${Table}
         label="Rebalances"
@@ -87,10 +92,8 @@ function Status({ group, offsets }) {
 }
 
 function Offsets({ group, rows }) {
-  const readers = new Map(
-    group.members.flatMap((member) => member.partitions.map((one) => [`${one.topic}/${one.partition}`, member])),
-  );
-  const reader = (one) => readers.get(`${one.topic}/${one.partition}`)?.clientId;
+  const readers = new Map(group.members.flatMap((member) => member.partitions.map((one) => [keyOf(one), member])));
+  const reader = (one) => readers.get(keyOf(one))?.clientId;
   const next = ({ topic, partition, offset }) =>
     link(["topics", topic, "messages"], { from: "offset", at: offset, partition });
   const columns = [
@@ -99,7 +102,7 @@ function Offsets({ group, rows }) {
       value: (one) => one.topic,
       show: ({ topic }) => html`<${Name} text=${topic} to=${["topics", topic]} />`,
     },
-    { title: "Partition", value: (one) => one.partition },
+    { title: "Partition", isNumber: true, value: (one) => one.partition },
     {
       title: "Read by",
       isMinor: true,
@@ -111,13 +114,13 @@ function Offsets({ group, rows }) {
       isNumber: true,
       isMinor: true,
       value: (one) => one.offset,
-      show: (one) => html`<a href=${next(one)}>${count(one.offset)}</a>`,
+      show: (one) => one.offset && html`<a href=${next(one)}>${count(one.offset)}</a>`,
     },
     {
       title: "End",
       isNumber: true,
       isMinor: true,
-      show: (one) => (one.highWatermark < 0 ? undefined : count(one.highWatermark)),
+      show: (one) => count(one.end),
     },
     { title: "Lag", isNumber: true, value: (one) => one.lag, show: (one) => count(one.lag) },
     { title: "Lag in time", isNumber: true, value: (one) => one.lagMs, show: (one) => duration(one.lagMs) },

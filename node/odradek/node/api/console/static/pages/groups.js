@@ -2,7 +2,8 @@
 
 import { call, callEach, list } from "../lib/api.js";
 import { command } from "../lib/command.js";
-import { count, duration, sum, words } from "../lib/format.js";
+import { count, words } from "../lib/format.js";
+import { loadOffsets, totalLag } from "../lib/lag.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
@@ -17,36 +18,10 @@ const stateOf = (group) => words(group.state, "GROUP_STATE_");
 export const GroupState = ({ group }) =>
   html`<${Badge} tone=${{ stable: "good", empty: "", dead: "" }[stateOf(group)] ?? "warning"}>${stateOf(group)}<//>`;
 
-/** Returns the committed offsets of a group, each with its `lag` in records if that is known. */
-export async function loadOffsets(groupId, options) {
-  const offsets = await list(
-    "GroupService/ListGroupOffsets",
-    "offsets",
-    { groupId, includeLagMs: true },
-    { signal: options.signal },
-  );
-  return offsets.map((one) => ({
-    ...one,
-    lag: one.highWatermark < 0 ? undefined : Math.max(0, one.highWatermark - one.offset),
-  }));
-}
-
-/** The lag of all partitions, in records and in ms. There is none if that of one is unknown. */
-export function totalLag(offsets) {
-  const all = (field) => offsets?.length > 0 && offsets.every((one) => one[field] !== undefined);
-  return {
-    records: all("lag") ? sum(offsets.map((one) => one.lag)) : undefined,
-    ms: all("lagMs") ? offsets.reduce((most, one) => Math.max(most, one.lagMs), 0) : undefined,
-  };
-}
-
 const details = (groups, { signal }) =>
-  callEach(groups, async ({ groupId, type }) => {
+  callEach(groups, async ({ groupId }) => {
     const { group } = await call("GroupService/GetGroup", { groupId }, { signal });
-    return {
-      members: group.members.length,
-      ...totalLag(isShare({ type }) ? [] : await loadOffsets(groupId, { signal })),
-    };
+    return { members: group.members.length, ...totalLag(isShare(group) ? [] : await loadOffsets(group, { signal })) };
   });
 
 const COLUMNS = [
@@ -58,8 +33,8 @@ const COLUMNS = [
   { title: "State", value: stateOf, show: (group) => html`<${GroupState} group=${group} />` },
   { title: "Protocol", isMinor: true, value: typeOf },
   { title: "Members", isNumber: true, isMinor: true, show: (_, detail) => count(detail?.members) },
-  { title: "Lag", isNumber: true, show: (_, detail) => count(detail?.records) },
-  { title: "Lag in time", isNumber: true, isMinor: true, show: (_, detail) => duration(detail?.ms) },
+  { title: "Lag", isNumber: true, show: (_, detail) => detail?.records },
+  { title: "Lag in time", isNumber: true, isMinor: true, show: (_, detail) => detail?.time },
 ];
 
 export function Groups() {

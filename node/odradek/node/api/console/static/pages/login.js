@@ -1,6 +1,6 @@
 // The login, with a password or an OAuth token of the cluster.
 
-import { logIn } from "../lib/api.js";
+import { logIn, wasLoggedIn } from "../lib/api.js";
 import { toBase64 } from "../lib/bytes.js";
 import { html, useState } from "../lib/preact.js";
 import { Field, useForm } from "../ui/change.js";
@@ -20,6 +20,7 @@ export function Login({ logins, onLogin }) {
   const [form, bind] = useForm({ name: "", password: "", token: "" });
   const [hasPassword, setHasPassword] = useState(logins.includes("password"));
   const [{ isRunning, error }, setState] = useState({});
+  const [hasEnded] = useState(wasLoggedIn);
   const submit = async (event) => {
     event.preventDefault();
     setState({ isRunning: true });
@@ -35,7 +36,9 @@ export function Login({ logins, onLogin }) {
   return html`
     <${Door}>
       <form class="stack" onSubmit=${submit}>
-        <p class="muted">Log in as a user of this cluster.</p>
+        <p class="muted">
+          ${hasEnded ? "Your login has expired, or the node has restarted." : "Log in as a user of this cluster."}
+        </p>
         ${
           hasPassword
             ? html`<${Field} label="User name" autocomplete="username" required autofocus ...${bind("name")} />

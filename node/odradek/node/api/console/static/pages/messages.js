@@ -2,7 +2,7 @@
 
 import { fromBase64, download, toBase64, utf8 } from "../lib/bytes.js";
 import { helloCommand } from "../lib/command.js";
-import { count, plural, size } from "../lib/format.js";
+import { count, duration, plural } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
 import { PAGE_RECORDS, readOne, useReading } from "../lib/reading.js";
 import { go } from "../lib/route.js";
@@ -48,7 +48,13 @@ export function Messages({ topic, query }) {
       unread.length > 0 &&
       html`<${Notice} tone="warning">
         Messages of partition ${unread.map((one) => one.partition).join(", ")} are missing: ${unread[0].error.message}.
+        <button onClick=${reading.restart}>Try again</button>
       <//>`
+    }
+    ${
+      isBusy &&
+      reading.quotaMs > 0 &&
+      html`<${Notice}>Your fetch quota is used up. Reading goes on in about ${duration(reading.quotaMs)}.<//>`
     }
     <div class="card">
       <${Controls} ...${{ topic, query }} onRepeat=${reading.restart}>
@@ -80,7 +86,9 @@ export function Messages({ topic, query }) {
       ${
         (items.length > 0 || error) &&
         html`<div class="table-end row">
-          <span class="muted">${plural(items.length, "message")}, ${request.backward ? "newest" : "oldest"} first</span>
+          <span class="muted">
+            ${items.length > 0 && `${plural(items.length, "message")}, ${request.backward ? "newest" : "oldest"} first`}
+          </span>
           ${
             (remaining > 0 || error || !request.backward) &&
             html`<button class="push" aria-busy=${isBusy} onClick=${() => isBusy || reading.more()}>
@@ -181,7 +189,7 @@ function Controls({ topic, query, onRepeat, children }) {
   `;
 }
 
-function Progress({ reading: { isBusy, scanned, scannedBytes, remaining, more, stop } }) {
+function Progress({ reading: { isBusy, scanned, remaining, more, stop } }) {
   const total = scanned + remaining;
   return html`
     <div class="toolbar progress">
@@ -192,7 +200,7 @@ function Progress({ reading: { isBusy, scanned, scannedBytes, remaining, more, s
             ? isBusy
               ? "Searching…"
               : "Stopped"
-            : `Searched ${count(scanned)} of ${plural(total, "record")} (${size(scannedBytes)})`
+            : `Searched ${count(scanned)} of ${plural(total, "record")}`
         }
       </span>
       ${

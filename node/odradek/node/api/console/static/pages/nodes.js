@@ -21,10 +21,14 @@ async function loadStatuses({ signal, show }) {
   return (await callEach(nodes, ask)).map((logDirs, at) => ({ ...nodes[at], logDirs }));
 }
 
-export function Nodes({ cluster }) {
+/** Returns all nodes, each with the fields of its ClusterNode and of its NodeStatus, and its `logDirs`. */
+export function useNodes(cluster) {
   const statuses = useLoad(loadStatuses, [], 3000).data ?? [];
   const byId = Map.groupBy([...statuses, ...cluster.nodes], (one) => one.nodeId);
-  const nodes = [...byId.values()].map((parts) => Object.assign({}, ...parts)).sort((a, b) => a.nodeId - b.nodeId);
+  return [...byId.values()].map((parts) => Object.assign({}, ...parts)).sort((a, b) => a.nodeId - b.nodeId);
+}
+
+export function Nodes({ cluster, nodes }) {
   const roles = (node) =>
     [(node.isBroker || node.listeners) && "broker", node.isController && "controller"].filter(Boolean).join(", ");
   const address = (node) => node.listeners?.map(({ host, port }) => `${host}:${port}`)[0] ?? node.controllerAddress;

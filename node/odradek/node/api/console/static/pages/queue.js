@@ -74,7 +74,7 @@ function about({ topics, maxDeliveries, deadLetterTopic }) {
   const source = ({ topic, bindings }, at) => [
     at > 0 && ", ",
     topicLink(topic),
-    bindings.length > 0 && html`<${Name} text=" (${bindings.join(", ")})" />`,
+    bindings.length > 0 && html` (<${Name} text=${bindings.join(", ")} />)`,
   ];
   return html`
     ${topics.length > 0 ? html`Takes messages from ${topics.map(source)}` : "Has no topic"}

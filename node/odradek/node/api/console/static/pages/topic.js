@@ -35,7 +35,7 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
     topic.configs["cleanup.policy"]?.includes("compact") && "compacted",
   ];
   const actions = html`
-    <${ChangeButton} label="Purge" dialog=${PurgeTopic} topic=${name} />
+    <${ChangeButton} label="Purge" dialog=${PurgeTopic} topic=${name} policy=${topic?.configs["cleanup.policy"]} />
     <${ChangeButton} label="Delete" dialog=${DeleteTopic} topic=${name} />
     <${ChangeButton} label="Publish" kind="primary" icon="plus" dialog=${Publish} topic=${name} />
   `;
@@ -55,7 +55,8 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
     }
     ${tab === "settings" && html`<${Settings} type="topic" name=${name} />`}
   `;
-  const about = topic && html`${facts.filter(Boolean).join(" · ")} <${Trouble} partitions=${partitions.data} />`;
+  const about =
+    topic && html`${facts.filter(Boolean).join(" · ")}${"\u2002"}<${Trouble} partitions=${partitions.data} />`;
   return html`
     <${Page} title=${name} parent="Topics" about=${about} actions=${topic && actions}>
       <${Loaded} state=${state}>${content}<//>

@@ -30,7 +30,7 @@ export function Topics() {
     () =>
       state.data?.map((topic) => ({
         ...topic,
-        bytes: sizes?.has(topic.name) ? sum(sizes.get(topic.name)) : undefined,
+        bytes: wholeSize(sizes?.get(topic.name), topic.partitionCount),
       })),
     [state.data, sizes],
   );
@@ -44,7 +44,7 @@ export function Topics() {
     { title: "Records", isNumber: true, isMinor: true, show: (_, records) => count(records) },
     { title: "Size", isNumber: true, value: (topic) => topic.bytes, show: (topic) => size(topic.bytes) },
   ];
-  const empty = session.mayDescribeCluster
+  const empty = !session.hasAuthorizer
     ? html`<${Empty} title="No topics yet" command=${helloCommand(session, "greetings")}>
         Create one, or write a first record from a terminal. It appears here by itself.
       <//>`
@@ -66,6 +66,8 @@ export function Topics() {
     <//>
   `;
 }
+
+const wholeSize = (sizes, partitions) => (sizes && Object.keys(sizes).length === partitions ? sum(sizes) : undefined);
 
 export function Trouble({ partitions = [] }) {
   if (partitions.some((one) => one.leaderId < 0)) return html`<${Badge} tone="critical">offline<//>`;

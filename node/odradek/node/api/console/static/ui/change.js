@@ -1,7 +1,7 @@
 // The dialog of a change: its fields, what it will do, and the command that does the same.
 
 import { events } from "../lib/api.js";
-import { visible } from "../lib/format.js";
+import { visibleName } from "../lib/format.js";
 import { createContext, html, useContext, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Icon } from "./icons.js";
@@ -34,7 +34,7 @@ export function Change({ title, verb, effect, problem, command, destroys, run, c
   useEffect(() => dialog.current.showModal(), []);
 
   // A name with hidden characters is typed as it is shown.
-  const isReady = !problem && (destroys === undefined || [typed, typed.trim()].includes(visible(destroys)));
+  const isReady = !problem && (destroys === undefined || typed.trim() === visibleName(destroys));
   const submit = async (event) => {
     event.preventDefault();
     if (!isReady || isRunning) return;
@@ -70,7 +70,7 @@ export function Change({ title, verb, effect, problem, command, destroys, run, c
         ${
           destroys !== undefined &&
           html`<${Field}
-            label=${html`Type <${Name} text=${destroys} /> to confirm`}
+            label=${html`Type “<${Name} text=${destroys} />” to confirm`}
             value=${typed}
             onInput=${(event) => setTyped(event.target.value)}
           />`

@@ -1,13 +1,13 @@
 // The small parts of which pages are made.
 
-import { sentence, visible } from "../lib/format.js";
+import { sentence, visible, visibleName } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { link } from "../lib/route.js";
 import { Icon } from "./icons.js";
 
 /** A user's text, such as a name. With `to`, it is a link to that page. */
 export function Name({ text, to }) {
-  const name = html`<bdi class="name">${visible(text)}</bdi>`;
+  const name = html`<bdi class="name">${visibleName(text)}</bdi>`;
   return to ? html`<a href=${link(to)}>${name}</a>` : name;
 }
 
@@ -104,7 +104,7 @@ export function Loaded({ state: { data, error }, children }) {
     ${
       data.errors?.length > 0 && html`<${Notice} tone="warning">This list is incomplete: ${data.errors.join("; ")}.<//>`
     }
-    ${children(data)}
+    ${(data.length > 0 || !data.errors?.length) && children(data)}
   `;
 }
 

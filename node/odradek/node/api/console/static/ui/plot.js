@@ -74,11 +74,12 @@ function options(figure, series, format, isBytes, setPointed) {
       y: { range: (_, __, most) => [0, Math.max(2, 1.15 * most)] },
     },
     axes: [
-      { ...axis, size: 24, space: 56, grid: { show: false }, values: clock },
+      { ...axis, size: 28, gap: 9, space: 56, grid: { show: false }, values: clock },
       {
         ...axis,
         size: isBytes ? 70 : 56,
         space: 28,
+        gap: 8,
         incrs: isBytes ? Array.from({ length: 50 }, (_, power) => 2 ** power) : undefined,
         grid: { stroke: style(":scope", "borderTopColor"), width: 1 },
         values: (_, ticks) => ticks.map((one) => (one ? format(one) : "0")),

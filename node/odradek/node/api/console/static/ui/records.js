@@ -27,7 +27,7 @@ export function RecordList({ items, columns = [], unfolded, onUnfold }) {
         <thead>
           <tr>
             <th scope="col" class="offset">Offset</th>
-            <th scope="col" class="partition minor">Partition</th>
+            <th scope="col" class="partition">Partition</th>
             <th scope="col" class="time minor">Time</th>
             <th scope="col" class="key">Key</th>
             <th scope="col">Value</th>
@@ -66,7 +66,7 @@ function Row({ item, columns, unfolded, onUnfold }) {
           <${Icon} name="right" />${offset}
         </button>
       </td>
-      <td class="partition minor">${item.partition}</td>
+      <td class="partition">${item.partition}</td>
       <td class="time minor muted">${time(timestampMs, true)}</td>
       <td class="key">${!isMarker(item) && html`<${Line} base64=${key} />`}</td>
       <td><${Summary} item=${item} /></td>
@@ -83,10 +83,11 @@ function Row({ item, columns, unfolded, onUnfold }) {
 
 function Summary({ item }) {
   if (isMarker(item)) return html`<${Badge}>${words(item.kind, "RECORD_KIND_")}<//>`;
+  const { value } = item.record;
   return html`
     ${item.transaction === "RECORD_OUTCOME_ABORTED" && html`<${Badge} tone="critical">aborted<//>`}
     ${item.transaction === "RECORD_OUTCOME_OPEN" && html`<${Badge} tone="warning">uncommitted<//>`}
-    ${item.record.value === undefined ? html`<${Badge}>${lack(item)[0]}<//>` : html`<${Line} base64=${item.record.value} />`}
+    ${value === undefined ? html`<${Badge}>${lack(item)[0]}<//>` : html`<${Line} base64=${value} />`}
   `;
 }
 
@@ -148,5 +149,5 @@ const Headers = ({ headers }) => html`
 export const SIZE_COLUMN = {
   title: "Size",
   isMinor: true,
-  show: (item) => !isMarker(item) && size(item.keyBytes + item.valueBytes),
+  show: (item) => !isMarker(item) && size(item.valueBytes),
 };

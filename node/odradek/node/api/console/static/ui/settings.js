@@ -66,5 +66,5 @@ function SettingValue({ config: { name, value, sensitive } }) {
   const format = /\.ms$/.test(name) ? duration : /\.bytes$/.test(name) && size;
   const hint = format && value >= 1000 && value < 2 ** 53 && format(value);
   return html`<span class="mono"><${Name} text=${value} /></span>
-    ${hint && html`<span class="muted">(${hint})</span>`}`;
+    ${hint && html`<span class="muted unbroken">(${hint})</span>`}`;
 }

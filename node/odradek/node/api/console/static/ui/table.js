@@ -6,6 +6,8 @@ import { html, useMemo, useState } from "../lib/preact.js";
 import { Icon } from "./icons.js";
 
 const PAGE_ROWS = 50;
+/** How the user has left each table, for when they come back. */
+const views = new Map();
 const collator = new Intl.Collator("en", { numeric: true });
 
 /**
@@ -16,9 +18,11 @@ const collator = new Intl.Collator("en", { numeric: true });
  * one detail for each. The first column's value identifies a row.
  */
 export function Table({ label, columns, rows, details, empty, isSearchable = rows.length > 12, isPartial, tools }) {
-  const [search, setSearch] = useState("");
-  const [order, setOrder] = useState({});
-  const [wanted, setPage] = useState(0);
+  const [id] = useState(`${location.hash} ${label}`);
+  const [search, setSearch] = useState(views.get(id)?.search ?? "");
+  const [order, setOrder] = useState(views.get(id)?.order ?? {});
+  const [wanted, setPage] = useState(views.get(id)?.wanted ?? 0);
+  views.set(id, { search, order, wanted });
   const found = useMemo(
     () => sorted(matching(rows, columns, search), columns[order.by], order.isDown),
     [rows, search, order],

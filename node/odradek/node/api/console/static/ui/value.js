@@ -69,7 +69,9 @@ function Json({ node: { key, text, children }, depth }) {
             ${children.slice(0, most).map((child) => html`<${Json} node=${child} depth=${depth + 1} />`)}
             ${
               children.length > most &&
-              html`<button onClick=${() => setMost(5 * most)}>Show more of ${count(children.length)}</button>`
+              html`<button onClick=${() => setMost(5 * most)}>
+                Show more (${count(children.length - most)} left)
+              </button>`
             }
           </div>
           ${end}`

@@ -1,4 +1,4 @@
-"""Kills nodes while the console is open."""
+"""Kills nodes while the console is open. This file runs last, because the shop is not the same afterwards."""
 
 from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
@@ -6,7 +6,7 @@ from tests.browser.pages import assert_accessible, open_dialog, screenshot, subm
 RECOVERY_MS = 60_000
 
 
-def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(page, nodes, admin, new_page, faults):
+def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(nodes, admin, new_page, faults):
     faults.expect_refused(503, 504)  # until the cluster has noticed
     admin.create_topic("survivors", partition_count=3)
     lost = nodes.controller()
@@ -40,3 +40,28 @@ def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(page, nodes, 
     nodes.start([lost])
     expect(other.locator("main")).to_contain_text("The cluster is well", timeout=RECOVERY_MS)
     expect(other.get_by_role("alert")).to_have_count(0)
+
+
+def test_a_list_without_a_partition_says_so_until_it_is_whole(page, nodes, admin, producer, faults):
+    faults.expect_refused(503, 504)
+    admin.create_topic("single", assignments=[[1], [3]])
+    for partition in 0, 1:
+        producer.publish("single", b"old", partition=partition)
+    nodes.stop(3)
+    page.goto("#/topics/single")
+    expect(page.locator("main")).to_contain_text("Messages of partition 1 are missing")
+    nodes.start([3])
+    expect(page.locator("tr.record")).to_have_count(2)
+    expect(page.locator("main")).not_to_contain_text("are missing")
+
+
+def test_without_a_majority_no_list_claims_to_be_empty(page, nodes, faults):
+    faults.expect_refused(503, 504)
+    page.goto("")
+    expect(page.locator("main")).to_contain_text("3 of 3 brokers up")
+    nodes.kill(2, 3)
+    expect(page.locator(".health")).to_contain_text("1 of 3 brokers up")
+    expect(page.locator(".health")).to_contain_text("Nodes 2, 3 do not answer", timeout=RECOVERY_MS)
+    page.goto("#/groups")
+    expect(page.locator("main")).to_contain_text("This list is incomplete", timeout=RECOVERY_MS)
+    expect(page.locator("main")).not_to_contain_text("No groups")
