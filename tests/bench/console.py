@@ -15,11 +15,12 @@ from collections import defaultdict
 
 from playwright.sync_api import expect, sync_playwright
 from tests.bench import growth, machine, report
+from tests.bench.bystander import TOPIC
 from tests.bench.growth_scenarios import Run, many_topics
 from tests.bench.report import say
 from tests.support.clients import wire
 from tests.support.clients.chromium import FLAGS, browser_context, find_chromium
-from tests.support.clients.large_requests import PATIENCE_S, produce
+from tests.support.clients.large_requests import PATIENCE_S, Request, produce
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import HOST, quiet_ports
 
@@ -87,17 +88,32 @@ def large_message(run, new_profile):
         assert download.value.path().stat().st_size == 10_000_000
 
 
+def long_list(run, page, address, what, rows):
+    opens(page, "access", "No users")
+    for words, text in ("the first rows", "1–50 of"), ("all rows", f"{rows:,} in all"):
+        with run.row(f"Open the list of {what}, until {words} are there") as figures:
+            figures["takes"] = opens(page, address, text)
+        page.goto("about:blank")
+        time.sleep(2)  # the node finishes what the page has asked for
+
+
+def many_groups(run, new_profile):
+    count, page = run.scaled(10_000), new_profile().new_page()
+    offsets = [{"name": TOPIC, "partitions": [{"partition_index": 0, "committed_offset": 0}]}]
+    for number in range(count):
+        run.ask(Request("OFFSET_COMMIT", group_id=f"g{number}", topics=offsets))
+    long_list(run, page, "groups", f"{count:,} groups", count)
+
+
 def many_tabs(run, new_profile):
     count, page = len(many_topics(run)), new_profile().new_page()
     run.rows.clear()
     write(run, "orders", 6, 100)
-    opens(page, "access", "No users")
-    with run.row(f"Open the list of {count:,} topics of 5 partitions, until all are there") as figures:
-        figures["takes"] = opens(page, "topics", f"{count + 2:,} in all")
+    long_list(run, page, "topics", f"{count:,} topics of 5 partitions", count + 2)
     with run.row("Its Overview, until the findings are there") as figures:
         figures["takes"] = opens(page, "", "The cluster ")
     kinds = [("", "broker up"), ("topics", "in all"), ("topics/orders", "50 messages")]
-    kinds += [("topics/bystander", r"\d messages?,"), ("groups", "No groups")]
+    kinds += [("groups", "No groups"), (f"topics/{TOPIC}", r"\d messages?,")]
     profiles = [new_profile() for _ in range(PROFILES)]
     with run.row(
         f"{TABS} tabs of five kinds are opened there, ten of them tail, and all stay for {WATCH_S} s"
@@ -106,7 +122,7 @@ def many_tabs(run, new_profile):
             (address, text), tab = kinds[number // PROFILES], profiles[number % PROFILES].new_page()
             tab.goto(f"#/{address}")
             shows(tab, re.compile(text))
-            if "bystander" in address:
+            if TOPIC in address:
                 tab.get_by_role("button", name="Live").click()
         page.wait_for_timeout(WATCH_S * 1000)
 
@@ -115,6 +131,7 @@ SCENARIOS = {
     "first-page": first_page,
     "search": search,
     "large-message": large_message,
+    "many-groups": many_groups,
     "many-tabs": many_tabs,
 }
 

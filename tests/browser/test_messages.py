@@ -99,7 +99,7 @@ def test_the_tail_misses_nothing_and_waits_while_a_message_is_open(page, admin, 
     expect(shown).to_have_text(values([3, 2, 1, 0]))
     producer.send_many("numbers", [one.encode() for one in values(range(4, 3000))]).result()
     expect(shown.first).to_have_text("value 2999;")
-    assert shown.count() <= 500
+    assert shown.count() <= 250
     assert [one.strip() for one in shown.all_text_contents()] == values(range(2999, 2999 - shown.count(), -1))
 
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 from odradek.common.slices import Steps, collect, in_order, release, run
 from odradek.common.version import VERSION
@@ -25,7 +27,8 @@ from odradek.node.controller.features import (
 )
 from odradek.node.gateway.partition_requests import drained
 from odradek.node.history.recorder import INTERVAL_MS
-from odradek.node.metadata.image import NO_LEADER
+from odradek.node.metadata.image import NO_LEADER, MetadataImage
+from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -65,34 +68,58 @@ async def get_cluster(call: GrpcCall, request: pb.GetClusterRequest) -> pb.GetCl
     return await run(_cluster(call))
 
 
-def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
-    """Build a GetCluster response. Without Describe on the cluster, a client sees only its listener and its topics."""
-    node, image = call.node, call.node.image
-    sees_all = node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER)
-    leaders: Counter[int] = Counter()
-    replicas: Counter[int] = Counter()
-    topic_count = under_replicated = under_min_in_sync = 0
+@dataclass
+class _Census:
+    """The numbers of topics, partitions and replicas in the metadata of one index."""
+
+    applied_index: int
+    leaders: Counter[int] = field(default_factory=Counter)
+    replicas: Counter[int] = field(default_factory=Counter)
+    topics: int = 0
+    under_replicated: int = 0
+    under_min_in_sync: int = 0
+
+
+_whole_census: WeakKeyDictionary[Node, _Census] = WeakKeyDictionary()
+"""The last count of all topics on each node: every open console asks for it again and again."""
+
+
+def _census(call: GrpcCall, image: MetadataImage, *, sees_all: bool) -> Steps[_Census]:
+    node, census = call.node, _Census(image.applied_index)
+    if sees_all and (last := _whole_census.get(node)) and last.applied_index == image.applied_index:
+        return last
     for name, topic in image.topics_by_name.items():
         if not (sees_all or is_allowed(call, Operation.DESCRIBE, name)):
             yield
             continue
-        topic_count += 1
+        census.topics += 1
         min_in_sync = node.log_config(name).min_insync_replicas
         for partition_image in topic.partitions:
-            leaders[partition_image.leader] += 1
-            replicas.update(partition_image.replicas)
-            under_replicated += len(partition_image.isr) < len(partition_image.replicas)
-            under_min_in_sync += len(partition_image.isr) < partition_image.needed_in_sync(min_in_sync)
+            census.leaders[partition_image.leader] += 1
+            census.replicas.update(partition_image.replicas)
+            census.under_replicated += len(partition_image.isr) < len(partition_image.replicas)
+            census.under_min_in_sync += len(partition_image.isr) < partition_image.needed_in_sync(min_in_sync)
             yield
+    if sees_all and node.image is image:
+        _whole_census[node] = census
+    return census
+
+
+def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
+    """Build a GetCluster response. Without Describe on the cluster, a client sees only its listener and its topics."""
+    node, image = call.node, call.node.image
+    sees_all = node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER)
+    census = yield from _census(call, image, sees_all=sees_all)
+    leaders, replicas = census.leaders, census.replicas
     controller_id = node.controller.active_controller_id
     answer = pb.GetClusterResponse(
         cluster_id=image.cluster_id,
         controller_id=-1 if controller_id is None else controller_id,
-        topic_count=topic_count,
+        topic_count=census.topics,
         partition_count=leaders.total(),
         leaderless_partition_count=leaders[NO_LEADER],
-        under_replicated_partition_count=under_replicated,
-        under_min_in_sync_partition_count=under_min_in_sync,
+        under_replicated_partition_count=census.under_replicated,
+        under_min_in_sync_partition_count=census.under_min_in_sync,
         answered_by=node.node_id,
         version=VERSION,
         time_ms=node.wall_ms(),

@@ -22,6 +22,8 @@ from odradek.node.gateway.partition_requests import drained
 
 PAGE_SIZE: Final = 100
 PAGE_SIZE_MAX: Final = 1000
+_ITEMS_PER_STEP: Final = 16
+"""Each page passes over all items, and most of them cost less than a pause."""
 _SEAL_BYTES: Final = 9
 
 T = TypeVar("T")
@@ -51,8 +53,9 @@ class Paging:
     ) -> Steps[tuple[list[T], str]]:
         """Return the page of `items`, which may be unsorted, and the next page's token, which is "" at the end."""
         least: list[tuple[Key, T]] = []  # one more than a page
-        for item in items:
-            yield
+        for count, item in enumerate(items):
+            if count % _ITEMS_PER_STEP == 0:
+                yield
             own = key(item)
             is_beyond = len(least) > self.size and own >= least[-1][0]
             if is_beyond or (self.after is not None and own <= self.after):

@@ -8,10 +8,10 @@ export const PAGE_RECORDS = 50;
 /** The list has keys, values and headers up to this length. A row that is opened loads more. */
 const LIST_FIELD_BYTES = 1024;
 /** A tail that has more than this begins again with the newest page, so that the list is bounded and has no gap. */
-const TAIL_RECORDS_MAX = 500;
+const TAIL_RECORDS_MAX = 250;
 /** Short, because a browser has only six connections to a node for all its tabs. */
 const TAIL_WAIT_MS = 1000;
-const TAIL_PAUSE_MS = 250;
+const TAIL_PAUSE_MS = 500;
 const RETRY_MS = 2000;
 
 /**

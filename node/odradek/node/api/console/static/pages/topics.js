@@ -1,7 +1,7 @@
 // The list of topics.
 
 import { CreateTopic } from "../changes/topics.js";
-import { list } from "../lib/api.js";
+import { call, list } from "../lib/api.js";
 import { helloCommand } from "../lib/command.js";
 import { count, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
@@ -81,6 +81,9 @@ export function Trouble({ partitions = [] }) {
 }
 
 async function unhealthyByTopic({ signal }) {
+  // The node looks at every partition for the list, but has these numbers at hand.
+  const cluster = await call("ClusterService/GetCluster", {}, { signal });
+  if (cluster.underReplicatedPartitionCount + cluster.leaderlessPartitionCount === 0) return undefined;
   return Map.groupBy(
     await list("TopicService/ListPartitions", "partitions", { onlyUnhealthy: true }, { signal }),
     (one) => one.topic,

@@ -2,7 +2,7 @@
 
 import { fromBase64 } from "../lib/bytes.js";
 import { count, size, time, words } from "../lib/format.js";
-import { html, useState } from "../lib/preact.js";
+import { html, useMemo, useState } from "../lib/preact.js";
 import { Icon } from "./icons.js";
 import { Badge, Name } from "./parts.js";
 import { Line, Value } from "./value.js";
@@ -59,8 +59,9 @@ function Row({ item, columns, unfolded, onUnfold }) {
     setOpen(!isOpen);
     if (!isOpen) onUnfold?.();
   };
-  return html`
-    <tr class="record" onClick=${toggle}>
+  // Preact skips an element that it has drawn before. A live tail would else draw all rows for each new one.
+  const cells = useMemo(
+    () => html`
       <td class="offset">
         <button aria-expanded=${isOpen} aria-label="Offset ${offset} of partition ${item.partition}">
           <${Icon} name="right" />${offset}
@@ -71,6 +72,12 @@ function Row({ item, columns, unfolded, onUnfold }) {
       <td class="key">${!isMarker(item) && html`<${Line} base64=${key} />`}</td>
       <td><${Summary} item=${item} /></td>
       ${columns.map(({ show, isMinor }) => html`<td class=${isMinor ? "minor" : ""}>${show(item)}</td>`)}
+    `,
+    [item, isOpen],
+  );
+  return html`
+    <tr class="record" onClick=${toggle}>
+      ${cells}
     </tr>
     ${
       isOpen &&

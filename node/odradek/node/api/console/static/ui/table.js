@@ -29,7 +29,9 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
   );
   const page = Math.max(0, Math.min(wanted, Math.ceil(found.length / PAGE_ROWS) - 1));
   const shown = found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS);
-  const loaded = useLoad((options) => details?.(shown, options), details ? shown.map(columns[0].value) : []);
+  // The details wait for the whole list, so that they do not delay it.
+  const detailed = details && !isPartial ? shown : [];
+  const loaded = useLoad((options) => details?.(detailed, options), details ? detailed.map(columns[0].value) : []);
   if (!rows.length) return empty;
 
   const sortBy = (by) => {
