@@ -261,7 +261,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "taggedVersions": "12+",
             "tag": 10_000,
         },
-        # Waits for records as usual, but answers only with the offsets.
+        # Waits for a first record, but reads none and answers only with the offsets.
         {"name": "OmitRecords", "type": "bool", "versions": "12+", "taggedVersions": "12+", "tag": 10_001},
     ],
     # For the share consumers that a node runs itself: see `share/sessions` in the node.

@@ -139,6 +139,8 @@ class FetchOperation(FetchParams):
         self._is_old_consumer = version < FIRST_WITH_RACK and self.replica_id < 0
         if access.is_enabled or (self.replica_id >= 0 and not access.is_node(context)):
             self._authorize(access, context)
+        if request.omit_records and self.replica_id < 0:
+            self.omits_records = True
         self.reads: list[PartitionRead] = []
         self._started_ms = fetches.timer.monotonic_ms()
         size, by_id = 0, version >= FIRST_WITH_TOPIC_IDS
@@ -289,6 +291,8 @@ class FetchOperation(FetchParams):
                     must_answer = must_answer or size >= min_bytes or _is_cut_short(read)
                 elif size >= min_bytes and size and room < asked.max_bytes and not read.is_at_end:
                     is_full = is_incremental
+                elif self.omits_records and asked.partition is not None:
+                    must_answer = must_answer or read.end_offset > asked.fetch_offset
             if watch is not None:
                 watch.track(asked)
             elif not (must_answer or self._is_due) and asked.partition is not None:
@@ -297,13 +301,9 @@ class FetchOperation(FetchParams):
                 if read is not None and read.is_at_end:
                     unchanged[asked.partition] = read
             yield
-        is_answer = not is_cold and (
-            must_answer
-            or self._is_due
-            or size >= min_bytes
-            # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
-            or unknown == len(watch.session.partitions if watch else self._asked)
-        )
+        # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
+        is_all_unknown = unknown == len(watch.session.partitions if watch else self._asked)
+        is_answer = not is_cold and (must_answer or self._is_due or size >= min_bytes or is_all_unknown)
         if not is_answer:
             self._found_bytes, self._was_cold = size, is_cold
             self.disk_waits_left -= is_cold
@@ -320,7 +320,7 @@ class FetchOperation(FetchParams):
 
     def _take(self, read: PartitionRead) -> None:
         """Add a partition to the response, unless an incremental one may omit it. Update metrics and fetch session."""
-        if self.request.omit_records and self.replica_id < 0:
+        if self.omits_records:  # those of `__consumer_offsets`
             read.records = b""
         session, asked, size = self.plan.session, read.asked, len(read.records)
         if size and asked.partition is not None:

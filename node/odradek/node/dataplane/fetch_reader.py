@@ -53,6 +53,8 @@ class FetchParams:
     """How many more bytes of records may be copied into the response."""
     refusal: Callable[[str, bytes], Refusal | None] | None = None
     """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
+    omits_records = False
+    """Whether a consumer waits for a first record, and gets only the offsets."""
     disk_waits_left = DISK_WAITS_MAX
     skips_cold = False
     view_waiters: ViewWaiters | None = None
@@ -179,7 +181,8 @@ class FetchReader:
             if asked.fetch_offset:
                 return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=0)
             return PartitionRead(asked, _NONE, 0, 0, 0, 0, is_at_end=True)
-        view, limit = self._internal_topics.view, min(asked.max_bytes, room, READ_BYTES_MAX)
+        view = self._internal_topics.view
+        limit = 0 if fetch.omits_records else min(asked.max_bytes, room, READ_BYTES_MAX)
         fetch.view_waiters = view.waiters
         view.waiters.add(fetch.on_view_change)
         on_ready = (lambda: None) if fetch.skips_cold else fetch.on_read_ready
@@ -243,6 +246,8 @@ class FetchReader:
                 asked.seen_bytes -= fetch.request.min_bytes
         if offset >= read.end_offset:
             read.is_at_end = True
+            return read
+        if fetch.omits_records:  # the fetch quota counts what is sent, so nothing else may be read
             return read
         limit = asked.max_bytes if 0 <= asked.max_bytes <= room else max(0, min(asked.max_bytes, room))
         throttle = self._replication.throttle

@@ -79,6 +79,18 @@ def test_errors_are_answered_at_once_and_move_no_follower(world, asked, fields, 
     assert world.partition().replica.followers[2].log_end_offset == -1
 
 
+def test_omit_records_waits_for_a_record_and_reads_none(world, monkeypatch):
+    monkeypatch.setattr("odradek.node.dataplane.fetch_reader.read_for_consumer", read_log := Mock())
+    (answer,) = world.fetch(at(0), omit_records=True).partitions
+    assert (answer.error_code, answer.high_watermark, answer.records) == (0, 6, b"")
+    waiting = world.fetch(at(6), at(0, 1), omit_records=True)
+    assert not waiting.done
+    write(world, 1)
+    assert [(one.high_watermark, one.records) for one in waiting.partitions] == [(6, b""), (2, b"")]
+    assert not read_log.called  # no quota would count it
+    assert world.fetch(at(4), omit_records=True, **FOLLOWER).batches == {0: [4]}
+
+
 def test_a_follower_with_another_history_is_told_where_it_diverges(world):
     (answer,) = world.fetch(at(30, last_epoch=0), **FOLLOWER).partitions
     assert (answer.error_code, answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset) == (0, 0, 6)
