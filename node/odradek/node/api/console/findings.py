@@ -22,6 +22,7 @@ from odradek.common.slices import run
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX
 from odradek.node.api.grpc.refusal import RefusalError, refused
 from odradek.node.node import Node
+from odradek.node.quotas.buckets import QuotaBucket, QuotaType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
@@ -61,17 +62,21 @@ class _Checkup:
 
 
 class Findings:
-    """The findings of each user. All pages of a user share one run at a time, and its result for a while."""
+    """The findings of each user. All pages of a user share one run at a time, and its result for a while.
+
+    Without an authorizer all users see the same, and share a run too. But a run waits for the request quota of the
+    client that began it, so only clients that count against the same quota share one."""
 
     def __init__(self, node: Node, invoke: Invoke) -> None:
         self._node = node
         self._invoke = invoke
         self._pace = _Pace()
-        self._runs: dict[tuple[str, str], _Checkup] = {}
+        self._runs: dict[tuple[object, QuotaBucket | None], _Checkup] = {}
 
     async def of(self, context: RequestContext) -> dict[str, Any]:
         """Return the JSON of /console/findings. Raises RefusalError if even GetCluster fails."""
-        user = (context.principal, context.client_host) if self._node.access.is_enabled else ("", "")
+        viewer = (context.principal, context.client_host) if self._node.access.is_enabled else None
+        user = viewer, self._node.quotas.buckets_of(context).get(QuotaType.REQUEST)
         last = self._runs.get(user)
         if last is not None and not last.task.done():
             await asyncio.wait([last.task])

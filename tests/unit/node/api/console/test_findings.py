@@ -10,6 +10,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from odradek.node.api.console import findings
 from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.console.findings import Findings
+from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.context import RequestContext
 from odradek.testing import Broker
 
@@ -24,8 +25,11 @@ class Console:
         return await self._calls.invoke(context, name, request, timeout_s)
 
     async def found(self, user="ANONYMOUS"):
-        context = RequestContext("test", f"User:{user}", "HTTP", "127.0.0.1", 1, "c", "127.0.0.1")
-        return (await self.findings.of(context))["findings"]
+        return (await self.findings.of(context_of(user)))["findings"]
+
+
+def context_of(user):
+    return RequestContext("test", f"User:{user}", "HTTP", "127.0.0.1", 1, "c", "127.0.0.1")
 
 
 async def lagging(node, group, topic):
@@ -126,3 +130,22 @@ async def test_a_slow_node_delays_a_run_once_and_not_for_each_group(node, monkey
 
     console.findings = Findings(node, invoke)
     assert "Could not look at the groups" in str(await console.found("admin"))
+
+
+async def test_a_user_over_its_quota_delays_nobody_else_without_an_authorizer():
+    async with Broker(grpc=False) as broker:
+        node = Kafka(broker, 0).node
+        await call(
+            node, {}, "UpdateQuotas", {"entity": {"user": "slow"}, "values": {"request_percentage": 1}}
+        )
+        console = Console(node)
+        for _ in range(20):  # each is a second of debt
+            node.quotas.charge(context_of("slow"), QuotaType.REQUEST, 1)
+        slow = asyncio.create_task(console.found("slow"))
+        await asyncio.sleep(0)
+        async with asyncio.timeout(5):
+            assert await console.found("alice") == await console.found("bob")
+        assert not slow.done() and console.called.count("GetCluster") == 2
+        for checkup in console.findings._runs.values():
+            checkup.task.cancel()
+        await asyncio.wait([slow])
