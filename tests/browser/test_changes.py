@@ -147,6 +147,21 @@ def test_a_dead_letter_is_redriven_and_a_queue_is_purged_and_deleted(
     assert "jobs" not in list(admin.list_queues())
 
 
+def test_a_search_can_be_cleared_after_its_table_has_become_short(page, admin):
+    admin.create_topic("wide", partition_count=13)
+    admin.set_group_offsets("audit", {TopicPartition("wide", at): 0 for at in range(13)})
+    page.goto("#/groups/audit")
+    search, rows = page.get_by_label("Search offsets"), page.locator("tbody tr")
+    search.fill("narrow")
+    admin.delete_group_offsets("audit", [TopicPartition("wide", 0)])
+    page.get_by_role("link", name="Access").click()
+    expect(search).to_have_count(0)
+    page.go_back()
+    expect(page.locator("main")).to_contain_text("0 of 12")
+    search.fill("")
+    expect(rows).to_have_count(12)
+
+
 def test_a_refused_change_says_why_and_keeps_what_was_typed(page, faults):
     faults.expect_refused(409, url="CreateTopic")
     page.goto("#/topics")

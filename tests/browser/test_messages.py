@@ -9,6 +9,7 @@ from pathlib import Path
 from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
 
+from odradek.client.descriptions import QuotaEntity
 from odradek.client.sync import Producer
 
 START_MS = 1_700_000_000_000
@@ -115,6 +116,26 @@ def test_the_tail_tells_how_an_open_transaction_ended(page, nodes, admin):
         expect(page.locator("tr.record")).to_contain_text(["uncommitted"])
         raise InterruptedError  # aborts it
     expect(page.locator("tr.record")).to_contain_text(["abort marker", "aborted"])
+
+
+def test_a_page_and_the_tail_wait_for_the_fetch_quota_and_say_so(page, admin, producer, faults):
+    faults.expect_refused(429, url="ReadRecords")
+    admin.create_topic("metered", partition_count=1)
+    producer.publish("metered", b"first" + b"." * 10_000)
+    console, notice = QuotaEntity(client_id="odradek-console"), page.get_by_text("quota is used up")
+    admin.update_quotas(console, {"consumer_byte_rate": 10})
+    try:
+        page.goto("#/topics/metered")
+        expect(page.locator("tr.record")).to_contain_text(["first"])
+        expect(notice).to_be_visible()  # of the tail
+        page.reload()
+        expect(notice).to_be_visible()
+        producer.publish("metered", b"second")
+        expect(page.locator("tr.record")).to_have_count(0)
+    finally:
+        admin.update_quotas(console, {"consumer_byte_rate": None})
+    expect(page.locator("tr.record")).to_contain_text(["second", "first"])
+    expect(notice).to_have_count(0)
 
 
 def test_a_record_without_a_time_does_not_hide_those_before_it(page, admin, producer):

@@ -85,8 +85,8 @@ def test_a_command_passes_any_text_as_it_is(page, nodes, admin, tmp_path, word):
 
 
 def test_a_name_with_hidden_characters_shows_them_and_is_confirmed_as_shown(page, admin, faults):
-    admin.set_group_offsets("billing\0\u200b", {TopicPartition("orders", 0): 1})
-    shown = "billing\\u0000\\u200b"
+    admin.set_group_offsets("billing\0\u200b\xa0", {TopicPartition("orders", 0): 1})
+    shown = "billing\\u0000\\u200b\\u00a0"
     page.goto("#/groups")
     page.get_by_role("link", name=shown).click()
     dialog = open_dialog(page, "Delete")

@@ -54,7 +54,8 @@ export const visible = (text) =>
   visibleLines(text.replaceAll("\r", "\\r").replaceAll("\n", "\\n").replaceAll("\t", "\\t"));
 
 /** The same, and a blank at the start or the end too. */
-export const visibleName = (text) => visible(text).replace(/^ | $/g, "\\u0020");
+export const visibleName = (text) =>
+  visible(text).replace(/^\s|\s$/g, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /** The same as `visible`, but line breaks and tabs stay. */
 export const visibleLines = (text) =>

@@ -52,9 +52,9 @@ export function Messages({ topic, query }) {
       <//>`
     }
     ${
-      isBusy &&
+      (isBusy || isLive) &&
       reading.quotaMs > 0 &&
-      html`<${Notice}>Your fetch quota is used up. Reading goes on in about ${duration(reading.quotaMs)}.<//>`
+      html`<${Notice}>Your quota is used up. Reading goes on in about ${duration(reading.quotaMs)}.<//>`
     }
     <div class="card">
       <${Controls} ...${{ topic, query }} onRepeat=${reading.restart}>

@@ -2,7 +2,7 @@
 
 import { UNKNOWN, count } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
-import { html, useMemo, useState } from "../lib/preact.js";
+import { html, useMemo, useRef, useState } from "../lib/preact.js";
 import { Icon } from "./icons.js";
 
 const PAGE_ROWS = 50;
@@ -20,6 +20,9 @@ const collator = new Intl.Collator("en", { numeric: true });
 export function Table({ label, columns, rows, details, empty, isSearchable = rows.length > 12, isPartial, tools }) {
   const [id] = useState(`${location.hash} ${label}`);
   const [search, setSearch] = useState(views.get(id)?.search ?? "");
+  // A table that has become short keeps its search box, or nobody could clear the search.
+  const hasSearch = useRef(false);
+  hasSearch.current ||= search !== "";
   const [order, setOrder] = useState(views.get(id)?.order ?? {});
   const [wanted, setPage] = useState(views.get(id)?.wanted ?? 0);
   views.set(id, { search, order, wanted });
@@ -63,7 +66,7 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
   return html`
     <div class="card">
       ${
-        isSearchable &&
+        (isSearchable || hasSearch.current) &&
         html`<div class="toolbar">
           <${Search} label="Search ${label.toLowerCase()}" value=${search} onInput=${onSearch} />
           ${tools}
