@@ -2,7 +2,7 @@
 
 import { ChangeSetting } from "../changes/settings.js";
 import { list } from "../lib/api.js";
-import { duration, size } from "../lib/format.js";
+import { duration, size, visible } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { ChangeButton } from "./change.js";
@@ -29,7 +29,7 @@ export function Settings({ type, name }) {
       title: "Setting",
       isId: true,
       value: (one) => one.name,
-      show: (one) => html`<span class="mono" title=${one.documentation}><${Name} text=${one.name} /></span>`,
+      show: (one) => html`<span class="mono" title=${one.documentation}>${withBreaks(one.name)}</span>`,
     },
     { title: "Value", value: (one) => one.value ?? "", show: (config) => html`<${SettingValue} config=${config} />` },
     {
@@ -60,6 +60,12 @@ export function Settings({ type, name }) {
     ${(rows) => html`<${Table} label="Settings" columns=${columns} rows=${rows} />`}
   <//>`;
 }
+
+/** Lets a narrow screen break a name after its dots. */
+const withBreaks = (name) =>
+  visible(name)
+    .split(/(?<=\.)/)
+    .map((part) => html`${part}<wbr />`);
 
 function SettingValue({ config: { name, value, sensitive } }) {
   if (!value) return html`<span class="muted absent">${sensitive ? "hidden" : value === "" ? "empty" : "none"}</span>`;
