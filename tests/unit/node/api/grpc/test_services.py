@@ -241,6 +241,12 @@ async def test_settings_of_any_node_are_read_and_changed_through_one(client):
 # -- the cluster
 
 
+async def test_the_counts_of_a_cluster_follow_its_metadata(client):
+    before = (await client.ask("GetCluster")).partition_count
+    await client.ask("CreateTopic", name="counted", partition_count=2)
+    assert (await client.ask("GetCluster")).partition_count == before + 2
+
+
 async def test_the_health_of_a_cluster(client, unhealthy):
     answer = await client.ask("GetCluster")
     assert (answer.topic_count, answer.partition_count, answer.leaderless_partition_count) == (3, 5, 1)
