@@ -82,7 +82,7 @@ async def ask_leaders(
     isolation_level: int,
     partitions_max: int,
 ) -> dict[tuple[str, int], ListedOffset]:
-    """Like `list_offsets`, for any question. `leader_of` returns None for a partition that does not exist."""
+    """Send any ListOffsets question to each partition's leader. `leader_of` returns None for an unknown partition."""
     found: dict[tuple[str, int], ListedOffset] = {}
     requests: dict[int, list[ListOffsetsRequest]] = {}
 

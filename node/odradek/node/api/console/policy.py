@@ -39,12 +39,12 @@ def denied(message: str) -> RefusalError:
 
 
 def check_offered(node: Node) -> None:
-    """Raise RefusalError if the API would be a way around the logins of the cluster, and nobody has asked for that."""
+    """Raise RefusalError if the API would be a way around the logins of the cluster, and no setting allows that."""
     if _is_automatic_and_open(node) and (listener := _listener_with_logins(node)):
         raise denied(
             f"the listener {listener} of this cluster is secured, but the HTTP listener of this node has no logins."
             " Give it some, with HTTP:SASL_SSL in listener.security.protocol.map, or set odradek.http.api to read-only"
-            " or read-write to admit everybody as User:ANONYMOUS"
+            " or read-write to admit all clients as User:ANONYMOUS"
         )
 
 

@@ -37,7 +37,7 @@ from odradek.proto.kafka.schema import Message
 TIMEOUT_S: Final = 1.5
 """How long a leader may hold up the partitions of other leaders."""
 FETCH_TIMEOUT_S: Final = 10.0
-"""The same for records, of which one batch may have many megabytes. The leader has just answered a ListOffsets."""
+"""How long a leader may take for a Fetch. A batch may have many megabytes, and the leader has just answered."""
 TURNS_AT_ONCE: Final = 2
 FETCH_BYTES_MAX: Final = 2 * 1024 * 1024
 _TIMES_MAX: Final = 10

@@ -3,7 +3,7 @@
 import { call, offsetsAt } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { plural, sum, visible } from "../lib/format.js";
-import { keyOf } from "../lib/lag.js";
+import { partitionKey } from "../lib/lag.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { go } from "../lib/route.js";
@@ -98,7 +98,7 @@ async function movesTo(position, topics, offsets, options) {
   const partitions = metadata.topics.flatMap(({ name, partitions }) =>
     partitions.map(({ partition }) => ({ topic: name, partition })),
   );
-  const committed = new Map(offsets.map((one) => [keyOf(one), one.offset]));
+  const committed = new Map(offsets.map((one) => [partitionKey(one), one.offset]));
   // The ends come first: no record with the time means that the group continues at an end, and that must skip none.
   const ranges = await offsetRanges(partitions, options);
   const found = position.offset
@@ -106,7 +106,7 @@ async function movesTo(position, topics, offsets, options) {
     : await offsetsAt(partitions, position, options);
   return partitions.map((one, at) => {
     const { start, end } = ranges[at];
-    const [offset, to] = [committed.get(keyOf(one)), found[at] === -1 ? end : found[at]];
+    const [offset, to] = [committed.get(partitionKey(one)), found[at] === -1 ? end : found[at]];
     if (end === undefined || to === undefined) return { ...one, from: 0, to: 0, problem: "has no leader that answers" };
     const isOutside = position.offset && (to < start || to > end);
     return {

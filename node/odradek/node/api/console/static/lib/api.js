@@ -10,7 +10,7 @@ const PAGE_SIZE = 1000;
 export const events = new EventTarget();
 
 /** A failed call. `code` is gRPC's status in lower case, or "unreachable". `reason` is Kafka's name of the error. */
-export class ApiError extends Error {
+class ApiError extends Error {
   constructor({ code = "unknown", message, reason = "", retryDelayMs }) {
     super(message);
     Object.assign(this, { code, reason, retryDelayMs });
@@ -87,7 +87,7 @@ export async function callEach(items, ask) {
 }
 
 /** For `catch`: turns a failed call into undefined, where a page can do without its answer. */
-export function orNothing(error) {
+function orNothing(error) {
   if (!(error instanceof ApiError)) throw error;
 }
 

@@ -20,7 +20,7 @@ export function utf8(bytes, isCut = false) {
   }
 }
 
-/** The same, but undefined also for bytes with control characters, such as a number or Avro. */
+/** Returns the text of the bytes, or undefined if they are no UTF-8 or have control characters, as Avro has. */
 export function readable(bytes, isCut) {
   const text = utf8(bytes, isCut);
   return /[\0-\x08\x0b\x0c\x0e-\x1a\x1c-\x1f]/.test(text) ? undefined : text;

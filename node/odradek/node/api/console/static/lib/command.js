@@ -3,7 +3,7 @@
 import { HIDDEN } from "./format.js";
 
 /** Quotes a word for bash and zsh. Backslashes stand outside the quotes, inside which fish would interpret them. */
-export function quote(word) {
+function quote(word) {
   if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word;
   const octal = (text) => Array.from(new TextEncoder().encode(text), (one) => `\\${one.toString(8).padStart(3, "0")}`);
   const inside = word.replace(/['\\]/g, "'\\$&'").replace(HIDDEN, (one) => `'$'${octal(one).join("")}''`);

@@ -53,11 +53,11 @@ export const HIDDEN = /[\0-\x09\x0b-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-
 export const visible = (text) =>
   visibleLines(text.replaceAll("\r", "\\r").replaceAll("\n", "\\n").replaceAll("\t", "\\t"));
 
-/** The same, and a blank at the start or the end too. */
+/** Writes hidden characters as escapes, and also a blank at the start or the end of a name. */
 export const visibleName = (text) =>
   visible(text).replace(/^\s|\s$/g, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
-/** The same as `visible`, but line breaks and tabs stay. */
+/** Writes hidden characters as escapes, except line breaks and tabs. */
 export const visibleLines = (text) =>
   text.replace(HIDDEN, (one, at) => {
     if (one === "\t" || (one === "\r" && text[at + 1] === "\n")) return one;

@@ -4,7 +4,7 @@ import { list } from "./api.js";
 import { UNKNOWN, count, duration, sum } from "./format.js";
 import { offsetRanges } from "./sizes.js";
 
-export const keyOf = ({ topic, partition }) => `${topic}/${partition}`;
+export const partitionKey = ({ topic, partition }) => `${topic}/${partition}`;
 
 /**
  * Returns {topic, partition, offset, end, lag, lagMs} for each partition in which a group has an offset or a reader.
@@ -16,8 +16,8 @@ export async function loadOffsets({ groupId, members }, { signal }) {
     const end = one.highWatermark < 0 ? undefined : Number(one.highWatermark);
     return { ...one, end, lag: end === undefined ? undefined : Math.max(0, end - one.offset) };
   });
-  const known = new Set(offsets.map(keyOf));
-  const others = members.flatMap((member) => member.partitions).filter((one) => !known.has(keyOf(one)));
+  const known = new Set(offsets.map(partitionKey));
+  const others = members.flatMap((member) => member.partitions).filter((one) => !known.has(partitionKey(one)));
   const uncommitted = (await offsetRanges(others, { signal })).map(({ start, end }, at) => {
     const lag = end !== undefined && start === end ? 0 : undefined;
     return { ...others[at], end, lag, lagMs: lag };

@@ -3,7 +3,7 @@
 import { DeleteGroup, ResetOffsets } from "../changes/groups.js";
 import { call } from "../lib/api.js";
 import { count, duration, partitionList, plural, ranges, time, visible, words } from "../lib/format.js";
-import { keyOf, loadOffsets, totalLag } from "../lib/lag.js";
+import { partitionKey, loadOffsets, totalLag } from "../lib/lag.js";
 import { useLoad } from "../lib/load.js";
 import { html, useRef } from "../lib/preact.js";
 import { link } from "../lib/route.js";
@@ -92,8 +92,10 @@ function Status({ group, offsets }) {
 }
 
 function Offsets({ group, rows }) {
-  const readers = new Map(group.members.flatMap((member) => member.partitions.map((one) => [keyOf(one), member])));
-  const reader = (one) => readers.get(keyOf(one))?.clientId;
+  const readers = new Map(
+    group.members.flatMap((member) => member.partitions.map((one) => [partitionKey(one), member])),
+  );
+  const reader = (one) => readers.get(partitionKey(one))?.clientId;
   const next = ({ topic, partition, offset }) =>
     link(["topics", topic, "messages"], { from: "offset", at: offset, partition });
   const columns = [
