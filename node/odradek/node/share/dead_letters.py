@@ -162,15 +162,16 @@ class DeadLetters:
         for span in spans:
             for offset in range(span.first, min(span.end, span.first + _RECORDS_AT_ONCE_MAX)):
                 is_gone = offset < self._partition.replica.offsets.log_start
+                # A record that expired undelivered and is gone may have been aborted, which nothing can tell now.
+                needs_empty_letter = is_gone and (span.deliveries > 0 or not reader.reads_committed)
                 try:
                     record = None if is_gone else (await reader.records_at(offset))[0].get(offset)
                 except ShareError as failure:
                     if failure.error is not ErrorCode.CORRUPT_MESSAGE:
                         raise
-                    record, is_gone = None, True
+                    record, needs_empty_letter = None, True
                     await asyncio.sleep(0)  # each of its records reads the batch again
-                # A record that expired undelivered and is gone may have been aborted, which nothing can tell now.
-                if record is not None or (is_gone and (span.deliveries or not reader.reads_committed)):
+                if record is not None or needs_empty_letter:
                     letter = self._letter(queue, span, offset, record, config)
                     if (room := room - _size(letter)) < 0 and letters:
                         return letters, done

@@ -96,6 +96,9 @@ class BatchReader:
             return self._batches[at - 1]
         if self._is_waiting:
             return None
+        if offset >= self._partition.log.offsets.high_watermark:  # a new leader's is behind at first
+            message = f"The high watermark has not reached offset {offset} yet."
+            raise ShareError(ErrorCode.OFFSET_NOT_AVAILABLE, message)
 
         def on_cached() -> None:
             self._is_waiting = False

@@ -476,6 +476,21 @@ async def test_a_record_that_may_be_aborted_gets_no_letter_once_it_is_gone(index
     await eventually(indexed, "expired archiving dead", (2, 0, 1))
 
 
+@pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
+async def test_a_letter_waits_until_the_high_watermark_is_past_its_record(indexed, isolation):
+    await make_queue(indexed, LETTERS | {"share.isolation.level": isolation})
+    await publish(indexed, {"ttl_ms": 1000}, value=b"job")
+    await indexed.broker.advance_clock(100)
+    assert await ShareMember(indexed).nothing()
+    offsets = indexed.node.replicas.get("t", 0).replica.offsets
+    offsets.high_watermark = 0  # as on a restarted leader, until its followers have fetched
+    await indexed.create("dlq.q", configs=FOR_LETTERS)
+    await eventually(indexed, "archiving problem", (1, "The high watermark has not reached offset 0 yet."))
+    offsets.high_watermark = 1
+    await eventually(indexed, "dead", (1,))
+    assert [one.value for one in await peek(indexed, "DEAD")] == [b"job"]
+
+
 async def test_an_unordered_fetch_can_wait_without_acquiring(any_topic):
     await make_queue(any_topic)
     member = ShareMember(any_topic)
