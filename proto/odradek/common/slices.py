@@ -19,6 +19,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from contextlib import closing
 from itertools import islice
+from math import inf
 from time import perf_counter
 from typing import Any, Final, TypeVar
 from weakref import WeakValueDictionary
@@ -37,6 +38,8 @@ SLICE_S: Final = 0.002
 _FREE_TURNS: Final = 8
 _FREE_S: Final = 0.005
 """Slices are `_FREE_TURNS` event loop iterations or this many seconds apart: a Produce needs several iterations."""
+_STRETCH_MAX: Final = 5
+"""On a busy loop slices are further apart. They grow in proportion, up to this factor, or long work would starve."""
 _URGENT_SLICE_S: Final = 0.003
 _FIRST_SLICES_S: Final = 0.004
 _BRIEF_S: Final = 0.00005
@@ -235,25 +238,28 @@ class _Queue:
         self.new: deque[_Work] = deque()
         self.old: deque[_Work] = deque()
 
-    def take_turn(self, loop: asyncio.AbstractEventLoop, free_turns: int = 0, free_until: float = 0) -> None:
+    def take_turn(
+        self, loop: asyncio.AbstractEventLoop, free_turns: int = 0, free_since: float = inf
+    ) -> None:
         clock = clock_of(loop)
         began = clock()
-        if free_turns and began < free_until and not self.new:
-            loop.call_soon(self.take_turn, loop, free_turns - 1, free_until)
+        if free_turns and began < free_since + _FREE_S and not self.new:
+            loop.call_soon(self.take_turn, loop, free_turns - 1, free_since)
             return
         self._serve_new(clock, began + SLICE_S / 2)
+        until = began + SLICE_S * min(max((began - free_since) / _FREE_S, 1), _STRETCH_MAX)
         while self.old:
             work = self.old.popleft()
-            if not _advance(*work, clock, began + SLICE_S):
+            if not _advance(*work, clock, until):
                 self.old.append(work)
-            if clock() >= began + SLICE_S:
+            if clock() >= until:
                 break
         if self.urgent:
             work = self.urgent.popleft()
             if not _advance(*work, clock, clock() + _URGENT_SLICE_S):
                 self.urgent.append(work)
         if self.urgent or self.new or self.old:
-            loop.call_soon(self.take_turn, loop, _FREE_TURNS, clock() + _FREE_S)
+            loop.call_soon(self.take_turn, loop, _FREE_TURNS, clock())
         else:
             del _queues[loop]
 

@@ -51,6 +51,19 @@ def test_all_long_work_shares_one_slice_in_nine_turns_and_short_work_does_not_wa
     runner.run(check(runner.get_loop()))
 
 
+@pytest.mark.parametrize(("others", "own"), [(25, 11), (75, 30), (10_000, 50)])
+def test_long_work_keeps_its_share_of_a_busy_loop(runner, others, own):
+    async def check(loop):
+        endless = slices.run(loop.work(10**9))
+        await asyncio.sleep(0)
+        loop.steps = before = loop.steps + others
+        await asyncio.sleep(0)
+        assert loop.steps - before == pytest.approx(own, abs=1)
+        endless.cancel()
+
+    runner.run(check(runner.get_loop()))
+
+
 @pytest.mark.parametrize("steps", [0, 25])
 def test_an_exception_ends_only_its_own_work(runner, steps):
     async def check(loop):
