@@ -9,9 +9,9 @@ segments are removed. The log also ends at a closed segment that stops short of 
 later record was acknowledged. The indexes are rebuilt for the checked part, which is then synced and counts as flushed.
 Nothing is truncated below the recovery point: see `damage`.
 
-An epoch file that is missing, damaged or contradicts the batches is rebuilt from all headers, and a missing snapshot
-from those after the last good one. A snapshot has one batch per producer. Up to four more come from the headers before
-it, so that a producer's retries are recognized after a restart as well as before.
+An epoch file that is missing, damaged or contradicts the batches is rebuilt from the headers of the segments in which
+an epoch begins, and a missing snapshot from those after the last good one. A snapshot has one batch per producer. Up to
+four more come from the headers before it, so that a producer's retries are recognized after a restart too.
 
 Source: Kafka's LogLoader and LogSegment.recover; "Protocol-Aware Recovery" (Alagappan and others, FAST 2018).
 """
@@ -480,6 +480,10 @@ class _Loader:
         self._epochs.clear()
         differing, before = 0, 0
         for segment in self._segments:
+            if segment is not self._segments[-1] and self._has_no_new_epoch(segment):
+                segment.unload()
+                yield
+                continue
             for _, header in segment.scan(0):
                 known = stored.epoch_for(header.base_offset), stored.epoch_for(header.last_offset)
                 if header.partition_leader_epoch not in known:
@@ -494,6 +498,14 @@ class _Loader:
                 before = header.base_offset
                 self._assign_epoch(header)
                 yield
+
+    def _has_no_new_epoch(self, closed: Segment) -> bool:
+        """Whether the latest epoch so far lasts beyond a segment. Two batches must agree, as one may be corrupt."""
+        end = closed.next_offset
+        try:
+            return 0 <= self._epochs.latest_epoch == self._epoch_at(end - 1) == self._epoch_at(end)
+        except CorruptSegmentError:
+            return False
 
     def _epochs_fit(self, end: int) -> Steps[bool]:
         """Whether the first and last batch of each checkpointed leader epoch, and so all between, have that epoch.

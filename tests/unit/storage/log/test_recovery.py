@@ -7,6 +7,7 @@ from tests.support.in_process.truncating import repair
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.log import log_dir
+from odradek.storage.segment.segment import Segment
 
 LOG = "data/t-0/00000000000000000000.log"
 
@@ -217,6 +218,19 @@ def test_a_lost_snapshot_or_epoch_file_comes_back(storage):
     (producer,) = list(log.active_producers())
     assert producer.last_sequence == 59
     assert b"4 60" in storage.disk.read("data/t-0/leader-epoch-checkpoint")
+
+
+def test_epochs_are_rebuilt_from_the_segments_in_which_one_begins(storage, monkeypatch):
+    for epoch in 0, 3, 4:
+        log = _fill(storage, 100, epoch=epoch)
+    entries, segments = log.epochs.cache.entries, len(log.load().segments)
+    storage.restart()
+    storage.disk.remove("data/t-0/leader-epoch-checkpoint")
+    scanned, scan = set(), Segment.scan
+    monkeypatch.setattr(Segment, "scan", lambda self, at: scanned.add(self.base_offset) or scan(self, at))
+    log = storage.open(SMALL)
+    assert log.load() and log.epochs.cache.entries == entries
+    assert len(scanned) < 8 < segments / 3
 
 
 def test_an_old_epoch_file_is_not_believed(storage):
