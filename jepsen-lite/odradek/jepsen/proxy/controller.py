@@ -41,7 +41,7 @@ class Proxy:
             [*inside, sys.executable, "-m", "odradek.jepsen.proxy", address],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            start_new_session=True,
+            process_group=0,  # Linux would give a session of its own as much CPU time as all nodes together
         )
         if self._read_line(START_TIMEOUT_S) != b"ready":
             self.stop()

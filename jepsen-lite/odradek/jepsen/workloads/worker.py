@@ -75,9 +75,6 @@ def main(arguments: list[str] | None = None) -> int:
     except (OSError, ValueError, TypeError) as error:
         sys.stderr.write(f"{error}\n")
         return 2
-    if spec.ca:
-        # Each new connection of librdkafka has a thread that computes for its handshake and its login.
-        os.nice(10)
     stopping = threading.Event()
 
     def stop(number: int, frame: FrameType | None) -> None:
@@ -93,9 +90,8 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 if __name__ == "__main__":
-    os.nice(
-        5
-    )  # forty clients would leave three nodes so little CPU time that they lose their leases without a fault
+    # Hundreds of client threads reconnect while nodes are down, and would leave a starting node a sixth of a core.
+    os.nice(15)
     status = main()
     sys.stderr.flush()
     # Clients of a broken cluster may take long to be destroyed; the history is complete.
