@@ -114,6 +114,11 @@ class Replica:
         return self.offsets.high_watermark
 
     @property
+    def is_catching_up(self) -> bool:
+        """Whether this leader's high watermark may still be lower than that of an earlier leader."""
+        return self.offsets.high_watermark < self.epoch_start_offset
+
+    @property
     def log_end_offset(self) -> int:
         return self.offsets.log_end
 

@@ -168,11 +168,11 @@ def _purge(share: SharePartition, queue: ShareQueue, states: list[int]) -> Steps
         raise ShareError(ErrorCode.INVALID_REQUEST, "Ready and delayed records can only be purged together.")
     share.pauses += 1
     try:
+        is_catching_up = share.partition.replica.is_catching_up
         view, count = (yield from _view(share, queue)), 0
         if ShareRecordState.READY in states:
-            if view.end_offset < max(
-                [queue.progress.first_offset, *(one.offset for one in queue.cursors.values())]
-            ):
+            taken = max([queue.progress.first_offset, *(one.offset for one in queue.cursors.values())])
+            if is_catching_up or view.end_offset < taken:
                 raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "The new leader is catching up.")
             backlog = yield from _backlog(share, queue, view)
             count += backlog.ready + backlog.delayed

@@ -296,6 +296,8 @@ class SharePartition:
     def _initial_offset(self) -> Steps[int]:
         """Apply `share.auto.offset.reset`. Raises ShareError."""
         reset, offsets = self.settings.offset_reset.strip(), self.partition.replica.offsets
+        # A new leader's high watermark may be behind records that were committed long ago.
+        end = max(offsets.high_watermark, self.partition.replica.epoch_start_offset)
         if reset.startswith("by_duration:"):
             age_ms = sum(float(number) * _UNIT_MS[unit] for number, unit in _DURATION.findall(reset))
             found = yield from search_timestamp(
@@ -304,8 +306,8 @@ class SharePartition:
             if isinstance(found, ErrorCode):
                 raise ShareError(found)
             if found is not None:
-                return min(found.offset, offsets.high_watermark)
-        return offsets.log_start if reset == "earliest" else offsets.high_watermark
+                return min(found.offset, end)
+        return offsets.log_start if reset == "earliest" else end
 
     # -- fetching
 

@@ -77,7 +77,7 @@ def _offsets(node: Node, topic: str, index: int, image: PartitionImage) -> Steps
         return None
     replica = partition.replica
     # A new leader may be below what the last one reported, and `rate` takes a decrease for the reset of a counter.
-    if replica.high_watermark < replica.epoch_start_offset:
+    if replica.is_catching_up:
         return None
     return partition.log.log_start_offset, replica.high_watermark
 

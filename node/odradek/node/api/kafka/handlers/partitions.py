@@ -102,7 +102,7 @@ def _list_offset(
     end = (
         partition.last_stable_offset if request.isolation_level == _READ_COMMITTED else replica.high_watermark
     )
-    is_catching_up = replica.high_watermark < replica.epoch_start_offset
+    is_catching_up = replica.is_catching_up
     found = yield from _look_up(partition, at, end)
     depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
     if depends_on_end and is_catching_up:  # an earlier leader may have reported a higher end offset

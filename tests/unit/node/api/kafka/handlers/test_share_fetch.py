@@ -270,6 +270,21 @@ async def test_a_new_group_starts_by_its_setting_and_in_an_added_partition_at_ze
     assert await ShareMember(kafka, partitions=(1,)).offsets() == [0]
 
 
+async def test_a_new_group_and_a_purge_do_not_trust_the_high_watermark_of_a_new_leader(any_topic):
+    kafka = any_topic
+    await make_queue(kafka)
+    for _ in range(3):
+        await publish(kafka, {})
+    replica = kafka.node.replicas.get("t", 0).replica
+    replica.offsets.high_watermark, replica.epoch_start_offset = 1, 3
+    await kafka.ask("SHARE_GROUP_HEARTBEAT", group_id="new", member_id="a", subscribed_topic_names=["t"])
+    assert await counts(kafka, "start_offset ready lag lost", group_id="new") == (3, 0, 0, 0)
+    with pytest.raises(AssertionError, match="catching up"):
+        await manage(kafka, "PURGE", "READY", "DELAYED")
+    replica.offsets.high_watermark = 3
+    assert (await manage(kafka, "PURGE", "READY", "DELAYED")).changed == 3
+
+
 async def test_a_reset_reaches_the_leader_that_has_the_old_state(any_topic):
     await make_queue(any_topic)
     await publish(any_topic, {}, {}, {})
