@@ -36,7 +36,7 @@ def plan_retention(
     """Return how many of `segments` go, oldest first. The last one is active, and may be empty."""
     deletable = 0
     for segment in segments:
-        if segment.end_offset > high_watermark or not segment.size:
+        if segment.end_offset > high_watermark or (not segment.size and segment is segments[-1]):
             break
         deletable += 1
     count = _by_start_offset(segments, log_start_offset)
