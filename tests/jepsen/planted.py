@@ -87,8 +87,10 @@ def checksums_not_compared(patch: Patches) -> None:
     def as_written(buffer: Any, position: int, size: int) -> int:
         return parse_header(buffer, position).crc
 
-    for module in (batch_validator, damage):
-        patch.setattr(module, "compute_crc", as_written)
+    scan_checked = damage.scan_checked
+    patch.setattr(batch_validator, "compute_crc", as_written)
+    for module in (damage, recovery):
+        patch.setattr(module, "scan_checked", lambda segment, at, _=0: scan_checked(segment, at, 1 << 63))
     patch.setattr(Journal, "enable", lambda *_: None)  # a replay would mend the newest records
 
 
@@ -97,11 +99,7 @@ def recovery_cuts_the_last_batch(patch: Patches) -> None:
     scan_checked = damage.scan_checked
 
     def all_but_the_last(*arguments: Any) -> Iterator[Any]:
-        held = None
-        for found in scan_checked(*arguments):
-            if held is not None:
-                yield held
-            held = found
+        yield [header for headers in scan_checked(*arguments) for header in headers][:-1]
 
     patch.setattr(recovery, "scan_checked", all_but_the_last)
 

@@ -39,6 +39,7 @@ LIMITS = {
     "storage.log.backlog": {"SYNCS_PER_ROUND": 2},
     "storage.validation.batch_validator": {"LARGE_BYTES": 150},
     "storage.log.local_log": {"_PIECE_BYTES": 30_000},
+    "storage.segment.segment": {"_CHUNK_BYTES": 61},
     "storage.log.truncation": {"_SEGMENTS_PER_CUT": 1},
     "storage.log.partition_log": {"_QUICK_BYTES": 100, "_SMALL_LOAD_STEPS": 0},
 }

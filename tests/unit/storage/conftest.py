@@ -10,3 +10,8 @@ def storage():
 @pytest.fixture
 def log(storage):
     return storage.open()
+
+
+@pytest.fixture
+def one_batch_a_step(monkeypatch):
+    monkeypatch.setattr("odradek.storage.segment.segment._CHUNK_BYTES", 61)

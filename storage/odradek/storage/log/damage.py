@@ -29,29 +29,27 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Iterator, Sequence
-from itertools import pairwise
+from itertools import chain, pairwise
 from typing import Final
 
 import google_crc32c
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import (
-    HEADER_SIZE,
     LOG_OVERHEAD,
     MAGIC,
     OFFSET_OF_ATTRIBUTES,
     BatchHeader,
-    compute_crc,
-    parse_header,
 )
 from odradek.storage.log.log_dir import LogDirectory
-from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, measure, scan_bytes
+from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
 from odradek.storage.segment.segment import Segment
 
 log = logging.getLogger(__name__)
 
 _SCAN_BYTES: Final = 1 << 20
-_MIN_BATCH_LENGTH: Final = HEADER_SIZE - LOG_OVERHEAD
+_FIRST_BYTES: Final = 64 * 1024
+"""More than a chunk of `Segment.scan_chunks`, so that only its last batch can need further reads."""
 EXAMINED_BATCHES_MAX: Final = 128
 EXAMINED_BYTES_MAX: Final = 256 * 1024
 """The most bytes that one corruption check reads. No follower appends more at once, so a rejected batch is inside."""
@@ -130,9 +128,7 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
     intact: list[tuple[int, BatchHeader]] = []
     epochs: list[int] = []
     last = end
-    for at, header in filter(None, scan_checked(segment, position)):
-        if header.base_offset != end:
-            break
+    for header in chain.from_iterable(scan_checked(segment, position)):
         epochs.append(header.partition_leader_epoch)
         # Epochs that fall and stay low are valid: a cluster that lost its metadata may have restarted them.
         if len(epochs) > 2 and epochs[-3] <= epochs[-1] and not epochs[-3] <= epochs[-2] <= epochs[-1]:
@@ -143,7 +139,8 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
             return intact[:-1], -1
         last, end = end, header.last_offset + 1
         if offset < end:
-            intact.append((at, header))
+            intact.append((position, header))
+        position += header.size
     return intact, end if end < segment.next_offset else -1
 
 
@@ -156,61 +153,38 @@ def _is_indexed(segment: Segment, position: int) -> bool:
 
 
 def end_of_whole_batches(segment: Segment, position: int) -> Steps[int]:
-    """Return the offset at which the run of intact batches that begins at `position` ends.
-
-    The CRC does not cover a batch's offset, so each batch must also begin where the one before ends.
-    """
+    """Return the offset at which the run of intact batches that begins at `position` ends."""
     end = segment.base_offset
-    for found in scan_checked(segment, position):
+    for headers in scan_checked(segment, position):
+        if headers:
+            end = headers[-1].last_offset + 1
         yield
-        if found is None:
-            continue
-        at, header = found
-        if header.base_offset != end and (at != position or not position):
-            break
-        end = header.last_offset + 1
     return end
 
 
-def scan_checked(
-    segment: Segment, position: int, synced_offset: int = 0
-) -> Iterator[tuple[int, BatchHeader] | None]:
-    """Yield position and header of each batch from `position` on, up to the first that is incomplete or corrupt.
+def scan_checked(segment: Segment, position: int, synced_offset: int = 0) -> Iterator[list[BatchHeader]]:
+    """Yield the headers from `position` on, some at a time, up to the first batch that is incomplete or corrupt.
 
-    A wrong CRC below `synced_offset` does not end the scan: in synced bytes it is bit rot, not a torn tail. A yielded
-    None lets the caller pause inside a large batch.
+    A wrong CRC below `synced_offset` does not end the scan: in synced bytes it is bit rot, not a torn tail. An empty
+    list lets the caller pause inside a large batch.
     """
     segment.open()  # reopened for each read, because other readers may close the file during a pause
-    size, wanted = segment.size, WALK_BYTES
-    while size - position >= HEADER_SIZE:
-        chunk = segment.open().pread(position, min(wanted, size - position))
-        if len(chunk) < HEADER_SIZE:  # another program has shortened the file
-            return
-        at = 0
-        while len(chunk) - at >= HEADER_SIZE:
-            header = parse_header(chunk, at)
-            if (
-                not _MIN_BATCH_LENGTH <= header.batch_length <= size - position - at - LOG_OVERHEAD
-                or header.magic != MAGIC
-                or header.last_offset_delta < 0
-            ):
+    for start, headers in segment.scan_chunks(position):
+        data, end = b"", 0
+        if headers[-1].last_offset >= synced_offset:
+            size = sum([header.batch_length + LOG_OVERHEAD for header in headers])
+            data = segment.open().pread(start, min(size, _FIRST_BYTES))
+        for number, header in enumerate(headers):
+            at, end = end, end + header.batch_length + LOG_OVERHEAD
+            is_intact = header.magic == MAGIC
+            if is_intact and header.base_offset + header.last_offset_delta >= synced_offset:
+                crc, done = google_crc32c.value(data[at + OFFSET_OF_ATTRIBUTES : end]), len(data)
+                while done < end:
+                    piece = segment.open().pread(start + done, min(_SCAN_BYTES, end - done))
+                    crc, done = google_crc32c.extend(crc, piece), done + _SCAN_BYTES
+                    yield []
+                is_intact = crc == header.crc
+            if not is_intact:
+                yield headers[:number]
                 return
-            if header.size > len(chunk) - at:
-                break
-            if header.last_offset >= synced_offset and compute_crc(chunk, at, header.size) != header.crc:
-                return
-            yield position + at, header
-            at += header.size
-        if not at:  # a batch larger than a chunk
-            header = parse_header(chunk)
-            if header.last_offset >= synced_offset:
-                crc, end = 0, position + header.size
-                for piece_at in range(position + OFFSET_OF_ATTRIBUTES, end, _SCAN_BYTES):
-                    piece = segment.open().pread(piece_at, min(_SCAN_BYTES, end - piece_at))
-                    crc = google_crc32c.extend(crc, piece)
-                    yield None
-                if crc != header.crc:
-                    return
-            yield position, header
-            at = header.size
-        position, wanted = position + at, scan_bytes(header.size)
+        yield headers

@@ -8,6 +8,8 @@ from collections.abc import Sequence
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import (
+    CONTROL,
+    LOG_OVERHEAD,
     BatchHeader,
     EndTxnMarker,
     InvalidBatchError,
@@ -61,13 +63,16 @@ def load_producers(
     for segment in segments:
         if segment.next_offset > replay_from and segment.size:
             position = 0 if segment.base_offset >= replay_from else segment.locate(replay_from)
-            for at, header in segment.scan(position):
-                if header.last_offset >= end:
+            for start, headers in segment.scan_chunks(position):
+                at = start
+                for header in headers:
+                    if header.producer_id >= 0 and replay_from <= header.last_offset < end:
+                        marker = _read_marker(segment, at, header) if header.attributes & CONTROL else None
+                        if (ended := producers.update(header, marker)) is not None and ended.is_aborted:
+                            aborts.add(segment.base_offset, ended)
+                    at += header.batch_length + LOG_OVERHEAD
+                if headers[-1].last_offset >= end:
                     break
-                if header.producer_id >= 0 and header.last_offset >= replay_from:
-                    ended = producers.update(header, _read_marker(segment, at, header))
-                    if ended is not None and ended.is_aborted:
-                        aborts.add(segment.base_offset, ended)
                 yield
     producers.advance_log_start_offset(log_start_offset)
     return producers, aborts
@@ -84,11 +89,14 @@ def _headers_before(
         stop = segment.size if segment.next_offset <= end else segment.locate(end)
         start = segment.offsets.position_before(max(0, stop - budget))
         headers = []
-        for at, header in segment.scan(start):
+        for at, chunk in segment.scan_chunks(start):
             if at >= stop:
                 break
-            if header.producer_id >= 0 and header.base_offset >= log_start_offset:
-                headers.append(header)
+            headers += [
+                one
+                for one in chunk
+                if one.producer_id >= 0 and one.base_offset >= log_start_offset and one.last_offset < end
+            ]
             yield
         found = headers + found
         budget -= stop
@@ -98,8 +106,6 @@ def _headers_before(
 
 
 def _read_marker(segment: Segment, position: int, header: BatchHeader) -> EndTxnMarker | None:
-    if not header.is_control:
-        return None
     batch = segment.read_batch(position, header)
     if compute_crc(batch, 0, len(batch)) == header.crc:
         return parse_marker(batch, 0, header)

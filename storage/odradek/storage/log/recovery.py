@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import logging
 import re
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -214,6 +215,13 @@ def _complete_swap(log_dir: LogDirectory, path: str, mark: str, files: list[str]
     yield from log_dir.sync_folder(path)
     disk.remove(f"{path}/{mark}")
     return disk.listdir(path)
+
+
+def _epoch_borders(headers: list[BatchHeader]) -> list[BatchHeader]:
+    """Return the headers, but only two at each end if all have one leader epoch: the others tell nothing new."""
+    if len(headers) > 4 and len({header.partition_leader_epoch for header in headers}) == 1:
+        return headers[:2] + headers[-2:]
+    return headers
 
 
 class _Loader:
@@ -417,26 +425,26 @@ class _Loader:
 
     def _scan(self, segment: Segment, position: int) -> Steps[int]:
         """Index all valid batches from `position` on, and return the position where they end."""
-        is_first, start = True, position
+        start = position
         # A wrong CRC below the recovery point ends the scan only in a repair, which fetches the rest again.
         synced_offset = 0 if self._is_repairing else self._recovery_point
-        for found in scan_checked(segment, position, synced_offset):
+        for headers in scan_checked(segment, position, synced_offset):
             yield
-            if found is None:
+            if not headers:
                 continue
-            at, header = found
-            if header.base_offset != segment.next_offset and (at != start or not start):
-                break  # each batch begins where the one before ends, also in a compacted log (`gaps`)
-            if at == start and start and not segment.offsets.has_entry(header.last_offset, at):
-                break
-            segment.index_batches(at, (header,), self._interval)
-            if is_first and self._epochs.epoch_for(header.base_offset) != header.partition_leader_epoch:
+            if position == start:
+                first = headers[0]
+                if start and not segment.offsets.has_entry(first.last_offset, start):
+                    break
                 # The file is replaced without a sync; a power cut may have brought back an older one, which
                 # knows nothing of batches that are not looked at here.
-                self._epochs_are_stale = True
-            is_first = False
-            self._assign_epoch(header)
-            position = at + header.size
+                self._epochs_are_stale |= (
+                    self._epochs.epoch_for(first.base_offset) != first.partition_leader_epoch
+                )
+            segment.index_batches(position, headers, self._interval)
+            for header in _epoch_borders(headers):
+                self._assign_epoch(header)
+            position += sum([header.size for header in headers])
         return position
 
     def _drop_after(self, number: int) -> Steps[None]:
@@ -484,19 +492,20 @@ class _Loader:
                 segment.unload()
                 yield
                 continue
-            for _, header in segment.scan(0):
-                known = stored.epoch_for(header.base_offset), stored.epoch_for(header.last_offset)
-                if header.partition_leader_epoch not in known:
-                    differing += 1
-                else:
-                    if differing == 1 and (epoch := stored.epoch_for(before)) >= 0:
-                        log.error("%s: the leader epoch at offset %d is damaged", self._path, before)
-                        self._damages.append(before)
-                        self._epochs.truncate_from_end(before)
-                        self._epochs.assign(epoch, before)
-                    differing = 0
-                before = header.base_offset
-                self._assign_epoch(header)
+            for _, headers in segment.scan_chunks(0):
+                for header in _epoch_borders(headers):
+                    known = stored.epoch_for(header.base_offset), stored.epoch_for(header.last_offset)
+                    if header.partition_leader_epoch not in known:
+                        differing += 1
+                    else:
+                        if differing == 1 and (epoch := stored.epoch_for(before)) >= 0:
+                            log.error("%s: the leader epoch at offset %d is damaged", self._path, before)
+                            self._damages.append(before)
+                            self._epochs.truncate_from_end(before)
+                            self._epochs.assign(epoch, before)
+                        differing = 0
+                    before = header.base_offset
+                    self._assign_epoch(header)
                 yield
 
     def _has_no_new_epoch(self, closed: Segment) -> bool:
@@ -529,11 +538,12 @@ class _Loader:
 
     def _epoch_at(self, offset: int) -> int:
         """Return the leader epoch of the batch that holds the offset, or of the next batch, or -1."""
-        for segment in reversed(self._segments):
-            if segment.base_offset <= offset:
-                found = segment.open().pread(segment.locate(offset), HEADER_SIZE)
-                return parse_header(found).partition_leader_epoch if len(found) == HEADER_SIZE else -1
-        return -1
+        number = bisect_right(self._segments, offset, key=lambda segment: segment.base_offset)
+        if not number:
+            return -1
+        segment = self._segments[number - 1]
+        found = segment.open().pread(segment.locate(offset), HEADER_SIZE)
+        return parse_header(found).partition_leader_epoch if len(found) == HEADER_SIZE else -1
 
     # producers
 

@@ -23,11 +23,6 @@ Read = Callable[[int, int], Buffer]
 """A function that reads from a segment file, given a position and a size."""
 
 
-def scan_bytes(batch_size: int) -> int:
-    """Return how many bytes a header scan should read next: few after a large batch, whose records it skips."""
-    return WALK_BYTES if batch_size > 2 * WALK_BYTES else 64 * WALK_BYTES
-
-
 def measure(data: Buffer, at: int = 0) -> tuple[int, int, int]:
     """Base offset, last offset and size in bytes of the batch at `at`; (-1, -1, 0) where none can begin."""
     base, length, magic, delta = _PREFIX.unpack_from(data, at)

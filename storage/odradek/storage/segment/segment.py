@@ -19,7 +19,6 @@ from typing import Final
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
-    MIN_BATCH_LENGTH,
     BatchHeader,
     parse_header,
 )
@@ -46,6 +45,8 @@ from odradek.storage.segment.time_index import TimeIndex
 MAX_RELATIVE_OFFSET: Final = 0x7FFFFFFF
 _MAX_HINTS: Final = 8
 _SCAN_BYTES: Final = 1 << 20
+_CHUNK_BYTES: Final = 16 * 1024
+"""A scan of headers reads so much at a time, which is under a millisecond of work for its callers."""
 _FRESH_BYTES: Final = 64 * 1024
 """So many bytes at the segment's end are assumed to be in the page cache, which saves a costlier system call."""
 _EMPTY: Final = b""
@@ -379,23 +380,34 @@ class Segment:
 
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
         """Yield position and header of each batch from `position` on, up to the first incomplete or misplaced one."""
-        wanted = WALK_BYTES
-        lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
-        while (size := self.size) - position >= HEADER_SIZE:  # the segment may grow while the caller pauses
-            chunk = self.open().pread(position, min(wanted, size - position))
-            at = 0
-            while len(chunk) - at >= HEADER_SIZE:
-                header = parse_header(chunk, at)
-                if header.batch_length < MIN_BATCH_LENGTH or header.size > size - position - at:
-                    return
-                if header.last_offset_delta < 0 or not lowest <= header.base_offset <= highest:
-                    return
-                lowest = highest = header.last_offset + 1  # also in a compacted log: see `gaps`
-                yield position + at, header
+        for at, headers in self.scan_chunks(position):
+            for header in headers:
+                yield at, header
                 at += header.size
-            if not at:
+
+    def scan_chunks(self, position: int) -> Iterator[tuple[int, list[BatchHeader]]]:
+        """Like `scan`, but yield the headers of each read together, after the position of the first."""
+        wanted = few = min(WALK_BYTES, _CHUNK_BYTES)  # at first, and after a large batch
+        lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
+        while (left := self.size - position) >= HEADER_SIZE:  # the segment may grow while the caller pauses
+            chunk = self.open().pread(position, min(wanted, left))
+            at, last, headers = 0, len(chunk) - HEADER_SIZE, []
+            while at <= last:
+                header = parse_header(chunk, at)
+                offset, size, delta = (
+                    header.base_offset,
+                    header.batch_length + LOG_OVERHEAD,
+                    header.last_offset_delta,
+                )
+                if not (HEADER_SIZE <= size <= left - at and delta >= 0 and lowest <= offset <= highest):
+                    break
+                lowest = highest = offset + delta + 1  # also in a compacted log: see `gaps`
+                headers.append(header)
+                at += size
+            if not headers:
                 return
-            position, wanted = position + at, batch_positions.scan_bytes(header.size)
+            yield position, headers
+            position, wanted = position + at, few if size > _CHUNK_BYTES // 2 else _CHUNK_BYTES
 
     def locate(self, offset: int, pread: Read | None = None) -> int:
         """Return the position of the batch that holds `offset`, else of the next one, else `size`. Raises DiskError."""

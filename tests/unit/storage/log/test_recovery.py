@@ -226,8 +226,10 @@ def test_epochs_are_rebuilt_from_the_segments_in_which_one_begins(storage, monke
     entries, segments = log.epochs.cache.entries, len(log.load().segments)
     storage.restart()
     storage.disk.remove("data/t-0/leader-epoch-checkpoint")
-    scanned, scan = set(), Segment.scan
-    monkeypatch.setattr(Segment, "scan", lambda self, at: scanned.add(self.base_offset) or scan(self, at))
+    scanned, scan = set(), Segment.scan_chunks
+    monkeypatch.setattr(
+        Segment, "scan_chunks", lambda self, at: scanned.add(self.base_offset) or scan(self, at)
+    )
     log = storage.open(SMALL)
     assert log.load() and log.epochs.cache.entries == entries
     assert len(scanned) < 8 < segments / 3

@@ -62,6 +62,7 @@ def test_the_log_is_whole_at_each_pause(action, offset, then):
     assert pause > 6
 
 
+@pytest.mark.usefixtures("one_batch_a_step")
 def test_the_producers_are_replayed_in_steps_while_the_log_is_unchanged():
     log = filled(Storage(), 200, LogConfig())
     ends = [(log.log_end_offset, log.producer(7).last_offset) for _ in truncate(log, 198)]

@@ -104,6 +104,7 @@ def _lose_index(storage, config):
 
 
 @pytest.mark.parametrize("config", [LogConfig(), LogConfig(segment_bytes=12_000)], ids=["active", "rolled"])
+@pytest.mark.usefixtures("one_batch_a_step")
 def test_a_rebuild_pauses_and_keeps_the_aborts_that_come_meanwhile(storage, config):
     aborted = _interleave(storage.open(config))
     log = _lose_index(storage, config)
@@ -117,6 +118,7 @@ def test_a_rebuild_pauses_and_keeps_the_aborts_that_come_meanwhile(storage, conf
     assert sum(map(len, _index_files(storage).values())) == 34 * len(aborted)
 
 
+@pytest.mark.usefixtures("one_batch_a_step")
 def test_a_rebuild_is_given_up_when_the_log_is_cut(storage):
     aborted = _interleave(storage.open(LogConfig()))
     log = _lose_index(storage, LogConfig())
@@ -128,6 +130,7 @@ def test_a_rebuild_is_given_up_when_the_log_is_cut(storage):
     _check(log, [txn for txn in aborted if txn[2] < 40])
 
 
+@pytest.mark.usefixtures("one_batch_a_step")
 def test_a_rebuild_goes_on_when_readers_of_other_segments_have_closed_its_file(storage):
     config = LogConfig(segment_bytes=12_000)
     aborted = _interleave(storage.open(config), steps=1000)
