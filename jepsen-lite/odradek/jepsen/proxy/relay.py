@@ -24,6 +24,8 @@ CONNECT_TIMEOUT_S = 10.0
 LINGER_S = 5.0
 #: Bytes under way in one direction, above which its source is not read.
 PENDING_BYTES_MAX = 8 * 1024 * 1024
+#: How long the reset takes if the target is down. Clients that reconnect at once would keep a third of a core busy.
+_REFUSAL_S = 0.1
 _ABORT = struct.pack("ii", 1, 0)
 
 
@@ -218,6 +220,7 @@ class Conduit:
                 await loop.create_connection(lambda: self._server, *self._target)
         except (OSError, TimeoutError):
             self._state.counts["not_connected"] += 1
+            await asyncio.sleep(_REFUSAL_S)
             self._dialling = None
             self.abort()
             self._look_whether_over()

@@ -91,7 +91,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 if __name__ == "__main__":
     # Hundreds of client threads reconnect while nodes are down, and would leave a starting node a sixth of a core.
-    os.nice(15)
+    os.nice(19)
     status = main()
     sys.stderr.flush()
     # Clients of a broken cluster may take long to be destroyed; the history is complete.
