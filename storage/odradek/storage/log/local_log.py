@@ -556,7 +556,7 @@ class LocalLog:
     def summary(self, segment: Segment) -> SegmentSummary:
         """Describe a segment for retention. A segment without timestamps counts as old as its file."""
         newest = segment.max_timestamp
-        if newest < 0 and segment.size:
+        if newest < 0 and (segment.size or segment is not self.active):
             newest = self.log_dir.disk.stat(segment.log_path).modified_ms
         return SegmentSummary(segment.base_offset, segment.next_offset, segment.size, newest)
 

@@ -252,3 +252,19 @@ def test_a_full_disk_stops_neither_a_start_nor_a_deletion():
     log.advance_log_start_offset(40)
     storage.dirs.run_maintenance(NOW_MS)
     assert log.size_bytes < before
+
+
+def test_an_emptied_segment_stays_for_its_retention_because_other_replicas_may_have_it():
+    storage = Storage()
+    storage.disk.now_ms = NOW_MS
+    for _ in range(40):
+        append(storage.open(SMALL))
+    storage.restart()
+    for suffix in ".log", ".timeindex":
+        storage.disk.open(_name(0, suffix)).truncate(0)
+    log = storage.open(SMALL)
+    log.load()
+    for age_ms, start in (SMALL.retention_ms, 0), (SMALL.retention_ms + 1, 40):
+        log.is_retention_due = True
+        do_now(log.maintain(NOW_MS + age_ms))
+        assert log.log_start_offset == start

@@ -29,11 +29,6 @@ def test_a_young_segment_keeps_those_after_it():
     assert plan_retention(segments, LogConfig(retention_ms=500), 0, 30, 4000) == 0
 
 
-def test_a_closed_segment_that_has_lost_its_content_keeps_no_others():
-    segments = [SEGMENTS[0]._replace(size=0, max_timestamp=-1), *SEGMENTS[1:]]
-    assert plan_retention(segments, LogConfig(retention_ms=500), 0, 30, 2501) == 2
-
-
 def test_size():
     for limit, count in ((300, 0), (201, 0), (200, 1), (101, 1), (100, 2), (1, 2), (0, 3)):
         assert _plan(LogConfig(retention_ms=-1, retention_bytes=limit)) == count, limit
