@@ -64,7 +64,6 @@ logger = logging.getLogger(__name__)
 _NONE: Final = ErrorCode.NONE
 _STORAGE_ERROR: Final = ErrorCode.KAFKA_STORAGE_ERROR
 _QUICK_BYTES: Final = 128 * 1024
-_SMALL_LOAD_STEPS: Final = 24
 _TRUNCATION_MS: Final = 1000
 """How long retention stays away from a log that is being truncated."""
 _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
@@ -271,14 +270,13 @@ class PartitionLog:
         return self._local if self.log_dir.error is None else None
 
     def load_steps(self, now_ms: int = 0) -> Steps[LocalLog | None]:
-        """As `load`, but yield to the event loop unless the log is small. Concurrent callers share one load."""
+        """As `load`, but yield to the event loop. Concurrent callers share one load."""
         if self._local is None and not self.is_offline:
             self._loading = self._loading or SharedSteps(self._load(now_ms))
-            for number, wait in enumerate(self._loading.join()):
-                if wait is not None or number >= _SMALL_LOAD_STEPS:
-                    yield wait
-                    if self.is_offline:
-                        break
+            for wait in self._loading.join():
+                yield wait
+                if self.is_offline:
+                    break
         return self._local if self.log_dir.error is None else None
 
     def _load(self, now_ms: int, *, is_repairing: bool = False) -> Steps[None]:

@@ -70,6 +70,8 @@ def load_producers(
                         marker = _read_marker(segment, at, header) if header.attributes & CONTROL else None
                         if (ended := producers.update(header, marker)) is not None and ended.is_aborted:
                             aborts.add(segment.base_offset, ended)
+                        if marker is not None:  # each needs a read of its own
+                            yield
                     at += header.batch_length + LOG_OVERHEAD
                 if headers[-1].last_offset >= end:
                     break
