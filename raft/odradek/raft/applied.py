@@ -8,6 +8,7 @@ from odradek.common.slices import Steps
 from odradek.raft.core.types import NORMAL, Entry
 from odradek.raft.ports import ApplyError, StateMachine
 
+_LOG_BYTES_MIN: Final = 128 * 1024
 _ENTRY_OVERHEAD_BYTES: Final = 64
 """The size of an entry without its data, in memory and on disk."""
 
@@ -32,6 +33,11 @@ class Applier:
 
     def add_entries(self, first_index: int, entries: Sequence[Entry]) -> None:
         self.backlog.append(self._apply(first_index, entries))
+
+    def needs_snapshot(self, log_bytes_max: int) -> bool:
+        """Whether enough log was applied. A small state is saved sooner: that costs little, and shortens a start."""
+        sooner = _LOG_BYTES_MIN + 8 * self.snapshot_bytes
+        return self.log_bytes > max(min(log_bytes_max, sooner), self.snapshot_bytes)
 
     def add_snapshot(self, index: int, data: bytes) -> None:
         self.backlog.append(self._restore(index, data))

@@ -399,7 +399,7 @@ class RaftGroup:
         if applied.index > before:
             self._requests.on_applied(applied.index)
             self._notify_leadership_gained()
-            if applied.log_bytes > max(self._context.snapshot_log_bytes, applied.snapshot_bytes):
+            if applied.needs_snapshot(self._context.snapshot_log_bytes):
                 self.take_snapshot()
 
     def _notify_leadership_lost(self) -> None:

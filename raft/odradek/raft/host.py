@@ -60,7 +60,7 @@ class HostSettings:
     """With more write-ahead log files than this, the groups with entries in the oldest one take a snapshot. That waits
     until the log is half as large as all snapshots, so that a large state is not rewritten too often."""
     snapshot_log_bytes: int = 4 * MIB
-    """A group takes a snapshot after this much log, or after the size of its last snapshot if that is more."""
+    """A group takes a snapshot after at most this much log, or after the size of its last snapshot if that is more."""
     trailing_log_bytes: int = 1 * MIB
     """How much log before a snapshot stays in memory for slow followers. A group with one member keeps none."""
     threaded: bool = True

@@ -79,3 +79,12 @@ def test_what_the_machine_raises_names_the_group_and_the_entry(action, index):
         action(Applier(7, Numbers()))
     assert (caught.value.group_id, caught.value.index) == (7, index)
     assert isinstance(caught.value.__cause__, ValueError)
+
+
+@pytest.mark.parametrize(("state_kib", "log_kib"), [(0, 128), (10, 208), (1000, 4096), (9000, 9000)])
+def test_a_small_state_needs_a_snapshot_sooner(state_kib, log_kib):
+    applied = Applier(1, Numbers())
+    applied.snapshot_bytes, applied.log_bytes = state_kib << 10, log_kib << 10
+    assert not applied.needs_snapshot(4 << 20)
+    applied.log_bytes += 1
+    assert applied.needs_snapshot(4 << 20)
