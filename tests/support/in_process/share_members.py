@@ -1,5 +1,7 @@
 """A member of a share group that sends ShareFetch and ShareAcknowledge to the handlers of a node in memory."""
 
+import asyncio
+
 from odradek.node.net.liveness import ClientLiveness
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareAction, ShareRecordState
@@ -7,6 +9,7 @@ from odradek.proto.kafka.record_batch import build_batch, iter_headers, iter_rec
 from odradek.proto.kafka.records import Record
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
+INDEXED = {"odradek.queue.enable": "true"}
 
 
 async def configure(kafka, name, configs, resource_type=32):
@@ -130,3 +133,15 @@ def _batches(acks):
         | dict(*more)
         for first, last, kind, *more in acks
     ]
+
+
+async def eventually(kafka, names, expected):
+    async with asyncio.timeout(10):
+        while await counts(kafka, names) != expected:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+async def trim(kafka, offset, topic="t"):
+    topics = [{"name": topic, "partitions": [{"offset": offset}]}]
+    response = await kafka.ask("DELETE_RECORDS", topics=topics, timeout_ms=9000)
+    assert not response.topics[0].partitions[0].error_code, response

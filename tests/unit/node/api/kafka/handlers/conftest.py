@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack
 
 import pytest
 from tests.support.in_process.handlers import Kafka
+from tests.support.in_process.share_members import INDEXED
 
 from odradek.node.controller.controller import Controller
 from odradek.testing import Broker
@@ -32,3 +33,15 @@ async def kafka(start):
 @pytest.fixture(autouse=True)
 def _replicas_as_in_production(monkeypatch):
     monkeypatch.setattr(AdvancedServer.node_class, "controller_class", Controller)
+
+
+@pytest.fixture(params=[{}, INDEXED], ids=["plain", "indexed"])
+async def any_topic(kafka, request):
+    await kafka.create("t", configs=request.param)
+    return kafka
+
+
+@pytest.fixture
+async def indexed(kafka):
+    await kafka.create("t", configs=INDEXED)
+    return kafka

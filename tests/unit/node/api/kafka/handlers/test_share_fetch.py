@@ -3,6 +3,7 @@ import asyncio
 import pytest
 from tests.support.in_process.share_members import (
     ACCEPT,
+    INDEXED,
     REJECT,
     RELEASE,
     RENEW,
@@ -13,50 +14,18 @@ from tests.support.in_process.share_members import (
     manage,
     peek,
     publish,
+    trim,
 )
 from tests.support.in_process.truncating import truncate
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.unit.node.api.kafka.handlers.responses import error
 
 from odradek.node.groups.share.state import ShareStates
-from odradek.node.share import dead_letters, sessions, store
 from odradek.node.share import partition as share_partition
-from odradek.node.share.acknowledgements import ShareError
-from odradek.node.share.open_records import REDRIVEN
+from odradek.node.share import sessions, store
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, compute_crc, iter_records, parse_header
 from odradek.storage.log.partition_log import PartitionLog
-
-INDEXED = {"odradek.queue.enable": "true"}
-FOR_LETTERS = {"errors.deadletterqueue.group.enable": "true"}
-LETTERS = {"errors.deadletterqueue.topic.name": "dlq.q", "errors.deadletterqueue.copy.record.enable": "true"}
-PLAIN = {}
-
-
-@pytest.fixture(params=[PLAIN, INDEXED], ids=["plain", "indexed"])
-async def any_topic(kafka, request):
-    await kafka.create("t", configs=request.param)
-    return kafka
-
-
-@pytest.fixture
-async def indexed(kafka):
-    await kafka.create("t", configs=INDEXED)
-    return kafka
-
-
-async def eventually(kafka, names, expected):
-    async with asyncio.timeout(10):
-        while await counts(kafka, names) != expected:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
-async def trim(kafka, offset, topic="t"):
-    topics = [{"name": topic, "partitions": [{"offset": offset}]}]
-    assert (
-        error((await kafka.ask("DELETE_RECORDS", topics=topics, timeout_ms=9000)).topics[0].partitions[0])
-        == "NONE"
-    )
 
 
 async def test_members_share_a_partition_and_each_record_has_one_holder(any_topic):
@@ -408,104 +377,6 @@ async def test_a_purge_spares_what_is_acquired_and_other_groups(indexed):
     assert await counts(indexed, "ready", group_id="other") == (102,)
 
 
-async def test_a_dead_letter_waits_for_its_topic_and_is_redriven_once(indexed):
-    kafka = indexed
-    await make_queue(kafka, LETTERS)
-    await make_queue(kafka, LETTERS, group_id="other")
-    await publish(kafka, {"own": "kept", "ttl_ms": 60_000}, {}, {"ttl_ms": 60_000})
-    member, other = ShareMember(kafka), ShareMember(kafka, group_id="other")
-    await member.fetch(2)
-    assert await member.acknowledge((0, 0, REJECT, {"reason": "no such user"}), (1, 1, ACCEPT)) == "NONE"
-    await eventually(
-        kafka,
-        "archiving problem",
-        (
-            1,
-            "the topic dlq.q does not exist: create it with errors.deadletterqueue.group.enable=true, "
-            "or repeat `odradek queue create`",
-        ),
-    )
-    await kafka.create("dlq.q", configs=FOR_LETTERS)
-    await other.fetch()
-    await other.acknowledge((1, 1, REJECT))
-    await eventually(kafka, "dead problem", (1, ""))
-    await kafka.broker.advance_clock(100)
-    assert await member.nothing()
-    await eventually(kafka, "dead expired lag", (2, 1, 0))
-    first, second = await peek(kafka, "DEAD")
-    assert (first.key, first.value) == (b"k", b"v")
-    assert [value for _, value in first.headers][:7] == [
-        b"kept",
-        b"t",
-        b"0",
-        b"0",
-        b"q",
-        b"1",
-        b"no such user",
-    ]
-    assert dict(second.headers)["__dlq.errors.message"] == b"Offset expired."
-    limited = await manage(kafka, "REDRIVE", limit=1)
-    assert (limited.changed, limited.remaining, (await manage(kafka, "REDRIVE")).changed) == (1, 1, 1)
-    assert await member.fetch() == [(0, 1), (2, 1)]
-    await member.acknowledge((0, 0, ACCEPT), (2, 2, REJECT))
-    await eventually(kafka, "dead", (1,))
-    assert (await manage(kafka, "REDRIVE")).changed == 1
-    assert await member.fetch() == [(2, 1)]
-    assert await other.nothing()
-
-
-async def test_a_letter_outlives_its_record_and_can_be_copied_back(any_topic):
-    kafka = any_topic
-    await kafka.create("dlq.q", configs=FOR_LETTERS | {"max.message.bytes": "1000"})
-    await make_queue(kafka, LETTERS)
-    await publish(kafka, {})
-    await publish(kafka, {}, value=bytes(2000))
-    await publish(kafka, {})
-    member = ShareMember(kafka)
-    await member.fetch()
-    await member.acknowledge((0, 2, REJECT))
-    await eventually(kafka, "dead", (3,))
-    assert [dict(one.headers).get("__dlq.errors.omitted") for one in await peek(kafka, "DEAD")] == [
-        None,
-        b"value",
-        None,
-    ]
-    await trim(kafka, 2)
-    response = await manage(kafka, "REDRIVE")
-    assert (response.changed, response.gone) == (1, 2)
-    assert await member.offsets() == [2]
-    assert (await manage(kafka, "REDRIVE", copies=True)).changed == 1
-    assert await member.offsets() == [3]
-    assert [one.offset for one in await peek(kafka, "DEAD")] == [1], "a letter without its value stays"
-    await trim(kafka, 3, "dlq.q")
-    assert await counts(kafka, "dead lost") == (0, 1)
-
-
-async def test_a_record_that_may_be_aborted_gets_no_letter_once_it_is_gone(indexed):
-    await make_queue(indexed, LETTERS | {"share.isolation.level": "read_committed"})
-    await publish(indexed, {"ttl_ms": 1000}, {"ttl_ms": 1000})
-    await indexed.broker.advance_clock(100)
-    assert await ShareMember(indexed).nothing()
-    await trim(indexed, 1)
-    await indexed.create("dlq.q", configs=FOR_LETTERS)
-    await eventually(indexed, "expired archiving dead", (2, 0, 1))
-
-
-@pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
-async def test_a_letter_waits_until_the_high_watermark_is_past_its_record(indexed, isolation):
-    await make_queue(indexed, LETTERS | {"share.isolation.level": isolation})
-    await publish(indexed, {"ttl_ms": 1000}, value=b"job")
-    await indexed.broker.advance_clock(100)
-    assert await ShareMember(indexed).nothing()
-    offsets = indexed.node.replicas.get("t", 0).replica.offsets
-    offsets.high_watermark = 0  # as on a restarted leader, until its followers have fetched
-    await indexed.create("dlq.q", configs=FOR_LETTERS)
-    await eventually(indexed, "archiving problem", (1, "The high watermark has not reached offset 0 yet."))
-    offsets.high_watermark = 1
-    await eventually(indexed, "dead", (1,))
-    assert [one.value for one in await peek(indexed, "DEAD")] == [b"job"]
-
-
 async def test_an_unordered_fetch_can_wait_without_acquiring(any_topic):
     await make_queue(any_topic)
     member = ShareMember(any_topic)
@@ -571,158 +442,6 @@ async def test_offsets_that_an_unclean_election_gives_anew_are_delivered(any_top
     )
     await publish(kafka, {}, {}, {})
     assert await member.fetch() == [(1, 1), (2, 1), (3, 1)]
-
-
-@pytest.mark.parametrize("is_reloaded", [False, True])
-async def test_a_letter_that_was_written_twice_is_redriven_once(indexed, monkeypatch, is_reloaded):
-    kafka, publish_letters = indexed, dead_letters.publish
-    await kafka.create("dlq.q", configs=FOR_LETTERS)
-    await make_queue(kafka, LETTERS)
-    await publish(kafka, {}, {})
-    member = ShareMember(kafka)
-    await member.fetch()
-    await member.acknowledge((0, 0, REJECT))
-    await eventually(kafka, "dead", (1,))
-
-    async def without_an_answer(*arguments):
-        monkeypatch.undo()
-        await publish_letters(*arguments)
-        if is_reloaded:
-            kafka.node.shares.loaded("q", (member.topic_id, 0)).close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
-            await asyncio.sleep(0)
-        raise ShareError(ErrorCode.REQUEST_TIMED_OUT)
-
-    monkeypatch.setattr(dead_letters, "publish", without_an_answer)
-    await member.acknowledge((1, 1, REJECT))
-    await kafka.until(
-        lambda: (
-            dead_letters.publish is publish_letters
-            and kafka.node.replicas.get("dlq.q", 0).log.high_watermark == 2
-        )
-    )
-    await eventually(kafka, "dead", (2,))
-    assert [one.offset for one in await peek(kafka, "DEAD")] == [0, 2]
-
-
-async def test_a_redrive_keeps_a_letter_whose_record_is_not_indexed_yet(indexed, monkeypatch):
-    await reject_all(indexed, {"priority": 7})
-    index = indexed.node.replicas.get("t", 0).log.queue
-    index.forget()
-    monkeypatch.setattr(index, "_high_watermark", lambda: 0)  # as on a new leader
-    await manage(indexed, "REDRIVE")
-    monkeypatch.undo()
-    assert await counts(indexed, "dead ready") == (1, 0)
-    await manage(indexed, "REDRIVE")
-    assert await ShareMember(indexed).offsets() == [0]
-
-
-async def reject_all(kafka, *headers):
-    await kafka.create("dlq.q", configs=FOR_LETTERS)
-    await make_queue(kafka, LETTERS)
-    await publish(kafka, *headers)
-    member = ShareMember(kafka)
-    await member.fetch()
-    await member.acknowledge((0, len(headers) - 1, REJECT))
-    await eventually(kafka, "dead", (len(headers),))
-
-
-async def test_a_redrive_counts_the_letters_that_it_does_not_find_as_lost(indexed):
-    await reject_all(indexed, {})
-    await publish(indexed, {}, topic="dlq.q")  # as another partition does
-    await publish(indexed, {})
-    member = ShareMember(indexed)
-    await member.fetch()
-    await member.acknowledge((1, 1, REJECT))
-    await eventually(indexed, "dead", (2,))
-    await trim(indexed, 1, "dlq.q")
-    await manage(indexed, "REDRIVE")
-    assert await counts(indexed, "ready dead lost") == (1, 0, 1)
-
-
-async def test_a_letter_waits_while_its_topic_is_compacted(indexed):
-    await indexed.create("dlq.q", configs=FOR_LETTERS | {"cleanup.policy": "compact"})
-    await make_queue(indexed, LETTERS)
-    await publish(indexed, {}, {})
-    member = ShareMember(indexed)
-    await member.fetch()
-    await member.acknowledge((0, 1, REJECT))
-    await eventually(indexed, "archiving problem", (2, "the topic dlq.q needs cleanup.policy=delete"))
-
-
-@pytest.mark.parametrize("damaged", [-1, -2], ids=["structure", "value"])
-async def test_a_damaged_record_gets_a_letter_without_a_copy_and_holds_up_no_other(
-    kafka, monkeypatch, damaged
-):
-    await kafka.create("t")
-    await kafka.create("dlq.q", configs=FOR_LETTERS)
-    await make_queue(kafka, LETTERS)
-    for value in b"damaged", b"sound":
-        await publish(kafka, {}, value=value)
-    member, log = ShareMember(kafka), kafka.node.replicas.get("t", 0).log
-    await member.fetch()
-    sound = type(log).read
-
-    def read(self, offset, *arguments):
-        data = sound(self, offset, *arguments)
-        if self is log and offset == 0:
-            data = bytearray(data)
-            data[damaged] ^= 2
-        return data
-
-    monkeypatch.setattr(type(log), "read", read)
-    await member.acknowledge((0, 1, REJECT))
-    await eventually(kafka, "dead", (2,))
-    assert [one.value for one in await peek(kafka, "DEAD")] == [None, b"sound"]
-    await manage(kafka, "REDRIVE")
-    assert await counts(kafka, "ready") == (2,)
-
-
-async def test_a_whole_batch_opens_no_redriven_records_beyond_it(any_topic):
-    await reject_all(any_topic, {})
-    await publish(any_topic, {}, {})
-    await publish(any_topic, *[{}] * 100)
-    member = ShareMember(any_topic)
-    await member.fetch()
-    await member.acknowledge((1, 2, [REJECT, ACCEPT]), (3, 102, REJECT))
-    await eventually(any_topic, "dead", (102,))
-    await manage(any_topic, "REDRIVE")
-    assert await member.offsets(2, mode=0) == [0, 1]
-    rest = any_topic.node.shares.loaded("q", (member.topic_id, 0)).queue.open.spans[-1]
-    assert (rest.first, rest.end, rest.state) == (3, 103, REDRIVEN)
-
-
-async def test_redriven_records_wait_for_room_and_survive_a_reset(indexed):
-    kafka = indexed
-    await kafka.create("dlq.q", configs=FOR_LETTERS)
-    await make_queue(kafka, LETTERS | {"odradek.share.max.open.records": 100})
-    await publish(kafka, *[{}] * 300)
-    member = ShareMember(kafka)
-    for first in range(0, 300, 100):
-        assert len(await member.offsets()) == 100
-        await member.acknowledge((first, first + 99, REJECT))
-    await eventually(kafka, "dead", (300,))
-    await make_queue(kafka, start=300)
-    assert (await manage(kafka, "REDRIVE")).changed == 300
-    await publish(kafka, {"priority": 7})
-    assert await member.offsets() == [*range(50), 300]
-    assert await counts(kafka, "ready") == (250,)
-    assert await member.fetch(1, acks=[(0, 0, RELEASE)]) == [(0, 2)]
-    assert await member.offsets(acks=[(0, 49, ACCEPT)]) == list(range(50, 100))
-
-
-async def test_a_letter_gets_no_header_that_its_topic_refuses_and_a_stuck_one_can_be_purged(kafka):
-    await kafka.create("t")
-    await make_queue(kafka, LETTERS)
-    await publish(kafka, {}, {"priority": "high", "own": "kept"})
-    member = ShareMember(kafka)
-    await member.fetch()
-    await member.acknowledge((0, 0, REJECT))
-    assert (await manage(kafka, "PURGE", "DEAD")).changed == 1
-    await kafka.create("dlq.q", configs=FOR_LETTERS | INDEXED)
-    await member.acknowledge((1, 1, REJECT))
-    await eventually(kafka, "dead lag", (1, 0))
-    (letter,) = await peek(kafka, "DEAD")
-    assert [name for name, _ in letter.headers[:2]] == ["own", "__dlq.errors.topic"]
 
 
 async def test_a_leader_does_not_bring_deleted_offsets_back(any_topic):
