@@ -152,8 +152,9 @@ def share_lanes_served_from_the_lowest_priority(patch: Patches) -> None:
 
     def lowest_first(self: ShareQueue, member_id: str, most: int, log: Any) -> Any:
         found: list[Any] = []
-        if log.queue_index is not None and log.queue_index.lanes:
-            self._acquire_in(min(log.queue_index.lanes), member_id, 1, log, found)
+        for lane in () if log.queue_index is None else sorted(log.queue_index.lanes):
+            if self._acquire_in(lane, member_id, 1, log, found):
+                break
         return found or original(self, member_id, most, log)
 
     patch.setattr(ShareQueue, "acquire", lowest_first)
