@@ -116,11 +116,11 @@ def load_log(
     With `is_repairing` the log is truncated at its first corrupt batch, where the caller has put the recovery point.
     """
     path = f"{log_dir.path}/{name}"
-    log_dir.synced_names.discard(name)
     is_missing = name in log_dir.lost_names
     listing = yield from _list(log_dir, name, topic_id)
     start = log_dir.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:
+        log_dir.synced_names.discard(name)
         end = start if listing is None else max(start, log_dir.recovery_points.get(name, 0))
         is_damaged = name in log_dir.lost_names or end > start
         if is_missing or end > start:
@@ -142,8 +142,11 @@ def load_log(
             segments, epochs, producers, aborts, start, True, [], is_new, 0, damaged_offset=damaged_offset
         )
     loader = _Loader(log_dir, name, listing, interval, now_ms, is_repairing=is_repairing)
-    log_dir.clean_names.discard(name)
+    if name in log_dir.clean_names:  # a stop during the load must not count as a loss of records
+        log_dir.clean_names.remove(name)
+        log_dir.synced_names.add(name)
     loaded = yield from loader.load(start)
+    log_dir.synced_names.discard(name)
     log_dir.suspects.discard(name)
     return loaded
 

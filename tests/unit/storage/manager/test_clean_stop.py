@@ -1,6 +1,7 @@
 """A clean stop with many changed logs."""
 
-from tests.support.in_process.storage_kit import NOW_MS, append, batch, read_all
+import pytest
+from tests.support.in_process.storage_kit import NOW_MS, Storage, append, batch, read_all
 
 from odradek.storage.disk.memory_disk import MemoryFile
 from odradek.storage.log_config import LogConfig
@@ -43,3 +44,23 @@ def test_the_first_use_reads_only_the_headers_of_large_batches(storage, monkeypa
         MemoryFile, "pread", lambda file, at, size: sizes.append(size) or pread(file, at, size)
     )
     assert storage.open().log_end_offset == 2 and max(sizes) <= 4096
+
+
+@pytest.mark.parametrize("many_logs", [0, 64], ids=["synced", "clean"])
+def test_a_stop_at_any_step_of_a_load_leaves_the_log_complete(monkeypatch, many_logs):
+    monkeypatch.setattr(clean_stop, "MANY_LOGS", many_logs)
+    count, was_loaded = 0, False
+    while not was_loaded:
+        storage, count = Storage(), count + 1
+        append(storage.open())
+        storage.restart()
+        log = storage.open()
+        steps = log.load_steps()
+        for _ in range(count):
+            next(steps, None)
+        was_loaded = log.is_loaded
+        storage.dirs.close()
+        storage.crash()
+        assert not storage.dirs.may_lack_records("t", 0), count
+        assert read_all(storage.open()) == [(0, 0)]
+    assert 5 < count < 100
