@@ -170,10 +170,12 @@ def _purge(share: SharePartition, queue: ShareQueue, states: list[int]) -> Steps
     try:
         view, count = (yield from _view(share, queue)), 0
         if ShareRecordState.READY in states:
+            if share.index_error not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):
+                raise ShareError(share.index_error, _problem(share, queue))
             taken = max([queue.progress.first_offset, *(one.offset for one in queue.cursors.values())])
             replica = share.partition.replica
             # An index that ends at a damaged batch never gets further.
-            inherited = 0 if share.index_error is ErrorCode.CORRUPT_MESSAGE else replica.epoch_start_offset
+            inherited = 0 if share.index_error else replica.epoch_start_offset
             if replica.is_catching_up or view.end_offset < max(taken, inherited):
                 raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "The new leader is catching up.")
             backlog = yield from _backlog(share, queue, view)

@@ -254,6 +254,20 @@ async def test_a_new_group_and_a_purge_do_not_trust_the_high_watermark_of_a_new_
     assert (await manage(kafka, "PURGE", "READY", "DELAYED")).changed == 3
 
 
+async def test_a_purge_fails_while_the_index_cannot_be_written(indexed, monkeypatch):
+    def full_disk(*_):
+        yield
+        return ErrorCode.KAFKA_STORAGE_ERROR
+
+    await make_queue(indexed)
+    with monkeypatch.context() as patch:
+        patch.setattr("odradek.storage.queue.index.QueueIndex.catch_up", full_disk)
+        await publish(indexed, {}, {})
+        with pytest.raises(AssertionError, match="ends early"):
+            await manage(indexed, "PURGE", "READY", "DELAYED")
+    assert (await manage(indexed, "PURGE", "READY", "DELAYED")).changed == 2
+
+
 async def test_a_reset_reaches_the_leader_that_has_the_old_state(any_topic):
     await make_queue(any_topic)
     await publish(any_topic, {}, {}, {})
