@@ -120,6 +120,7 @@ def load_log(
     listing = yield from _list(log_dir, name, topic_id)
     start = log_dir.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:
+        log_dir.clean_names.discard(name)
         log_dir.synced_names.discard(name)
         end = start if listing is None else max(start, log_dir.recovery_points.get(name, 0))
         is_damaged = name in log_dir.lost_names or end > start

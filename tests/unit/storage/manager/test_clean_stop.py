@@ -64,3 +64,13 @@ def test_a_stop_at_any_step_of_a_load_leaves_the_log_complete(monkeypatch, many_
         assert not storage.dirs.may_lack_records("t", 0), count
         assert read_all(storage.open()) == [(0, 0)]
     assert 5 < count < 100
+
+
+def test_a_clean_log_without_segments_is_not_clean_after_an_append(storage, monkeypatch):
+    append(storage.open())
+    storage.restart()
+    storage.disk.remove(f"data/t-0/{0:020}.log")
+    append(storage.open())
+    monkeypatch.setattr(clean_stop, "MANY_LOGS", 0)
+    storage.restart()
+    assert not storage.dirs.dirs[0].clean_names
