@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from odradek.node import cli
-from odradek.node.runtime.reports import Listening, Refused
+from odradek.node.runtime.reports import Listening, StartFailed
 from odradek.node.runtime.supervisor import Exited, StopRequestedError, Supervisor
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -60,7 +60,7 @@ def live(supervisor: Supervisor, nodes: Mapping[str, Sequence[str]]) -> None:
                 serving[name] = listening
                 if len(serving) == len(nodes):
                     show(nodes, serving, supervisor.pids)
-            case name, Refused(reason):
+            case name, StartFailed(reason):
                 say(f"{name}: {reason}")
             case name, Exited(status) if len(serving) < len(nodes):
                 say(f"{name} ended with status {status}: stopping the others")

@@ -10,7 +10,7 @@ import pytest_asyncio
 from tests.support.security.grpc_permissions import call
 
 from odradek.node.api.grpc import paging, record_pages
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.gateway.browse import leaders, matching, reader, runs, scan
 from odradek.proto.kafka.record_batch import (
     LOG_APPEND_TIME,
@@ -196,7 +196,7 @@ async def node():
 
 async def ask(node, name, request):
     response = await call(node, {}, name, request)
-    assert not isinstance(response, RefusalError), response
+    assert not isinstance(response, StatusError), response
     return response
 
 
@@ -319,7 +319,7 @@ async def test_a_made_up_token_is_refused_or_is_some_place_in_the_topic(node, mo
                 [token[:-4], "ü", base64.urlsafe_b64encode(body).decode() + "AAAA"]
             )
         page = await call(node, {}, "ReadRecords", request)
-        if isinstance(page, RefusalError):
+        if isinstance(page, StatusError):
             assert page.status.name == "INVALID_ARGUMENT" and "page_token" in page.message
         else:
             assert is_sealed and not page.unread

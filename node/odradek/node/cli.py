@@ -254,9 +254,9 @@ def _refuse(reason: str, parent: Parent | None) -> int:
     if parent is None:
         sys.stderr.write(in_log_format(f"odradek: {reason}\n", "ERROR"))
     else:
-        from odradek.node.runtime.reports import Refused
+        from odradek.node.runtime.reports import StartFailed
 
-        parent.send(Refused(reason))
+        parent.send(StartFailed(reason))
     return EXIT_USAGE
 
 

@@ -15,7 +15,7 @@ from grpc import StatusCode
 
 from odradek.node.api.grpc.log_messages import ProduceBatches
 from odradek.node.api.grpc.methods import GrpcCall, GrpcMethod, MethodType, Servicer, Stream
-from odradek.node.api.grpc.refusal import RefusalError, refused
+from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.testing.delays import Delays
 from odradek.testing.faults import NO_PLAN, Fault, FaultPlan, Faults
 from odradek.v1.queue_service_pb2 import ReceiveResponse
@@ -80,7 +80,7 @@ class _MethodFaults:
         )
 
     async def before(self, plan: FaultPlan) -> None:
-        """Apply the delay before a request, and raise RefusalError if it must fail or be dropped."""
+        """Apply the delay before a request, and raise StatusError if it must fail or be dropped."""
         if plan.delay_before_s and not await self._delays.sleep(plan.delay_before_s):
             raise _broken("the broker is stopping")
         if plan.error is not None:
@@ -89,13 +89,13 @@ class _MethodFaults:
             raise self._dropped(plan.end)
 
     async def after(self, plan: FaultPlan) -> None:
-        """Apply the delay after a request, and raise RefusalError if its response must be lost."""
+        """Apply the delay after a request, and raise StatusError if its response must be lost."""
         if plan.delay_after_s:
             await self._delays.sleep(plan.delay_after_s)
         if plan.drops("after"):
             raise self._dropped(plan.end)
 
-    def _dropped(self, fault: Fault | None) -> RefusalError:
+    def _dropped(self, fault: Fault | None) -> StatusError:
         assert fault is not None
         return _broken(f"{_TEXT}: the connection breaks {fault.when} {self._api}")
 
@@ -165,5 +165,5 @@ def _has_records(response: ConsumeResponse | ReceiveResponse) -> bool:
     return bool(response.deliveries if isinstance(response, ReceiveResponse) else response.records.partitions)
 
 
-def _broken(message: str) -> RefusalError:
-    return RefusalError(StatusCode.UNAVAILABLE, "NETWORK_EXCEPTION", message)
+def _broken(message: str) -> StatusError:
+    return StatusError(StatusCode.UNAVAILABLE, "NETWORK_EXCEPTION", message)

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from odradek.node.api.grpc import queue_service, record_service
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.record_service_pb2 import PublishRequest
 
@@ -71,7 +71,7 @@ class Worker:
     async def _serve(self, call):
         try:
             await queue_service.receive(call, self)
-        except RefusalError as refusal:
+        except StatusError as refusal:
             return refusal
         finally:
             self._news.set()

@@ -11,7 +11,7 @@ from tests.support.in_process.virtual_loop import VirtualLoop
 
 from odradek.node.api.grpc import record_service
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.config import load_config
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
@@ -163,7 +163,7 @@ class Client:
 
 def _expect_refusal(task):
     """Takes the status of a stream, as the gRPC server does: the node's stop refuses all that a test leaves open."""
-    if not task.cancelled() and not isinstance(task.exception(), RefusalError | None):
+    if not task.cancelled() and not isinstance(task.exception(), StatusError | None):
         raise task.exception()
 
 

@@ -11,7 +11,7 @@ from tests.support.security.kafka_permissions import batch
 from odradek.common.slices import finish
 from odradek.node.api.grpc import services
 from odradek.node.api.grpc.methods import GrpcCall, MethodType
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.v1 import log_service_pb2
 from odradek.v1.record_service_pb2 import ConsumeResponse
 
@@ -183,7 +183,7 @@ async def call(node, user, name, fields):
         request = Stream(request, is_consume=name in ("Consume", "Receive"))
     try:
         response = await method.call(GrpcCall(node, replace(CONTEXT, **user, listener="GRPC")), request)
-    except RefusalError as refusal:
+    except StatusError as refusal:
         assert (DENIED in refusal.reason) == (refusal.status is StatusCode.PERMISSION_DENIED), refusal
         return refusal
     return log_service_pb2.FetchResponse.FromString(response) if name == "Fetch" else response

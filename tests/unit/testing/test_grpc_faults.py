@@ -8,7 +8,7 @@ from grpc import StatusCode
 
 from odradek.client import TopicPartition, UnknownTopicError
 from odradek.node.api.grpc.methods import GrpcMethod, MethodType, Servicer
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.testing import Broker
 from odradek.testing.delays import Delays
 from odradek.testing.faults import Faults
@@ -87,7 +87,7 @@ async def test_a_call_is_refused_with_the_status_of_the_error():
     door = Door()
     door.faults.fail("RecordService/Publish", error="UNKNOWN_TOPIC_OR_PARTITION", times=1, topic="orders")
     assert (await door.call("Publish", pb.PublishRequest(topic="clicks"))).offsets == [7]
-    with pytest.raises(RefusalError) as raised:
+    with pytest.raises(StatusError) as raised:
         await door.call("Publish", pb.PublishRequest(topic="orders"))
     assert raised.value.status is StatusCode.NOT_FOUND
     assert raised.value.reason == "UNKNOWN_TOPIC_OR_PARTITION"
@@ -98,7 +98,7 @@ async def test_a_call_is_refused_with_the_status_of_the_error():
 async def test_a_broken_connection_is_unavailable(when, carried_out):
     door = Door()
     door.faults.drop_connection("RecordService/Publish", when=when, times=1)
-    with pytest.raises(RefusalError) as raised:
+    with pytest.raises(StatusError) as raised:
         await door.call("Publish", pb.PublishRequest(topic="orders"))
     assert raised.value.status is StatusCode.UNAVAILABLE
     assert len(door.plain.asked) == carried_out
@@ -113,7 +113,7 @@ async def test_a_call_waits_and_a_stop_ends_that():
     task = asyncio.ensure_future(door.call("Publish", pb.PublishRequest()))
     await asyncio.sleep(0)
     door.delays.end()
-    with pytest.raises(RefusalError, match="is stopping"):
+    with pytest.raises(StatusError, match="is stopping"):
         await asyncio.wait_for(task, 10)
 
 
@@ -121,15 +121,15 @@ async def test_a_stream_of_requests_meets_faults_at_its_start_at_each_and_at_its
     door = Door()
     requests = [pb.PublishStreamRequest(topic=topic) for topic in ("clicks", "orders")]
     door.faults.fail("RecordService/PublishStream", error="NOT_ENOUGH_REPLICAS", times=1)
-    with pytest.raises(RefusalError, match="NOT_ENOUGH_REPLICAS"):
+    with pytest.raises(StatusError, match="NOT_ENOUGH_REPLICAS"):
         await door.call("PublishStream", Requests(*requests))
     assert door.plain.asked == []
     door.faults.fail("RecordService/PublishStream", error="NOT_ENOUGH_REPLICAS", times=1, topic="orders")
-    with pytest.raises(RefusalError, match="NOT_ENOUGH_REPLICAS"):
+    with pytest.raises(StatusError, match="NOT_ENOUGH_REPLICAS"):
         await door.call("PublishStream", Requests(*requests))
     assert [request.topic for request in door.plain.asked] == ["clicks"]
     door.faults.drop_connection("RecordService/PublishStream", when="after", times=1, topic="orders")
-    with pytest.raises(RefusalError, match="breaks after"):
+    with pytest.raises(StatusError, match="breaks after"):
         await door.call("PublishStream", Requests(*requests))
     assert len(door.plain.asked) == 3
 
@@ -138,7 +138,7 @@ async def test_a_stream_of_records_is_cut_where_they_are_the_topics():
     door = Door()
     stream = Requests()
     door.faults.drop_connection("RecordService/Consume", when="after", times=1, topic="clicks")
-    with pytest.raises(RefusalError, match="breaks after"):
+    with pytest.raises(StatusError, match="breaks after"):
         await door.call("Consume", stream)
     assert [response.WhichOneof("event") for response in stream.written] == ["assigned", "records"]
 
@@ -147,11 +147,11 @@ async def test_a_stream_that_begins_has_no_answer_to_lose_but_its_records():
     door = Door()
     stream = Requests()
     fault = door.faults.drop_connection("RecordService/Consume", when="after", times=1)
-    with pytest.raises(RefusalError, match="breaks after"):
+    with pytest.raises(StatusError, match="breaks after"):
         await door.call("Consume", stream)
     assert len(stream.written) == 1 and fault.fired == 1
     door.faults.drop_connection("RecordService/Consume", when="before", times=1)
-    with pytest.raises(RefusalError, match="breaks before"):
+    with pytest.raises(StatusError, match="breaks before"):
         await door.call("Consume", stream)
     assert len(stream.written) == 1
 

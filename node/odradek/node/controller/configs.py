@@ -14,7 +14,7 @@ from enum import IntEnum
 
 from odradek.common.slices import Steps
 from odradek.node.controller.effective_configs import EffectiveConfigs
-from odradek.node.controller.refusal import RefusedError
+from odradek.node.controller.item_error import ItemError
 from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, split_list
@@ -115,9 +115,9 @@ def _alter(
         resource = (entry.resource_type, entry.resource_name)
         try:
             if resource in repeated:
-                raise RefusedError(ErrorCode.INVALID_REQUEST, "the resource is in the request more than once")
+                raise ItemError(ErrorCode.INVALID_REQUEST, "the resource is in the request more than once")
             changes = _changes_of(image, entry, rules, replace=replace)
-        except RefusedError as refused:
+        except ItemError as refused:
             outcomes.append(ConfigOutcome(*resource, refused.error, refused.message))
             continue
         if changes:
@@ -134,7 +134,7 @@ def _changes_of(
     _check_shape(entry)
     wrong = resource_error(image, *resource)
     if wrong is not None:
-        raise RefusedError(*wrong)
+        raise ItemError(*wrong)
     before = image.config(*resource)
     if entry.only_with and entry.only_with not in before:
         return {}
@@ -149,7 +149,7 @@ def _changes_of(
     if message is not None:
         # Kafka answers INVALID_CONFIG for topics and groups only.
         is_own_error = entry.resource_type in (ResourceType.TOPIC, ResourceType.GROUP)
-        raise RefusedError(ErrorCode.INVALID_CONFIG if is_own_error else ErrorCode.INVALID_REQUEST, message)
+        raise ItemError(ErrorCode.INVALID_CONFIG if is_own_error else ErrorCode.INVALID_REQUEST, message)
     return changes
 
 
@@ -164,7 +164,7 @@ def changed(
         _check_shape(entry)
         for change in entry.changes:
             _change(after, change, definition(change.name))
-    except RefusedError:
+    except ItemError:
         return None
     return after
 
@@ -172,12 +172,12 @@ def changed(
 def _check_shape(entry: ConfigAlteration) -> None:
     names = [change.name for change in entry.changes]
     if len(set(names)) != len(names):
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.INVALID_REQUEST, "a setting is in the request more than once for its resource"
         )
     for change in entry.changes:
         if change.value is None and change.operation != ConfigOperation.DELETE:
-            raise RefusedError(ErrorCode.INVALID_REQUEST, f"{change.name} needs a value")
+            raise ItemError(ErrorCode.INVALID_REQUEST, f"{change.name} needs a value")
 
 
 def _change(after: dict[str, str], change: AlterConfigOp, definition: ConfigDefinition | None) -> None:
@@ -191,12 +191,10 @@ def _change(after: dict[str, str], change: AlterConfigOp, definition: ConfigDefi
         after[change.name] = ",".join([*kept, change.value])
         return
     if change.operation not in (ConfigOperation.APPEND, ConfigOperation.SUBTRACT):
-        raise RefusedError(ErrorCode.INVALID_REQUEST, f"{change.operation} is not an operation on a setting")
+        raise ItemError(ErrorCode.INVALID_REQUEST, f"{change.operation} is not an operation on a setting")
     if definition is None or definition.type is not ConfigType.LIST:
         operation = ConfigOperation(change.operation).name
-        raise RefusedError(
-            ErrorCode.INVALID_CONFIG, f"{operation} needs a list, and {change.name} is not one"
-        )
+        raise ItemError(ErrorCode.INVALID_CONFIG, f"{operation} needs a list, and {change.name} is not one")
     elements = list(split_list(after.get(change.name, definition.default or "")))
     given = split_list(change.value)
     if change.operation == ConfigOperation.APPEND:

@@ -25,6 +25,7 @@ from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import EMPTY_FRAME, ControllerResult, Record, append_records
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.request_error import RequestError
 from odradek.raft.group import RaftGroup
 from odradek.raft.ports import ProposalQueueFullError, ProposalTooLargeError, RaftError
 
@@ -54,7 +55,7 @@ class _QueuedOperation:
     """Whether its evaluation has begun. From then on the change is made, even if the caller gives up."""
 
 
-class ControllerError(Exception):
+class ControllerError(RequestError):
     """A metadata change failed or has an unknown outcome. `error` applies to every item of the request.
 
     `is_undecided` means that leadership was lost after the change was proposed, so it may still be committed. Only a
@@ -62,9 +63,8 @@ class ControllerError(Exception):
     """
 
     def __init__(self, error: ErrorCode, message: str, *, is_undecided: bool = False) -> None:
-        self.error = error
+        super().__init__(error, message)
         self.is_undecided = is_undecided
-        super().__init__(message)
 
 
 class OperationQueue:

@@ -28,8 +28,8 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
+from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.placement import shared_host
-from odradek.node.controller.refusal import RefusedError
 from odradek.node.metadata.image import MetadataImage, PartitionImage
 from odradek.node.metadata.partition_changes import Ids, PartitionChanges
 from odradek.node.metadata.records import ControllerResult
@@ -89,9 +89,9 @@ def alter_reassignments(
             try:
                 if topic is None or not 0 <= number < len(topic.partitions):
                     message = f"there is no partition {number} of topic '{name}'"
-                    raise RefusedError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
+                    raise ItemError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
                 if len(asked) > 1:
-                    raise RefusedError(
+                    raise ItemError(
                         ErrorCode.INVALID_REQUEST, "the partition is in the request more than once"
                     )
                 before = topic.partitions[number]
@@ -101,7 +101,7 @@ def alter_reassignments(
                 else:
                     _check_wanted(image, before, wanted, allow_replication_factor_change)
                     after = _begin(before, tuple(wanted), eligible_brokers, rules)
-            except RefusedError as refused:
+            except ItemError as refused:
                 outcomes.append(ReassignmentOutcome(name, number, refused.error, refused.message))
                 continue
             changes.add(topic.topic_id, number, before, after)
@@ -149,10 +149,10 @@ def _check_wanted(
     elif shared := shared_host(image.brokers, wanted):
         wrong = f"the list of replicas {shared}"
     if wrong is not None:
-        raise RefusedError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, wrong)
+        raise ItemError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, wrong)
     factor = len(_original(partition))
     if not allow_factor_change and len(wanted) != factor:
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"the replication factor would change from {factor} to {len(wanted)}",
         )
@@ -196,7 +196,7 @@ def _begin(
 
 def _cancel(before: PartitionImage, eligible_brokers: EligibleBrokers, rules: TopicRules) -> PartitionImage:
     if not before.is_reassigning:
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "no reassignment of this partition is under way"
         )
     original = _original(before)
@@ -204,7 +204,7 @@ def _cancel(before: PartitionImage, eligible_brokers: EligibleBrokers, rules: To
     complete = set(_complete(before, eligible_brokers))
     if complete and complete.isdisjoint(original):
         if not rules.unclean:
-            raise RefusedError(
+            raise ItemError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
                 "none of the original replicas is in sync: going back would need an unclean election",
             )

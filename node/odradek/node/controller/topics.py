@@ -15,8 +15,8 @@ from random import Random
 from typing import Final
 
 from odradek.common.slices import Steps, collect
+from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas, shared_host
-from odradek.node.controller.refusal import RefusedError
 from odradek.node.metadata.image import (
     MetadataImage,
     PartitionImage,
@@ -118,19 +118,19 @@ def create_topics(
         seen.add(topic.name)
         try:
             if topic.name in repeated:
-                raise RefusedError(
+                raise ItemError(
                     ErrorCode.INVALID_REQUEST, f"topic '{topic.name}' is in the request more than once"
                 )
             _check_new_name(image, topic.name, new_names)
             if ignores_case and (other := by_folder.get(topic.name.lower())):
-                raise RefusedError(
+                raise ItemError(
                     ErrorCode.INVALID_TOPIC_EXCEPTION,
                     f"topic '{topic.name}' collides with topic '{other}': the cluster's disk ignores case",
                 )
             if too_many:
                 raise _too_many_partitions()
             created, outcome = yield from _create(image, topic, defaults, check_configs, random, load)
-        except RefusedError as refused:
+        except ItemError as refused:
             outcomes.append(TopicOutcome(topic.name, refused.error, refused.message))
             continue
         if may_collide(topic.name):
@@ -193,11 +193,11 @@ def create_partitions(
         yield
         try:
             if topic.name in repeated:
-                raise RefusedError(
+                raise ItemError(
                     ErrorCode.INVALID_REQUEST, f"topic '{topic.name}' is in the request more than once"
                 )
             record, added = yield from _grow(image, topic, budget, random, load)
-        except RefusedError as refused:
+        except ItemError as refused:
             outcomes.append(TopicOutcome(topic.name, refused.error, refused.message))
             continue
         budget -= added
@@ -225,26 +225,26 @@ def _partitions_asked(topics: Sequence[NewTopic], defaults: TopicDefaults) -> St
     return sum(counts)
 
 
-def _too_many_partitions() -> RefusedError:
-    return RefusedError(
+def _too_many_partitions() -> ItemError:
+    return ItemError(
         ErrorCode.POLICY_VIOLATION, f"a request creates at most {PARTITIONS_PER_REQUEST_MAX} partitions"
     )
 
 
 def _check_new_name(image: MetadataImage, name: str, new_names: Mapping[str, str]) -> None:
     if name == METADATA_LOG_NAME:
-        raise RefusedError(ErrorCode.INVALID_REQUEST, f"topic '{name}' belongs to the cluster itself")
+        raise ItemError(ErrorCode.INVALID_REQUEST, f"topic '{name}' belongs to the cluster itself")
     wrong = name_error(name)
     if wrong is not None:
-        raise RefusedError(ErrorCode.INVALID_TOPIC_EXCEPTION, wrong)
+        raise ItemError(ErrorCode.INVALID_TOPIC_EXCEPTION, wrong)
     if name in image.topics_by_name or name in INTERNAL_TOPIC_IDS:
-        raise RefusedError(ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' already exists")
+        raise ItemError(ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' already exists")
     if may_collide(name):
         key = collision_key(name)
         existing = image.collisions.get(key)
         other = existing[0] if existing else new_names.get(key)
         if other is not None:
-            raise RefusedError(
+            raise ItemError(
                 ErrorCode.INVALID_TOPIC_EXCEPTION,
                 f"topic '{name}' collides with topic '{other}': '.' and '_' are the same in metric names",
             )
@@ -285,12 +285,12 @@ def _configs(topic: NewTopic, check_configs: CheckConfigs) -> dict[str, str]:
     configs: dict[str, str] = {}
     for name, value in topic.configs.items():
         if value is None:
-            raise RefusedError(ErrorCode.INVALID_CONFIG, f"{name} needs a value")
+            raise ItemError(ErrorCode.INVALID_CONFIG, f"{name} needs a value")
         configs[name] = value
     if configs:
         wrong = check_configs(configs)
         if wrong is not None:
-            raise RefusedError(ErrorCode.INVALID_CONFIG, wrong)
+            raise ItemError(ErrorCode.INVALID_CONFIG, wrong)
     return configs
 
 
@@ -299,18 +299,18 @@ def _placements(
 ) -> Steps[list[tuple[int, ...]]]:
     if topic.assignments:
         if topic.num_partitions != -1 or topic.replication_factor != -1:
-            raise RefusedError(
+            raise ItemError(
                 ErrorCode.INVALID_REQUEST,
                 "with a manual assignment the number of partitions and the replication factor must be -1",
             )
         return (yield from _manual(image, topic.assignments))
     if topic.num_partitions == 0 or topic.num_partitions < -1:
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.INVALID_PARTITIONS,
             f"the number of partitions is {topic.num_partitions}: expected 1 or more, or -1",
         )
     if topic.replication_factor == 0 or topic.replication_factor < -1:
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"the replication factor is {topic.replication_factor}: expected 1 or more, or -1",
         )
@@ -329,7 +329,7 @@ def _placed(
         return (yield from place_replicas(brokers, count, factor, random, own, load))
     except PlacementError as error:
         note = f" (not counting the cordoned brokers {cordoned})" if cordoned else ""
-        raise RefusedError(ErrorCode.INVALID_REPLICATION_FACTOR, f"{error}{note}") from None
+        raise ItemError(ErrorCode.INVALID_REPLICATION_FACTOR, f"{error}{note}") from None
 
 
 def _manual(image: MetadataImage, assignments: Assignments) -> Steps[list[tuple[int, ...]]]:
@@ -337,12 +337,12 @@ def _manual(image: MetadataImage, assignments: Assignments) -> Steps[list[tuple[
     for index, brokers in assignments:
         yield
         if index in by_index:
-            raise RefusedError(
+            raise ItemError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"partition {index} is assigned more than once"
             )
         by_index[index] = tuple(brokers)
     if set(by_index) != set(range(len(by_index))):
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"assigned partitions must be numbered 0 to {len(by_index) - 1} without a gap",
         )
@@ -371,9 +371,7 @@ def _check_replicas(image: MetadataImage, index: int, replicas: Sequence[int], e
     else:
         wrong = shared_host(image.brokers, replicas)
     if wrong is not None:
-        raise RefusedError(
-            ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"the assignment of partition {index} {wrong}"
-        )
+        raise ItemError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"the assignment of partition {index} {wrong}")
 
 
 def _grow(
@@ -381,15 +379,15 @@ def _grow(
 ) -> Steps[tuple[PartitionsRecord, int]]:
     existing = image.topics_by_name.get(topic.name)
     if existing is None and topic.name in INTERNAL_TOPIC_IDS:
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.INVALID_TOPIC_EXCEPTION, "an internal topic has one partition for each shard"
         )
     if existing is None:
-        raise RefusedError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{topic.name}'")
+        raise ItemError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{topic.name}'")
     before = len(existing.partitions)
     added = topic.count - before
     if added <= 0:
-        raise RefusedError(
+        raise ItemError(
             ErrorCode.INVALID_PARTITIONS,
             f"topic '{topic.name}' has {before} partitions: {topic.count} would not be an increase",
         )
@@ -404,7 +402,7 @@ def _grow(
         placements = yield from _placed(image, added, factor, random, own, load)
     else:
         if len(topic.assignments) != added:
-            raise RefusedError(
+            raise ItemError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
                 f"{len(topic.assignments)} assignments for {added} new partitions",
             )

@@ -22,7 +22,7 @@ from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_I
 from odradek.node.offsets_view.readers import READ_BYTES_MAX, ViewWaiters
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.replication import Replication
-from odradek.node.security.authorization.access import Refusal
+from odradek.node.security.authorization.access import Denial
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
@@ -51,7 +51,7 @@ class FetchParams:
     replica_id: int
     copy_room: int
     """How many more bytes of records may be copied into the response."""
-    refusal: Callable[[str, bytes], Refusal | None] | None = None
+    refusal: Callable[[str, bytes], Denial | None] | None = None
     """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
     omits_records = False
     """Whether a consumer waits for a first record, and gets only the offsets."""

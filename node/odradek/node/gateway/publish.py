@@ -35,6 +35,7 @@ from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.record_batch import MAX_SEQUENCE, TRANSACTIONAL, assemble_steps, new_header
+from odradek.proto.kafka.request_error import RequestError
 from odradek.proto.transcoding import NO_PARTITION, PublishedRecords, plan_published
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producers.producer_entry import BATCHES_RETAINED
@@ -81,13 +82,8 @@ class PublishCommand(NamedTuple):
     transaction: ProducerTransaction | None = None
 
 
-class PublishError(Exception):
+class PublishError(RequestError):
     """Fails a Publish request with a Kafka error code."""
-
-    def __init__(self, error: ErrorCode, message: str | None = None) -> None:
-        super().__init__(message or error.name)
-        self.error = error
-        self.message = message
 
 
 @dataclass(slots=True)

@@ -18,6 +18,7 @@ from odradek.proto.kafka.messages.transactions import (
     TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 )
+from odradek.proto.kafka.request_error import RequestError
 from odradek.proto.kafka.schema import Message
 
 RETRY_PAUSE_S: Final = 0.05
@@ -53,12 +54,8 @@ class GroupMetadata(NamedTuple):
     instance_id: str | None = None
 
 
-class TransactionError(Exception):
+class TransactionError(RequestError):
     """Reports that a transactional request failed. After a retriable error it may still have taken effect."""
-
-    def __init__(self, error: ErrorCode) -> None:
-        super().__init__(error.name)
-        self.error = error
 
 
 class TransactionRequests(NamedTuple):

@@ -11,6 +11,7 @@ from odradek.common.slices import Steps
 from odradek.node.groups.commands import CommitOffsets, CommittedOffset, Unit
 from odradek.node.groups.records import RebalanceRecord
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.request_error import RequestError
 
 CLASSIC: Final = "classic"
 CONSUMER: Final = "consumer"
@@ -21,13 +22,8 @@ Holdings = Mapping[str, bytes | Collection[Unit]]
 """The assignment of each member, by member id. Bytes are in the format of the classic consumer protocol."""
 
 
-class GroupError(Exception):
+class GroupError(RequestError):
     """Refuses a request to a group, which is then unchanged."""
-
-    def __init__(self, error: ErrorCode, message: str | None = None) -> None:
-        super().__init__(message)
-        self.error = error
-        self.message = message
 
 
 class MemberIdentity(Protocol):

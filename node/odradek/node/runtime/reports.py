@@ -18,7 +18,7 @@ class Listening(NamedTuple):
     console_url: str | None = None
 
 
-class Refused(NamedTuple):
+class StartFailed(NamedTuple):
     """The node cannot start with its settings or its directories. `reason` is a sentence for the operator."""
 
     reason: str

@@ -15,7 +15,7 @@ from typing import Final
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.processes import port_offset
-from odradek.node.runtime.reports import Listening, Refused, Registered
+from odradek.node.runtime.reports import Listening, Registered, StartFailed
 from odradek.node.runtime.supervisor import Exited, Parent, StopRequestedError, Supervisor
 
 FIRST_PAUSE_S = 0.1
@@ -88,7 +88,7 @@ class HostProcesses:
                             process.due_s = 0
                 case name, Listening() as listening:
                     self._on_listening(name, listening)
-                case name, Refused(reason):
+                case name, StartFailed(reason):
                     self._processes[name].refusal = reason
                 case name, Exited(status) if not self._plan_restart(name, status):
                     return

@@ -7,6 +7,7 @@ from itertools import groupby
 from typing import Any, Final, NamedTuple
 
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.request_error import RequestError
 from odradek.storage.log.partition_log import PartitionLog
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
@@ -15,13 +16,8 @@ _RANGES_MAX: Final = 25_000
 _REASON_CHARACTERS_MAX: Final = 2_000
 
 
-class ShareError(Exception):
+class ShareError(RequestError):
     """Refuses a request to a share session or a share partition, which is then unchanged."""
-
-    def __init__(self, error: ErrorCode, message: str | None = None) -> None:
-        super().__init__(message)
-        self.error = error
-        self.message = message
 
 
 class Acknowledgement(NamedTuple):

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from tests.support.in_process.stream_node import on_node, settle
 
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.gateway.named_producers import LENT_MAX, NUMBER_MAX, NamedProducer, ProducerPool
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -35,7 +35,7 @@ async def test_a_batch_in_doubt_is_sent_again_only_under_a_given_or_borrowed_nam
         pass
     for fault in UNCERTAIN:
         node.errors["Produce"] = [E.NOT_ENOUGH_REPLICAS, fault]
-        with pytest.raises(RefusalError, match="REQUEST_TIMED_OUT"):
+        with pytest.raises(StatusError, match="REQUEST_TIMED_OUT"):
             await node.publish(ONE)
     assert (await node.publish(ONE)).offsets == [2 + len(UNCERTAIN)]
 
@@ -54,7 +54,7 @@ async def test_a_batch_in_doubt_is_sent_again_only_under_a_given_or_borrowed_nam
 async def test_the_error_at_the_deadline_says_whether_a_retry_is_safe(node, first, name, text):
     """The second record is so large that it has a Produce request of its own."""
     node.errors["Produce"] = [first, *[E.NOT_ENOUGH_REPLICAS] * 100]
-    with pytest.raises(RefusalError, match=f"^{text}"):
+    with pytest.raises(StatusError, match=f"^{text}"):
         await node.publish(ONE, Record(partition=1, value=bytes(1_048_550)), producer_name=name, timeout_s=1)
 
 
@@ -93,7 +93,7 @@ async def test_a_small_request_does_not_overtake_a_large_one_of_its_sender(node)
 @on_node
 async def test_a_rejected_record_is_named_by_its_place_in_the_request(node):
     await node.create("compacted", 2, [("cleanup.policy", "compact")])
-    with pytest.raises(RefusalError, match="INVALID_RECORD: record 1: "):
+    with pytest.raises(StatusError, match="INVALID_RECORD: record 1: "):
         await node.publish(Record(key=b"k", partition=1), ONE, topic="compacted")
 
 
@@ -113,9 +113,9 @@ async def test_partitions_of_one_leader_share_requests(node, monkeypatch):
 
 @on_node
 async def test_the_limits_of_a_request(node):
-    with pytest.raises(RefusalError, match="10001 records: at most 10000"):
+    with pytest.raises(StatusError, match="10001 records: at most 10000"):
         await node.publish(*[ONE] * 10_001)
-    with pytest.raises(RefusalError, match="records are numbered from 0 to"):
+    with pytest.raises(StatusError, match="records are numbered from 0 to"):
         await node.publish(ONE, producer_name="me", sequence=NUMBER_MAX)
 
 
@@ -130,7 +130,7 @@ async def test_a_named_producer_writes_every_record_once(node, seed):
         records = [Record(key=key, value=random.randbytes(random.randrange(900))) for key in keys]
         how = {"topic": "small", "producer_name": "me", "sequence": MAX_SEQUENCE - 40 + len(written)}
         node.errors["Produce"] = random.choices([None, None, E.NOT_ENOUGH_REPLICAS, *UNCERTAIN], k=8)
-        with contextlib.suppress(RefusalError):
+        with contextlib.suppress(StatusError):
             await node.publish(*records, timeout_s=0, **how)
         answer = await node.publish(*records, **how)
         assert await node.publish(*records, **how) == answer
@@ -158,7 +158,7 @@ def test_a_number_is_an_epoch_and_a_sequence():
 @pytest.mark.parametrize("topic", ["t", "missing"])
 @on_node
 async def test_fields_for_queues_need_a_queue_topic(node, topic):
-    with pytest.raises(RefusalError, match=f"POLICY_VIOLATION: topic {topic} .* odradek.queue.enable=true"):
+    with pytest.raises(StatusError, match=f"POLICY_VIOLATION: topic {topic} .* odradek.queue.enable=true"):
         await node.publish(ONE, Record(delay_ms=1000), topic=topic)
     assert not node.sent["Produce"] and node.services.image.topic("missing") is None
     await node.create("q", 1, [("odradek.queue.enable", "true")])

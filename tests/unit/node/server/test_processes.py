@@ -12,7 +12,7 @@ _SUPERVISOR = """
 import logging, os, signal, sys
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.processes import process_configs
-from odradek.node.runtime.reports import Listening, Refused, Registered
+from odradek.node.runtime.reports import Listening, StartFailed, Registered
 from odradek.node.server import processes
 
 def say(text):
@@ -21,7 +21,7 @@ def say(text):
 def run(config, is_restart, parent):
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     if config.node_id != 1 and sys.argv[1] == ("refuses again" if is_restart else "refuses"):
-        parent.send(Refused("no port"))
+        parent.send(StartFailed("no port"))
         return 2
     say(f"pid {os.getpid()}")
     parent.send(Registered())

@@ -28,7 +28,7 @@ from odradek.node.api.console.sites import OwnSite
 from odradek.node.api.console.turns import RequestTurns
 from odradek.node.api.grpc.message_memory import parse_request
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, MethodType
-from odradek.node.api.grpc.refusal import FAULT, RefusalError, refused
+from odradek.node.api.grpc.refusal import FAULT, StatusError, refused
 from odradek.node.api.http.security import challenges
 from odradek.node.node import Node
 from odradek.proto.kafka.errors import ErrorCode
@@ -73,7 +73,7 @@ class ConsoleApp:
             try:
                 self._site.check(request)
                 response = await self._route(request, until_sent)
-            except RefusalError as refusal:
+            except StatusError as refusal:
                 response = self._refusal(request, refusal)
             except ClientDisconnect:
                 return
@@ -148,7 +148,7 @@ class ConsoleApp:
             raise HttpRefusalError(HTTPStatus.NOT_IMPLEMENTED, message)
         return rpc
 
-    def _refusal(self, request: Request, refusal: RefusalError) -> Response:
+    def _refusal(self, request: Request, refusal: StatusError) -> Response:
         response = protocol.error_response(refusal)
         if refusal.status is StatusCode.UNAUTHENTICATED:
             # For Basic a browser would open a dialog of its own over the page.

@@ -57,7 +57,7 @@ class ApiCalls:
         self.rpcs = all_rpcs()
 
     async def invoke(self, context: RequestContext, name: str, request: Any, timeout_s: float) -> Any:
-        """Run a unary method for the client of `context`, and return its response. Raises RefusalError."""
+        """Run a unary method for the client of `context`, and return its response. Raises StatusError."""
         rpc, call = self.rpcs[name], GrpcCall(self._node, context, after(timeout_s))
 
         async def receive() -> Any:
@@ -82,7 +82,7 @@ async def reserve_for_lists(call: GrpcCall, request: Any) -> None:
 async def respond(call: GrpcCall, rpc: ApiMethod, receive: Callable[[], Awaitable[Any]]) -> Any:
     """Run a unary method until the call's deadline, and return its response, which `call.claim` then counts.
 
-    `receive` gives the request once the client's quotas allow it. Raises RefusalError."""
+    `receive` gives the request once the client's quotas allow it. Raises StatusError."""
     method = rpc.method._replace(call=partial(_within_limit, rpc))
     try:
         async with asyncio.timeout_at(call.deadline_s) as limit:

@@ -20,7 +20,7 @@ from odradek.client.descriptions import Cluster
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, OdradekError, from_status
 from odradek.common.slices import run
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX
-from odradek.node.api.grpc.refusal import RefusalError, refused
+from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.node.node import Node
 from odradek.node.quotas.buckets import QuotaBucket, QuotaType
 from odradek.node.requests.api import Operation, Resource
@@ -74,7 +74,7 @@ class Findings:
         self._runs: dict[tuple[object, QuotaBucket | None], _Checkup] = {}
 
     async def of(self, context: RequestContext) -> dict[str, Any]:
-        """Return the JSON of /console/findings. Raises RefusalError if even GetCluster fails."""
+        """Return the JSON of /console/findings. Raises StatusError if even GetCluster fails."""
         viewer = (context.principal, context.client_host) if self._node.access.is_enabled else None
         user = viewer, self._node.quotas.buckets_of(context).get(QuotaType.REQUEST)
         last = self._runs.get(user)
@@ -175,7 +175,7 @@ class _LocalAdmin(Admin):
             raise CallTimeoutError(ErrorCode.REQUEST_TIMED_OUT.name, "a node does not answer in time")
         try:
             return await self._invoke(self._context, f"odradek.v1.{method.name}", request, timeout_s)
-        except RefusalError as refusal:
+        except StatusError as refusal:
             raise from_status(refusal.status.name, refusal.reason, refusal.message) from refusal
         finally:
             if not is_local and after(0) - began_s >= _STALLED_S:

@@ -19,7 +19,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps
 from odradek.common.text_files import MARK, marked_encoding
 from odradek.node.api.console.fields import JsonField, fields_of
-from odradek.node.api.grpc.refusal import RefusalError, invalid
+from odradek.node.api.grpc.refusal import StatusError, invalid
 from odradek.proto.kafka.primitives import uvarint
 
 PIECE_BYTES: Final = 64 * 1024
@@ -47,7 +47,7 @@ _EXPECTED: Final = {
 
 
 def to_protobuf(descriptor: Any, text: bytes | bytearray, elements_max: int | None = None) -> Steps[bytes]:
-    """Encode the message that `text` has as JSON. No text is the empty message. Raises RefusalError.
+    """Encode the message that `text` has as JSON. No text is the empty message. Raises StatusError.
 
     `elements_max` limits the length of each list."""
     if encoding := marked_encoding(text):
@@ -234,13 +234,13 @@ class _JsonReader:
         except UnicodeDecodeError:
             raise self._fault("the string is not in UTF-8") from None
 
-    def unexpected(self, expected: str) -> RefusalError:
+    def unexpected(self, expected: str) -> StatusError:
         found = self._text[self._at : self._at + 24].decode(errors="replace")
         return self._fault(
             f"expected {expected} at byte {self._at}, found {repr(found) if found else 'the end'}"
         )
 
-    def _fault(self, text: str) -> RefusalError:
+    def _fault(self, text: str) -> StatusError:
         path = "".join(self._path).removeprefix(".")
         return invalid(f"{path}: {text}", field=path) if path else invalid(text)
 

@@ -12,7 +12,7 @@ from starlette.requests import Request
 from odradek.common.version import VERSION
 from odradek.node.api.console import policy
 from odradek.node.api.console.sessions import BrowserSessions
-from odradek.node.api.grpc.refusal import RefusalError, refused
+from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.node.api.http.security import NotIdentifiedError, authorization_of, identify
 from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, format_address
 from odradek.node.node import Node
@@ -31,7 +31,7 @@ class HttpLogins:
         self._uses_sasl = node.config.security_of(HTTP_LISTENER).uses_sasl
 
     async def admit(self, request: Request) -> RequestContext:
-        """Return the context for the calls of a request's client. Raises RefusalError."""
+        """Return the context for the calls of a request's client. Raises StatusError."""
         self._check_serving()
         node, authorization = self._node, authorization_of(request)
         if self._uses_sasl and (session := _session_of(request)):
@@ -85,7 +85,7 @@ class HttpLogins:
             self._check_serving()
             if not self._uses_sasl or authorization_of(request):
                 client = await self.admit(request)
-        except RefusalError as error:
+        except StatusError as error:
             refusal = "" if error.status is StatusCode.UNAUTHENTICATED else error.message
         mechanisms = node.authenticator.listeners[HTTP_LISTENER].names if self._uses_sasl else ()
         brokers = sorted(node.image.live_brokers, key=lambda one: one.broker_id != node.node_id)

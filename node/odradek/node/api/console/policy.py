@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from grpc import StatusCode
 
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
 from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, PRIVATE_LISTENERS, is_loopback
 from odradek.node.node import Node
@@ -33,13 +33,13 @@ READING: Final = frozenset(
 """The methods that change nothing and give no secret. GetSnapshot has the keys of users, ListTokens login names."""
 
 
-def denied(message: str) -> RefusalError:
+def denied(message: str) -> StatusError:
     """Build the refusal for a request that no ACL could allow."""
-    return RefusalError(StatusCode.PERMISSION_DENIED, ErrorCode.POLICY_VIOLATION.name, message)
+    return StatusError(StatusCode.PERMISSION_DENIED, ErrorCode.POLICY_VIOLATION.name, message)
 
 
 def check_offered(node: Node) -> None:
-    """Raise RefusalError if the API would be a way around the logins of the cluster, and no setting allows that."""
+    """Raise StatusError if the API would be a way around the logins of the cluster, and no setting allows that."""
     if _is_automatic_and_open(node) and (listener := _listener_with_logins(node)):
         raise denied(
             f"the listener {listener} of this cluster is secured, but the HTTP listener of this node has no logins."
@@ -56,7 +56,7 @@ def is_read_only(node: Node) -> bool:
 
 
 def check_method(node: Node, name: str, request: Any = None) -> None:
-    """Raise RefusalError if the API is read-only and the method, or this request of it, is not known to only read."""
+    """Raise StatusError if the API is read-only and the method, or this request of it, is not known to only read."""
     creates = getattr(request, "create_topics", False)
     if is_read_only(node) and (name not in READING or creates):
         why = ", because its listener has no logins and is open to the network" * _is_automatic_and_open(node)

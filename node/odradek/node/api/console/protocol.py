@@ -23,7 +23,7 @@ from odradek.common.slices import Steps, run
 from odradek.node.api.console.to_json import fragments
 from odradek.node.api.grpc.message_memory import REQUEST_COPIES
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import RefusalError, details, invalid
+from odradek.node.api.grpc.refusal import StatusError, details, invalid
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
@@ -48,7 +48,7 @@ HTTP_STATUS: Final = {
 _HEADERS: Final = {"content-type": JSON, "cache-control": "no-store"}
 
 
-class HttpRefusalError(RefusalError):
+class HttpRefusalError(StatusError):
     """Refuses a request that is no call of the protocol, with an HTTP status and headers of its own."""
 
     def __init__(self, http_status: HTTPStatus, message: str, **headers: str) -> None:
@@ -78,13 +78,13 @@ def deadline_of(request: Request) -> float | None:
 
 
 async def read_body(request: Request, call: GrpcCall, bytes_max: int) -> bytearray:
-    """Read the body once `call.claim` has memory for it and for its copies. Raises RefusalError, ClientDisconnect."""
+    """Read the body once `call.claim` has memory for it and for its copies. Raises StatusError, ClientDisconnect."""
     body, claim, is_chunked = bytearray(), call.claim, "transfer-encoding" in request.headers
 
     async def make_room(size: int) -> None:
         if size > bytes_max:
             message = f"the request is too large: this method takes at most {bytes_max} bytes of JSON"
-            raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
+            raise StatusError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
         if size > SMALL_BYTES and not claim.is_reserved:
             await claim.reserved(REQUEST_COPIES * (bytes_max if is_chunked else size), "HTTP request")
             _end_if_stalled(call)
@@ -116,7 +116,7 @@ def json_response(value: object, status: int = HTTPStatus.OK) -> Response:
     return Response(json.dumps(value, separators=(",", ":")) + "\n", status, _HEADERS)
 
 
-def error_response(refusal: RefusalError) -> Response:
+def error_response(refusal: StatusError) -> Response:
     """Build Connect's error. `reason`, `metadata` and `retryDelayMs` repeat its `details` in plain JSON."""
     error: dict[str, Any] = {"code": refusal.status.name.lower(), "message": refusal.message}
     error |= {"reason": refusal.reason, "metadata": refusal.metadata, "retryDelayMs": refusal.retry_delay_ms}

@@ -32,7 +32,7 @@ class OwnSite:
         }
 
     def check(self, request: Request) -> None:
-        """Raise RefusalError if the request is for another host, or comes from a page of another origin."""
+        """Raise StatusError if the request is for another host, or comes from a page of another origin."""
         headers = request.headers
         host, port = host_and_port(headers.get("host", ""))
         if not self._is_own(host):

@@ -1,4 +1,4 @@
-"""Validates and converts the request fields that several gRPC services share. Raises RefusalError."""
+"""Validates and converts the request fields that several gRPC services share. Raises StatusError."""
 
 from __future__ import annotations
 

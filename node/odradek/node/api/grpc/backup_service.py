@@ -38,7 +38,7 @@ from odradek.v1 import backup_service_pb2 as pb
 
 
 def _as_node(call: GrpcCall, method: str, **audited: Any) -> GrpcCall:
-    """Authorize and audit a call, and return one with the node's permissions. Raises RefusalError."""
+    """Authorize and audit a call, and return one with the node's permissions. Raises StatusError."""
     access = call.node.access
     if refusal := access.refusal(call.context, method, Operation.ALTER, Resource.CLUSTER):
         raise refused(*refusal)

@@ -45,7 +45,7 @@ _MECHANISM_NAMES: Final = {mechanism.number: name for name, mechanism in MECHANI
 
 
 async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> None:
-    """Fill `snapshot`, by a call that has the node's own permissions. Raises RefusalError."""
+    """Fill `snapshot`, by a call that has the node's own permissions. Raises StatusError."""
     node = own.node
     await node.current()
     before = node.image
@@ -71,7 +71,7 @@ async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> None:
 
 
 async def list_offsets(own: GrpcCall, partitions: list[tuple[str, int]], timestamp: int) -> Listed:
-    """Ask the leaders until each has answered, or its topic is deleted. Raises RefusalError."""
+    """Ask the leaders until each has answered, or its topic is deleted. Raises StatusError."""
     found: dict[tuple[str, int], ListedOffset] = {}
     give_up_s = min(own.now_s() + _LEADERS_S, own.give_up_s)
     while True:

@@ -22,7 +22,7 @@ from odradek.node.api.grpc.arguments import (
 )
 from odradek.node.api.grpc.log_service import isolation_of
 from odradek.node.api.grpc.methods import GrpcCall, Stream
-from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, invalid, refused
 from odradek.node.controller.features import GROUP_VERSION
 from odradek.node.gateway.consume.classic_membership import ClassicMembership
 from odradek.node.gateway.consume.consumer import StreamConsumer
@@ -64,7 +64,7 @@ _RESETS: Final[dict[int, int | None]] = {
 
 
 async def serve(call: GrpcCall, stream: Stream) -> None:
-    """Serve one Consume stream until it ends. Raises RefusalError."""
+    """Serve one Consume stream until it ends. Raises StatusError."""
     first = await first_request(stream)
     subscription = await run(_subscription_of(first))
     if first.credit < 1:
@@ -110,7 +110,7 @@ async def first_request(stream: Stream) -> Any:
 async def serve_consumer(
     call: GrpcCall, consumer: ServedConsumer, read: Callable[[], Awaitable[None]]
 ) -> None:
-    """Run the consumer of a Consume or Receive stream, while `read` passes it the requests. Raises RefusalError."""
+    """Run the consumer of a Consume or Receive stream, while `read` passes it the requests. Raises StatusError."""
     call.on_throttle = consumer.throttle
     # A separate task reads the client's requests, so that they take effect while a write to the client blocks.
     reading = asyncio.get_running_loop().create_task(_read_or_fail(read, consumer))
@@ -140,7 +140,7 @@ def _membership_for(call: GrpcCall, asked: pb.Subscribe) -> Callable[..., GroupM
 class _WrongRequestError(ConsumeError):
     """Wraps the gRPC error for an invalid request of the client as a consumer error, which ends the stream."""
 
-    def __init__(self, refusal: RefusalError) -> None:
+    def __init__(self, refusal: StatusError) -> None:
         super().__init__(ErrorCode.INVALID_REQUEST, refusal.message)
         self.refusal = refusal
 
@@ -149,7 +149,7 @@ async def _read(call: GrpcCall, stream: Stream, consumer: StreamConsumer) -> Non
     """Pass the client's requests to the consumer, until the client half-closes the stream or disconnects."""
     while (request := await stream.read()) is not None:
         if consumer.backlog > BACKLOG_MAX:
-            raise RefusalError(
+            raise StatusError(
                 StatusCode.RESOURCE_EXHAUSTED,
                 ErrorCode.THROTTLING_QUOTA_EXCEEDED.name,
                 f"more than {BACKLOG_MAX} requests of this stream are waiting: read its responses",
@@ -170,7 +170,7 @@ async def _read_or_fail(read: Callable[[], Awaitable[None]], consumer: ServedCon
         await read()
     except ConsumeError as failure:
         consumer.fail(failure)
-    except RefusalError as refusal:
+    except StatusError as refusal:
         consumer.fail(_WrongRequestError(refusal))
     except Exception as error:  # no caller awaits this task, and gRPC raises here when the stream breaks
         consumer.fail(ConsumeError(ErrorCode.NETWORK_EXCEPTION, f"the stream cannot be read: {error!r}"))
@@ -313,7 +313,7 @@ def _check_topic(name: str) -> None:
 
 
 def position_of(position: record_pb2.Position) -> SeekPosition:
-    """Convert the position of a Seek or an Assign. Raises RefusalError."""
+    """Convert the position of a Seek or an Assign. Raises StatusError."""
     kind = position.WhichOneof("kind")
     if kind == "offset":
         if position.offset < 0:

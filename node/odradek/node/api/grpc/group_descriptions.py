@@ -57,7 +57,7 @@ _CLASSIC_MEMBER: Final = 0
 
 
 async def describe_group(call: GrpcCall, group_id: str, group: pb.Group) -> None:
-    """Fill `group`, which is part of a response, so that a large one is not copied. Raises RefusalError."""
+    """Fill `group`, which is part of a response, so that a large one is not copied. Raises StatusError."""
     asked = DescribeGroupsRequest(groups=[group_id], include_generations=True, include_rebalances=True)
     for _ in range(_ATTEMPTS):
         response = await call.send(asked)

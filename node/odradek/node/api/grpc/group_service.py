@@ -13,7 +13,7 @@ from odradek.node.api.grpc.log_service import timestamp_of
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.queue_deletion import delete_queue
-from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, is_retriable, refused
+from odradek.node.api.grpc.refusal import StatusError, check, error_message, invalid, is_retriable, refused
 from odradek.node.api.grpc.topic_service import require
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained, list_offsets
@@ -105,7 +105,7 @@ async def _groups_at(
             ]
         answer.coordinators.extend(shards)
         check(listed.error_code)
-    except RefusalError as refusal:
+    except StatusError as refusal:
         answer.errors.append(error_message(ErrorCode[refusal.reason], f"node {node}: {refusal.message}"))
     return answer
 
@@ -332,7 +332,7 @@ def _look_up_deadline_s(call: GrpcCall) -> float:
 async def offsets_of(
     call: GrpcCall, method: str, positions: Sequence[pb.GroupPosition]
 ) -> list[ListedOffset]:
-    """Resolve starting points, such as earliest or a time, to offsets and leader epochs. Raises RefusalError."""
+    """Resolve starting points, such as earliest or a time, to offsets and leader epochs. Raises StatusError."""
     offsets = []
     for first in range(0, len(positions), PARTITIONS_MAX):
         offsets += await _offsets_of_few(call, method, positions[first : first + PARTITIONS_MAX])

@@ -22,7 +22,7 @@ from grpc import StatusCode
 
 from odradek.common.slices import Steps, finish, run, spawn
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall, GrpcMethod
-from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, invalid, refused
 from odradek.node.net.liveness import is_sending
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
@@ -47,7 +47,7 @@ class MessageMemory:
         self._stalled: set[tuple[str, int]] = set()
 
     async def receive(self, call: GrpcCall, method: GrpcMethod, data: bytes) -> Any:
-        """Reserve memory for a request, then parse and return it. Raises RefusalError."""
+        """Reserve memory for a request, then parse and return it. Raises StatusError."""
         if len(data) > SMALL_BYTES:
             _check_size(method, data)
             await self._reserve(method, len(data), call.claim)
@@ -108,7 +108,7 @@ class MessageMemory:
 
 
 async def parse_request(call: GrpcCall, method: GrpcMethod, data: bytes) -> Any:
-    """Parse the next request of a call. Raises RefusalError."""
+    """Parse the next request of a call. Raises StatusError."""
     _check_size(method, data)
     call.request_bytes, parsing = len(data), _parse(method, data)
     return finish(parsing) if len(data) <= SHORT_BYTES else await run(parsing)
@@ -117,7 +117,7 @@ async def parse_request(call: GrpcCall, method: GrpcMethod, data: bytes) -> Any:
 def _check_size(method: GrpcMethod, data: bytes) -> None:
     if method.bytes_max is not None and len(data) > method.bytes_max:
         message = f"the message has {len(data)} bytes; {method.name} takes at most {method.bytes_max}"
-        raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
+        raise StatusError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
 
 
 def _parse(method: GrpcMethod, data: bytes) -> Steps[Any]:

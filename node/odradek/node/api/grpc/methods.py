@@ -1,6 +1,6 @@
 """Defines a gRPC method of the node, and the call object that each method receives.
 
-A method is a function `(call, request)` that returns a response or raises `RefusalError`. A method with streams takes
+A method is a function `(call, request)` that returns a response or raises `StatusError`. A method with streams takes
 a `Stream` instead of the request. It does its work by sending Kafka's requests through the call.
 """
 
@@ -90,7 +90,7 @@ class GrpcCall:
     async def send_to(self, node_id: int, request: Message, timeout_s: float = NODE_TIMEOUT_S) -> Any:
         """Send a request to the given node, in one attempt. The request must be safe to repeat.
 
-        Raises RefusalError: UNAVAILABLE if the node does not answer, DEADLINE_EXCEEDED if the call's time ends first.
+        Raises StatusError: UNAVAILABLE if the node does not answer, DEADLINE_EXCEEDED if the call's time ends first.
         """
         deadline_s = min(self.now_s() + timeout_s, self.give_up_s)
         try:

@@ -17,7 +17,7 @@ from operator import itemgetter
 from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps
-from odradek.node.api.grpc.refusal import RefusalError, invalid
+from odradek.node.api.grpc.refusal import StatusError, invalid
 from odradek.node.gateway.partition_requests import drained
 
 PAGE_SIZE: Final = 100
@@ -31,7 +31,7 @@ Key = tuple[str | int, ...]
 
 
 class Paging:
-    """Selects the page that one request asks for from the list `name`. Raises RefusalError for a bad size or token.
+    """Selects the page that one request asks for from the list `name`. Raises StatusError for a bad size or token.
 
     `filters` are the request's fields that select items. `after` is the key of the previous page's last item, or None
     for the first page. The size is capped at `PAGE_SIZE_MAX`.
@@ -96,7 +96,7 @@ def opened(scope: bytes, token: str) -> bytes:
     return body
 
 
-def foreign_token() -> RefusalError:
+def foreign_token() -> StatusError:
     return invalid(
         "page_token does not belong to this request:"
         " use the next_page_token of the answer to the same request with the same filters"

@@ -20,7 +20,7 @@ from odradek.node.api.grpc.arguments import one_of
 from odradek.node.api.grpc.group_service import offsets_of
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queue_deletion import finish_deletion
-from odradek.node.api.grpc.refusal import RefusalError, check, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
 from odradek.node.api.grpc.topic_service import create_topic, require
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.controller.features import SHARE_VERSION
@@ -176,7 +176,7 @@ async def _provide(call: GrpcCall, needed: _NeededTopic, *, validate_only: bool)
         creation.configs[switch], creation.validate_only = "true", validate_only
         try:
             await create_topic(call, creation)
-        except RefusalError as refusal:
+        except StatusError as refusal:
             if refusal.reason != ErrorCode.TOPIC_ALREADY_EXISTS.name:
                 raise
         else:

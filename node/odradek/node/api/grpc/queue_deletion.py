@@ -19,7 +19,7 @@ from odradek.proto.kafka.schema import Message
 
 
 async def delete_queue(call: GrpcCall, name: str) -> None:
-    """Serve DeleteGroup for a share group that the client may delete. Raises RefusalError."""
+    """Serve DeleteGroup for a share group that the client may delete. Raises StatusError."""
     error = await _mark(call, name)
     if error != ErrorCode.INVALID_CONFIG:  # a queue whose configs are outside new bounds goes without a mark
         check(error, group_id=name)
@@ -29,7 +29,7 @@ async def delete_queue(call: GrpcCall, name: str) -> None:
 
 
 async def finish_deletion(call: GrpcCall, name: str) -> None:
-    """Remove the configs of a group that does not exist, if they are marked. Raises RefusalError."""
+    """Remove the configs of a group that does not exist, if they are marked. Raises StatusError."""
     if DELETING in call.node.image.config(ResourceType.GROUP, name):
         await _remove_configs(call, name, only_with=DELETING)
         await call.node.router.catch_up()

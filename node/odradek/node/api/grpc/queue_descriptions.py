@@ -7,7 +7,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, in_order, run
 from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import RefusalError, check, error_message, refused
+from odradek.node.api.grpc.refusal import StatusError, check, error_message, refused
 from odradek.node.config.group_configs import DELETING
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.image import ResourceType
@@ -45,7 +45,7 @@ def authorized_queue(call: GrpcCall, method: str, operation: Operation, name: st
     return name
 
 
-def no_queue(name: str) -> RefusalError:
+def no_queue(name: str) -> StatusError:
     message = f"there is no queue '{name}': `odradek queue create` or CreateQueue makes one"
     return refused(ErrorCode.GROUP_ID_NOT_FOUND, message, queue=name)
 
@@ -84,7 +84,7 @@ def patterns_of(settings: ShareSettings) -> dict[str, list[str]]:
 
 
 async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
-    """Fill `queue`, which is part of a response. Raises RefusalError."""
+    """Fill `queue`, which is part of a response. Raises StatusError."""
     (group,) = (await call.send(ShareGroupDescribeRequest(group_ids=[name]))).groups
     if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND and not await queue_exists(call, name):
         raise no_queue(name)

@@ -16,7 +16,7 @@ from odradek.node.api.grpc import queue_descriptions as queues
 from odradek.node.api.grpc.arguments import one_of
 from odradek.node.api.grpc.group_service import list_groups
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import RefusalError, check, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
 from odradek.node.api.grpc.topic_service import require
 from odradek.node.requests.api import Operation
 from odradek.node.share.dead_letters import PREFIX
@@ -219,7 +219,7 @@ def _audited(call: GrpcCall, method: str, asked: dict[str, Any]) -> Iterator[Non
     try:
         yield
         errors = []
-    except RefusalError as refusal:
+    except StatusError as refusal:
         errors = [refusal.reason]
         raise
     finally:

@@ -13,7 +13,7 @@ from odradek.common.slices import Steps, run_if_long
 from odradek.node.api.grpc import queue_descriptions as queues
 from odradek.node.api.grpc.consume_stream import TOPICS_MAX, first_request, serve_consumer
 from odradek.node.api.grpc.methods import GrpcCall, Stream
-from odradek.node.api.grpc.refusal import RefusalError, error_of, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, error_of, invalid, refused
 from odradek.node.gateway.queue.settler import Answer, Verdict
 from odradek.node.gateway.queue.worker import StreamWorker, WorkerSettings
 from odradek.node.metadata.topic_names import name_error
@@ -32,7 +32,7 @@ _OUTCOMES: Final = {number: name for name, number in pb.Outcome.items() if numbe
 
 
 async def serve(call: GrpcCall, stream: Stream) -> None:
-    """Serve one Receive stream until it ends. Raises RefusalError."""
+    """Serve one Receive stream until it ends. Raises StatusError."""
     first = await first_request(stream)
     if not first.HasField("join"):
         raise invalid("the first request must have join, with the name of the queue")
@@ -91,7 +91,7 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
 
 
 async def _read(stream: Stream, worker: StreamWorker) -> None:
-    """Pass the client's requests to the worker, until the client half-closes the stream. Raises RefusalError."""
+    """Pass the client's requests to the worker, until the client half-closes the stream. Raises StatusError."""
     while (request := await stream.read()) is not None:
         await run_if_long(_hand_on(request, worker), 2)
         del request
@@ -108,7 +108,7 @@ def _hand_on(request: pb.ReceiveRequest, worker: StreamWorker) -> Steps[None]:
             message = (
                 f"the results of more than {BACKLOG_MAX} settlements are waiting: read the stream's responses"
             )
-            raise RefusalError(
+            raise StatusError(
                 StatusCode.RESOURCE_EXHAUSTED, ErrorCode.THROTTLING_QUOTA_EXCEEDED.name, message
             )
         verdict = _verdict_of(settlement)

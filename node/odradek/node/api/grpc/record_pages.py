@@ -12,7 +12,7 @@ from odradek.node.api.grpc.arguments import required
 from odradek.node.api.grpc.log_service import FETCH_WAIT_MS_MAX, isolation_of, timestamp_of
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
 from odradek.node.api.grpc.paging import PAGE_SIZE, PAGE_SIZE_MAX, foreign_token, opened, sealed
-from odradek.node.api.grpc.refusal import RefusalError, error_of, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, error_of, invalid, refused
 from odradek.node.gateway.browse.bookmark import Bookmark, Place, topic_id_in
 from odradek.node.gateway.browse.leaders import Leaders
 from odradek.node.gateway.browse.matching import TEXT_LENGTH_MAX, Matcher
@@ -63,7 +63,7 @@ async def serve(call: GrpcCall, request: pb.ReadRecordsRequest) -> pb.ReadRecord
 
     try:
         topic, bookmark = await run(_start_of(request, current()))
-    except RefusalError:  # the client may know of a change that has not reached this node
+    except StatusError:  # the client may know of a change that has not reached this node
         await node.router.catch_up()
         topic, bookmark = await run(_start_of(request, current()))
     leaders = Leaders(

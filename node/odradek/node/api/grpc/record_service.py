@@ -10,7 +10,7 @@ from odradek.node.api.grpc import consume_stream, record_pages
 from odradek.node.api.grpc.arguments import RECORDS_MAX, put_transaction, records_of, transaction_of
 from odradek.node.api.grpc.log_service import acks_of
 from odradek.node.api.grpc.methods import GrpcCall, Stream
-from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, invalid, refused
 from odradek.node.gateway.named_producers import NUMBER_MAX
 from odradek.node.gateway.publish import PublishCommand, PublishError
 from odradek.node.partition.replicas import ACKS_ALL
@@ -68,7 +68,7 @@ async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResp
             done += len(published.offsets)
             await run(_extend(ranges, published))
             del request  # an idle stream holds no records
-    except RefusalError as refusal:
+    except StatusError as refusal:
         refusal.metadata["records"] = str(done)
         raise
     if first is None:
@@ -93,7 +93,7 @@ read_records = record_pages.serve
 def _command_of(
     call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamRequest
 ) -> Steps[PublishCommand]:
-    """Validate a Publish request and convert it. Raises RefusalError."""
+    """Validate a Publish request and convert it. Raises StatusError."""
     if not request.topic:
         raise invalid("topic is empty: name the topic of the records")
     if not request.records:

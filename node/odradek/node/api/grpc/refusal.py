@@ -154,7 +154,7 @@ def _clipped(text: str, limit: int) -> str:
     return text if len(data) <= limit else data[: limit - 3].decode("utf-8", "ignore") + "..."
 
 
-class RefusalError(Exception):
+class StatusError(Exception):
     """Ends a gRPC call with an error status. `reason` is a Kafka error name; `metadata` goes into the ErrorInfo."""
 
     def __init__(
@@ -175,8 +175,8 @@ class RefusalError(Exception):
         self.metadata = {key: _clipped(value, METADATA_BYTES_MAX) for key, value in metadata.items()}
 
 
-def refused(error: ErrorCode, message: str | None = None, **metadata: str) -> RefusalError:
-    return RefusalError(
+def refused(error: ErrorCode, message: str | None = None, **metadata: str) -> StatusError:
+    return StatusError(
         status_of(error),
         error.name,
         message or default_message(error),
@@ -193,7 +193,7 @@ def check(error_code: int, message: str | None = None, **metadata: str) -> None:
         raise refused(ErrorCode(error_code), message, **metadata)
 
 
-def invalid(message: str, **metadata: str) -> RefusalError:
+def invalid(message: str, **metadata: str) -> StatusError:
     return refused(ErrorCode.INVALID_REQUEST, message, **metadata)
 
 
@@ -226,7 +226,7 @@ def error_of(error_code: int, message: str | None = None) -> Error | None:
     return error_message(ErrorCode(error_code), message) if error_code else None
 
 
-def details(refusal: RefusalError) -> bytes:
+def details(refusal: StatusError) -> bytes:
     """Encode an error as the `google.rpc.Status` that goes into the `grpc-status-details-bin` trailer."""
     found = Status(code=refusal.status.value[0], message=refusal.message)
     found.details.add().Pack(ErrorInfo(reason=refusal.reason, domain=DOMAIN, metadata=refusal.metadata))

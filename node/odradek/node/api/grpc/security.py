@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 
-from odradek.node.api.grpc.refusal import RefusalError, refused
+from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.node.api.grpc.relay import Caller, TlsRelay
 from odradek.node.config import ConfigError
 from odradek.node.config.listeners import GRPC_LISTENER
@@ -47,11 +47,11 @@ class GrpcSecurity:
             node.authenticator.prepare(GRPC_LISTENER)
 
     def peer(self, context: Any) -> str:
-        """Return the client's address, in gRPC's notation. Raises RefusalError."""
+        """Return the client's address, in gRPC's notation. Raises StatusError."""
         return str(context.peer()) if self.relay is None else _caller(self.relay, context).peer
 
     async def identify(self, context: Any, metadata: Mapping[str, Any], client_host: str) -> Login:
-        """Authenticate a call, given gRPC's `context` for it. Raises RefusalError."""
+        """Authenticate a call, given gRPC's `context` for it. Raises StatusError."""
         try:
             login = self._by_handshake(context) if self._security.uses_tls else _ANONYMOUS
             if self.needs_login:
@@ -63,7 +63,7 @@ class GrpcSecurity:
             raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, str(error)) from None
         return login
 
-    async def until_refused(self, context: Any) -> RefusalError:
+    async def until_refused(self, context: Any) -> StatusError:
         """Wait until the login of a stream expires or is revoked, and return the error that ends the stream."""
         header = dict(context.invocation_metadata()).get(AUTHORIZATION_KEY)
         try:

@@ -18,7 +18,7 @@ from grpc_health.v1 import health, health_pb2
 
 from odradek.node.api.grpc.message_memory import MessageMemory
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, GrpcMethod, MethodType, Servicer
-from odradek.node.api.grpc.refusal import DETAILS_KEY, FAULT, RefusalError, details, invalid, refused
+from odradek.node.api.grpc.refusal import DETAILS_KEY, FAULT, StatusError, details, invalid, refused
 from odradek.node.api.grpc.security import GrpcSecurity
 from odradek.node.api.grpc.standard_services import standard_servicers
 from odradek.node.api.grpc.throttle import CallThrottle
@@ -145,7 +145,7 @@ class GrpcServer:
         try:
             call = await self._call(context)
             return await _Stream(self._memory, self._security, method, call, context).serve()
-        except RefusalError as refusal:
+        except StatusError as refusal:
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
             if not self._is_stopping:
@@ -211,7 +211,7 @@ class _Stream:
         self._context = context
         self._throttle = CallThrottle(call, method.name)
         self._began_s = call.now_s()
-        self._refusal: RefusalError | None = None
+        self._refusal: StatusError | None = None
         self._interruptible: asyncio.Timeout | None = None
 
     async def serve(self) -> bytes | None:
@@ -240,7 +240,7 @@ class _Stream:
             self._interruptible.reschedule(0)
 
     async def _unless_refused(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Run `work`. If the login ends first, cancel it and raise RefusalError."""
+        """Run `work`. If the login ends first, cancel it and raise StatusError."""
         try:
             if self._refusal is None:
                 async with asyncio.timeout(None) as self._interruptible:
@@ -302,7 +302,7 @@ class _Stream:
             claim.release()
 
 
-async def _abort(task: asyncio.Task[Any], context: Any, refusal: RefusalError) -> None:
+async def _abort(task: asyncio.Task[Any], context: Any, refusal: StatusError) -> None:
     try:
         await context.abort(refusal.status, refusal.message, ((DETAILS_KEY, details(refusal)),))
     except grpc.aio.InternalError as error:

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 from grpc import StatusCode
 
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.quotas.buckets import QuotaType
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -37,7 +37,7 @@ T = TypeVar("T")
 
 
 class CallThrottle:
-    """Charges one gRPC call to its client's quotas and delays it. A delay beyond the deadline raises RefusalError."""
+    """Charges one gRPC call to its client's quotas and delays it. A delay beyond the deadline raises StatusError."""
 
     def __init__(self, call: GrpcCall, method: str) -> None:
         self._call = call
@@ -113,7 +113,7 @@ class CallThrottle:
             if call.deadline_s is not None and call.now_s() + delay_ms / 1000 >= call.give_up_s:
                 message = f"the client is over its quota {quota.value} for the next {delay_ms} ms"
                 reason = ErrorCode.THROTTLING_QUOTA_EXCEEDED.name
-                raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, reason, message, retry_delay_ms=delay_ms)
+                raise StatusError(StatusCode.RESOURCE_EXHAUSTED, reason, message, retry_delay_ms=delay_ms)
             pause_s = min(delay_ms / 1000, _PAUSE_S_MAX)
             await asyncio.sleep(pause_s)
             if call.deadline_s is None:

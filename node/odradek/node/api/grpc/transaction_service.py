@@ -19,7 +19,7 @@ from odradek.node.api.grpc.arguments import (
 from odradek.node.api.grpc.group_service import LIST_TIMEOUT_S
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
-from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, refused
+from odradek.node.api.grpc.refusal import StatusError, check, error_message, invalid, refused
 from odradek.node.gateway.partition_requests import drained
 from odradek.node.gateway.transactions import GroupMetadata, TransactionError, TransactionRequests
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
@@ -111,7 +111,7 @@ async def list_transactions(
                 if one.error_code != ErrorCode.TRANSACTIONAL_ID_NOT_FOUND:  # else the id has just expired
                     check(one.error_code)
                     found[one.transactional_id] = _description(one, node)
-        except RefusalError:
+        except StatusError:
             return False
         missing.difference_update(listed.shards or ())
         return bool(token)

@@ -12,7 +12,7 @@ from odradek.node.api.grpc.throttle import CallThrottle
 
 
 async def serve_unary(call: GrpcCall, method: GrpcMethod, receive: Callable[[], Awaitable[Any]]) -> bytes:
-    """Run `method` and return its encoded response. Raises RefusalError.
+    """Run `method` and return its encoded response. Raises StatusError.
 
     `receive` reads the request and parses it with `message_memory.parse_request`. It is called only when the client's
     quotas allow a request, so that a throttled client takes no memory."""

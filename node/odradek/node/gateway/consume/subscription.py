@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.image import MetadataImage
-from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.request_error import RequestError
 
 TopicPartition = tuple[str, int]
 UNKNOWN_POSITION: Final = -1
@@ -74,13 +74,8 @@ class Subscription(NamedTuple):
         return not self.topics.isdisjoint(names)
 
 
-class ConsumeError(Exception):
+class ConsumeError(RequestError):
     """Ends a Consume stream with a Kafka error code."""
-
-    def __init__(self, error: ErrorCode, message: str | None = None) -> None:
-        super().__init__(message or error.name)
-        self.error = error
-        self.message = message
 
 
 def partition_count(image: MetadataImage, name: str) -> int:

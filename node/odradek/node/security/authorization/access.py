@@ -36,7 +36,7 @@ _ERRORS: Final = {
 log = logging.getLogger(__name__)
 
 
-class Refusal(NamedTuple):
+class Denial(NamedTuple):
     """The error code and the message with which a request, or a part of it, is denied."""
 
     error: ErrorCode
@@ -122,7 +122,7 @@ class Access:
         operation: Operation,
         resource: Resource,
         name: str = CLUSTER_NAME,
-    ) -> Refusal | None:
+    ) -> Denial | None:
         """Why the client may not do the operation, or None. `api` names the request for the audit log."""
         if operation is Operation.CLUSTER_ACTION:
             is_allowed = self.is_node(context)
@@ -140,17 +140,17 @@ class Access:
         # Without the resource's name, which a client that has named a topic by its id must not learn.
         kind = resource.name.lower().replace("_", " ")
         message = f"Authorization failed: {context.principal} lacks {operation.name} on this {kind}"
-        return Refusal(_ERRORS[resource], message)
+        return Denial(_ERRORS[resource], message)
 
     def topic_refusal(
         self, context: RequestContext, api: str, operation: Operation, name: str | None, topic_id: bytes
-    ) -> Refusal | None:
+    ) -> Denial | None:
         """Authorizes an operation on a topic given by name or id. Refuses an unknown id, which may resolve later."""
         if (name := self.topic_name(name, topic_id)) is None:
-            return Refusal(ErrorCode.UNKNOWN_TOPIC_ID, "there is no topic with this id")
+            return Denial(ErrorCode.UNKNOWN_TOPIC_ID, "there is no topic with this id")
         return self.refusal(context, api, operation, Resource.TOPIC, name)
 
-    def creation_refusal(self, context: RequestContext, api: str, topic: str) -> Refusal | None:
+    def creation_refusal(self, context: RequestContext, api: str, topic: str) -> Denial | None:
         operation = Operation.CREATE
         if self.allows(context, operation, Resource.CLUSTER):
             return self.refusal(context, api, operation, Resource.CLUSTER)

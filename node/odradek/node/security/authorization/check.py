@@ -13,7 +13,7 @@ from odradek.common.slices import Steps, collect
 from odradek.node.requests.api import NOT_ASKED, Api, Operation, Resource
 from odradek.node.requests.authorized import AuthorizedRequest
 from odradek.node.requests.context import RequestContext
-from odradek.node.security.authorization.access import Access, Refusal
+from odradek.node.security.authorization.access import Access, Denial
 from odradek.node.security.authorization.acls import CLUSTER_NAME
 from odradek.proto.kafka.api import response_class
 from odradek.proto.kafka.error_responses import error_response_steps
@@ -33,10 +33,10 @@ class Check(AuthorizedRequest):
     def allows(self, operation: Operation, resource: Resource, name: str = CLUSTER_NAME) -> bool:
         return self.access.allows(self.context, operation, resource, name)
 
-    def refusal(self, operation: Operation, resource: Resource, name: str = CLUSTER_NAME) -> Refusal | None:
+    def refusal(self, operation: Operation, resource: Resource, name: str = CLUSTER_NAME) -> Denial | None:
         return self.access.refusal(self.context, self.api.key.name, operation, resource, name)
 
-    def refusal_of(self, element: Any, operation: Operation, resource: Resource) -> Refusal | None:
+    def refusal_of(self, element: Any, operation: Operation, resource: Resource) -> Denial | None:
         """Authorize one element of a request: a resource name, or a topic or group entry. Returns a denial or None."""
         if isinstance(element, str):
             return self.refusal(operation, resource, element)
@@ -46,7 +46,7 @@ class Check(AuthorizedRequest):
         topic_id = getattr(element, "topic_id", ZERO_UUID)
         return self.access.topic_refusal(self.context, self.api.key.name, operation, name, topic_id)
 
-    def refuse(self, refusal: Refusal | None) -> Steps[None]:
+    def refuse(self, refusal: Denial | None) -> Steps[None]:
         """Answer the whole request with the error of `refusal`. Does nothing if that is None."""
         if refusal is not None:
             self.is_refused = True
@@ -58,7 +58,7 @@ class Check(AuthorizedRequest):
         setattr(request, field, value)
         return request
 
-    def split(self, asked: str, answered: str, refusal_of: Callable[[Any], Refusal | None]) -> Steps[None]:
+    def split(self, asked: str, answered: str, refusal_of: Callable[[Any], Denial | None]) -> Steps[None]:
         """Remove denied elements from the request's array `asked`; add their errors to the response's `answered`."""
         allowed = []
         errors: list[Any] = []

@@ -19,7 +19,7 @@ from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.api import Operation as Op
 from odradek.node.requests.context import RequestContext
-from odradek.node.security.authorization.access import Access, Refusal
+from odradek.node.security.authorization.access import Access, Denial
 from odradek.node.security.authorization.check import (
     Check,
     Clause,
@@ -87,7 +87,7 @@ def rule_of(api: Api) -> Rule:
         return _RULES[api.key]
     if api.resource is CLUSTER and api.operation is not None:
         return (whole(api.operation, CLUSTER),)
-    refusal = Refusal(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"no permission covers {api.key.name}")
+    refusal = Denial(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"no permission covers {api.key.name}")
     return (lambda check: check.refuse(refusal),)
 
 
@@ -132,7 +132,7 @@ def _add_partitions(check: Check) -> Steps[None]:
         return
     yield from each(Op.WRITE, TOPIC, "v3_and_below_topics", "results_by_topic_v3_and_below")(check)
     if check.is_refused:
-        yield from check.refuse(Refusal(ErrorCode.OPERATION_NOT_ATTEMPTED, ""))
+        yield from check.refuse(Denial(ErrorCode.OPERATION_NOT_ATTEMPTED, ""))
 
 
 def _write_markers(check: Check) -> Steps[None]:
@@ -377,7 +377,7 @@ def _configs_of_new_topics(check: Check, response: Any) -> Steps[None]:
 
 
 def _delete_topics(check: Check) -> Steps[None]:
-    def refusal_of(one: Any) -> Refusal | None:
+    def refusal_of(one: Any) -> Denial | None:
         name = one if isinstance(one, str) else one.name
         if name is not None and not check.allows(Op.DESCRIBE, TOPIC, name):
             return check.refusal(Op.DELETE, TOPIC, name) or check.refusal(Op.DESCRIBE, TOPIC, name)
@@ -386,7 +386,7 @@ def _delete_topics(check: Check) -> Steps[None]:
             and check.access.image().topic(name) is None
             and not check.allows(Op.DELETE, TOPIC, name)
         ):
-            return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'")
+            return Denial(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'")
         return check.refusal_of(one, Op.DELETE, TOPIC)
 
     return check.split("topics" if check.version >= 6 else "topic_names", "responses", refusal_of)
@@ -397,7 +397,7 @@ def _configs(operation: Op, answered: str) -> Clause:
     named = {ResourceType.TOPIC: TOPIC, ResourceType.GROUP: GROUP}
 
     def clause(check: Check) -> Steps[None]:
-        def refusal_of(one: Any) -> Refusal | None:
+        def refusal_of(one: Any) -> Denial | None:
             if one.resource_type in named:
                 return check.refusal(operation, named[one.resource_type], one.resource_name)
             return check.refusal(operation, CLUSTER)

@@ -12,7 +12,7 @@ from tests.support.waiting import until
 from odradek.node.api.console import app, protocol
 from odradek.node.api.console.calls import ApiCalls
 from odradek.node.api.grpc import record_pages
-from odradek.node.api.grpc.refusal import RefusalError, status_of
+from odradek.node.api.grpc.refusal import StatusError, status_of
 from odradek.node.api.http import connection
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
@@ -200,5 +200,5 @@ async def test_invoke_takes_and_gives_messages(api):
     await create(api)
     invoke, name = ApiCalls(api.node).invoke, PATHS["GetTopic"][1:]
     assert (await invoke(api.node.router.own, name, GetTopicRequest(name="t"), 5)).topic.partition_count == 1
-    with pytest.raises(RefusalError, match="UNKNOWN_TOPIC"):
+    with pytest.raises(StatusError, match="UNKNOWN_TOPIC"):
         await invoke(api.node.router.own, name, GetTopicRequest(name="none"), 5)

@@ -13,7 +13,7 @@ from tests.support.in_process.step_lengths import counted
 from odradek.common.slices import finish
 from odradek.node.api.console import from_json, to_json
 from odradek.node.api.console.fields import fields_of
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.v1.log_service_pb2 import ListOffsetsRequest
 from odradek.v1.record_service_pb2 import PublishRequest
 from odradek.v1.security_service_pb2 import UpdateQuotasRequest
@@ -150,16 +150,16 @@ def test_other_ways_to_write_a_request(text, fields):
     ],
 )
 def test_a_bad_request_is_refused_with_its_place_and_cause(text, words):
-    with pytest.raises(RefusalError) as raised:
+    with pytest.raises(StatusError) as raised:
         parsed(text)
     assert words in raised.value.message and raised.value.reason == "INVALID_REQUEST"
 
 
 def test_one_field_of_a_oneof_and_numbers_in_a_map():
-    with pytest.raises(RefusalError, match=r"position\.edge: offset is given already"):
+    with pytest.raises(StatusError, match=r"position\.edge: offset is given already"):
         parsed('{"partitions": [{"position": {"offset": 1, "edge": 1}}]}', ListOffsetsRequest)
     for number in "1e999", "NaN", '"1_0"':
-        with pytest.raises(RefusalError, match=r'values\["a"\]: expected a number'):
+        with pytest.raises(StatusError, match=r'values\["a"\]: expected a number'):
             parsed(f'{{"values": {{"a": {number}}}}}', UpdateQuotasRequest)
     unknown = parsed('{"values": {"a": "NaN"}}', UpdateQuotasRequest)
     assert '{"a":"NaN"}' in "".join(to_json.fragments(unknown))
@@ -172,6 +172,6 @@ def test_a_damaged_request_is_read_or_refused():
         text[chance.randrange(len(text))] = chance.choice(b'"\\{}[],:0-e\xff ')
         try:
             parsed(bytes(text), GetMessageClass(descriptor))
-        except RefusalError:
+        except StatusError:
             continue
         json.loads(text)

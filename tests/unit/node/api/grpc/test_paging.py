@@ -4,7 +4,7 @@ import pytest
 
 from odradek.common.slices import finish
 from odradek.node.api.grpc.paging import PAGE_SIZE, PAGE_SIZE_MAX, Paging
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 
 ITEMS = [f"item-{number:04}" for number in range(1500)]
 
@@ -48,7 +48,7 @@ def test_keys_of_several_parts_are_compared_part_by_part():
     ["x", "!", "ä", "AAAA", "A" * 5000, base64.urlsafe_b64encode(bytes(9) + b"[" * 100_000).decode()],
 )
 def test_what_is_no_token_is_refused(token):
-    with pytest.raises(RefusalError, match="page_token does not belong to this request") as raised:
+    with pytest.raises(StatusError, match="page_token does not belong to this request") as raised:
         page(ITEMS, 2, token)
     assert raised.value.status.name == "INVALID_ARGUMENT"
 
@@ -58,9 +58,9 @@ def test_a_token_is_of_its_list_and_of_its_filters():
     assert page(ITEMS, 5, token, filters=["a", 1])[0] == ITEMS[2:7]  # another size is no other list
     foreign = [["b", 1], ["a", 2], ["a"], ["a", "1"], []]
     for filters in foreign:
-        with pytest.raises(RefusalError):
+        with pytest.raises(StatusError):
             page(ITEMS, 2, token, filters=filters)
-    with pytest.raises(RefusalError):
+    with pytest.raises(StatusError):
         Paging("others", ["a", 1], 2, token)
 
 
@@ -68,7 +68,7 @@ def test_a_token_that_was_changed_is_refused():
     _, token = page(ITEMS, 2)
     raw = bytearray(base64.urlsafe_b64decode(token))
     raw[-3] ^= 1
-    with pytest.raises(RefusalError):
+    with pytest.raises(StatusError):
         page(ITEMS, 2, base64.urlsafe_b64encode(raw).decode())
 
 

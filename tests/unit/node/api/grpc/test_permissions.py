@@ -25,7 +25,7 @@ from tests.support.security.grpc_permissions import (
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.unit.node.api.grpc import cluster
 
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.testing import Broker
 
 
@@ -128,7 +128,7 @@ async def test_dead_letters_in_an_earlier_topic_need_read_on_it(node):
         await grant(node, "alice", "READ GROUP q", "READ TOPIC q"),
         Q | {"state": "MESSAGE_STATE_DEAD"},
     )
-    assert isinstance(await call(node, user, "PeekQueue", dead), RefusalError)
+    assert isinstance(await call(node, user, "PeekQueue", dead), StatusError)
     await grant(node, "alice", "READ TOPIC dlq.q")
     assert "secret" in str(await call(node, user, "PeekQueue", dead))
 
@@ -156,7 +156,7 @@ async def test_the_node_that_carries_a_request_out_decides_for_the_client_of_ano
                 ("Publish", PUBLISH),
                 ("Consume", {"credit": 1, "subscribe": {"topics": ["t"]} | G}),
             ):
-                assert not isinstance(await call(node, user, name, fields), RefusalError), name
+                assert not isinstance(await call(node, user, name, fields), StatusError), name
             for name, fields in [
                 ("DeleteGroup", G),
                 ("ListLogDirs", {"node_id": 1}),

@@ -8,7 +8,7 @@ from tests.support.in_process.stream_node import on_node
 
 from odradek.node.api.grpc import group_service, queue_service, topic_service
 from odradek.node.api.grpc.queue_deletion import delete_queue
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.proto.kafka.errors import ErrorCode as E
@@ -123,9 +123,9 @@ async def test_the_slower_of_two_creations_changes_no_config_that_it_leaves_out(
 async def test_a_creation_that_was_cut_off_can_be_repeated(node, api, errors):
     queue = Queue(node.services)
     node.errors[api] = [*errors, E.UNKNOWN_SERVER_ERROR]
-    with pytest.raises(RefusalError, match="UNKNOWN_SERVER_ERROR"):
+    with pytest.raises(StatusError, match="UNKNOWN_SERVER_ERROR"):
         await queue.create()
-    with pytest.raises(RefusalError, match="GROUP_ID_NOT_FOUND"):
+    with pytest.raises(StatusError, match="GROUP_ID_NOT_FOUND"):
         await queue.worker()
     assert (await queue.ask("create")).created and topic_configs(node, "dlq.q") and await starts(queue) == [0]
 
@@ -134,7 +134,7 @@ async def test_a_creation_that_was_cut_off_can_be_repeated(node, api, errors):
 async def test_a_repeated_creation_keeps_what_was_published_since_the_first_made_the_topic(node):
     queue = Queue(node.services)
     node.errors["AlterShareGroupOffsets"] = [E.UNKNOWN_SERVER_ERROR]
-    with pytest.raises(RefusalError, match="UNKNOWN_SERVER_ERROR"):
+    with pytest.raises(StatusError, match="UNKNOWN_SERVER_ERROR"):
         await queue.create()
     await queue.publish(b"kept")
     await node.write(0, b"older than the queue")
@@ -150,7 +150,7 @@ async def test_a_queue_whose_topic_was_deleted_refuses_workers_until_it_has_one(
     await topic_service.delete_topic(node.call(), DeleteTopicRequest(name="t"))
     await node.create("t", 1)
     await node.write(0, b"kept")
-    with pytest.raises(RefusalError, match=f"has no topic.*queue create {name} --topic TOPIC --from-start"):
+    with pytest.raises(StatusError, match=f"has no topic.*queue create {name} --topic TOPIC --from-start"):
         await queue.worker()
     await queue.create(topic="t", start=EDGE_EARLIEST)
     assert (await (await queue.worker()).message(1)).value == b"kept"
@@ -213,7 +213,7 @@ async def test_adding_a_topic_does_not_bring_a_deleted_queue_back(node):
         adding = asyncio.create_task(queue.create(topic="more"))
         await asyncio.sleep(0.1)
         await group_service.delete_group(node.call(), DeleteGroupRequest(group_id="q"))
-    with pytest.raises(RefusalError, match="was deleted"):
+    with pytest.raises(StatusError, match="was deleted"):
         await adding
 
 
@@ -221,7 +221,7 @@ async def test_adding_a_topic_does_not_bring_a_deleted_queue_back(node):
 async def test_a_refused_deletion_keeps_the_configs_and_invalid_ones_prevent_none(node):
     queue = await Queue(node.services).create()
     worker, configs = await queue.worker(), dict((await described(queue)).configs)
-    with pytest.raises(RefusalError, match="NON_EMPTY_GROUP"):
+    with pytest.raises(StatusError, match="NON_EMPTY_GROUP"):
         await group_service.delete_group(node.call(), DeleteGroupRequest(group_id="q"))
     assert dict((await described(queue)).configs) == configs
     await worker.close()
@@ -239,7 +239,7 @@ async def test_a_second_topic_keeps_the_bindings_of_the_first(node):
         ("u", ["b"]),
     ]
     assert (await queue.worker()).responses[0].joined.topics == ["t", "u"]
-    with pytest.raises(RefusalError, match="has several"):
+    with pytest.raises(StatusError, match="has several"):
         await queue.create(bindings=["c"])
 
 
@@ -274,7 +274,7 @@ async def test_a_refused_creation_changes_nothing(node, fields, text):
     await node.create("compacted", 1, [("cleanup.policy", "compact")])
     await node.subscribe(group_id="g")
     before = node.services.image
-    with pytest.raises(RefusalError, match=text):
+    with pytest.raises(StatusError, match=text):
         await Queue(node.services).create(**fields)
     image = node.services.image
     assert (image.topics_by_name, image.configs) == (before.topics_by_name, before.configs)
@@ -287,7 +287,7 @@ async def test_a_partition_whose_leader_is_silent_has_no_start_offset_and_is_not
     node.errors["ManageSharePartition"] = [E.REQUEST_TIMED_OUT] * 1000
     (partition,) = (await described(queue)).partitions
     assert (partition.start_offset, partition.error.reason) == (-1, "LEADER_NOT_AVAILABLE")
-    with pytest.raises(RefusalError, match="REQUEST_TIMED_OUT"):
+    with pytest.raises(StatusError, match="REQUEST_TIMED_OUT"):
         await queue.ask("purge")
 
 
@@ -442,7 +442,7 @@ async def test_the_list_has_only_queues(node):
 @on_node
 async def test_a_wrong_request_is_refused(node, verb, fields, text):
     await node.subscribe(group_id="g")
-    with pytest.raises(RefusalError, match=text):
+    with pytest.raises(StatusError, match=text):
         await (await Queue(node.services).create()).ask(verb, **fields)
 
 
@@ -456,7 +456,7 @@ async def test_a_long_back_off_raises_the_longest_one(node):
 async def test_a_queue_is_refused_if_the_cluster_would_drop_its_dead_letters(node):
     level = FeatureLevelRecord(name="share.version", feature_level=1)
     await node.services.controller.run(lambda _: ControllerResult([level], None))
-    with pytest.raises(RefusalError, match=r"share\.version 2"):
+    with pytest.raises(StatusError, match=r"share\.version 2"):
         await Queue(node.services).create()
     await Queue(node.services).create(dead_letter_topic="")
 

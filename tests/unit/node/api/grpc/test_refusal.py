@@ -3,7 +3,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from odradek.node.api.grpc.refusal import RefusalError, default_message, details, refused, status_of
+from odradek.node.api.grpc.refusal import StatusError, default_message, details, refused, status_of
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -63,4 +63,4 @@ def test_statuses(error, status):
 def test_metadata_of_one_refusal_is_not_that_of_another():
     one, other = refused(ErrorCode.INVALID_REQUEST), refused(ErrorCode.INVALID_REQUEST)
     one.metadata["records"] = "3"
-    assert other.metadata == {} and RefusalError(StatusCode.ABORTED, "A", "b").metadata == {}
+    assert other.metadata == {} and StatusError(StatusCode.ABORTED, "A", "b").metadata == {}

@@ -9,7 +9,7 @@ from tests.support.waiting import until
 from tests.unit.node.api.grpc.cluster import at, batch, fields, giving_up_early
 
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
@@ -122,7 +122,7 @@ async def test_why_a_node_gave_no_answer(error, silent_s, client_s, told):
     call = GrpcCall(
         SimpleNamespace(router=SimpleNamespace(attempt=attempt), memory=None), None, now_s() + client_s
     )
-    with pytest.raises(RefusalError, match=told):
+    with pytest.raises(StatusError, match=told):
         await call.send_to(2, DescribeLogDirsRequest())
 
 

@@ -51,7 +51,7 @@ _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 _STORAGE_PROBLEMS: Final = "odradek.storage.problems"
 """Likewise, it asks which log directories take no writes, and which logs could not be compacted."""
 
-Refusal = tuple[ErrorCode, str]
+_CodeAndMessage = tuple[ErrorCode, str]
 
 
 def describe_configs(
@@ -102,7 +102,7 @@ def _topic_entries(overrides: tuple[tuple[str, str], ...], config: NodeConfig) -
     return topic_entries(dict(overrides), config)
 
 
-def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | Refusal:
+def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | _CodeAndMessage:
     config, own = node.node_config, node.image.config(kind, name)
     if kind == ResourceType.TOPIC:
         if wrong := name_error(name):
@@ -232,7 +232,7 @@ def _fill_in(results: list[Any], outcomes: list[ConfigOutcome]) -> Steps[None]:
         yield
 
 
-def _refusal(asked: int, resource_type: int, name: str) -> Refusal | None:
+def _refusal(asked: int, resource_type: int, name: str) -> _CodeAndMessage | None:
     """Refuse a change of loggers, or of another broker than `asked`, which received the request. Else return None."""
     if resource_type == ResourceType.BROKER and name:
         return _other_broker(asked, name)
@@ -244,7 +244,7 @@ def _refusal(asked: int, resource_type: int, name: str) -> Refusal | None:
     return None
 
 
-def _other_broker(asked: int, name: str) -> Refusal | None:
+def _other_broker(asked: int, name: str) -> _CodeAndMessage | None:
     if name == str(asked):
         return None
     return (

@@ -18,7 +18,7 @@ from odradek.node.config.definitions import closest_name
 from odradek.node.config.describe import ConfigEntry
 from odradek.node.config.node_config import ConfigSource
 from odradek.node.controller.configs import ConfigOperation
-from odradek.node.controller.refusal import RefusedError
+from odradek.node.controller.item_error import ItemError
 from odradek.node.metadata.image import ResourceType
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
@@ -74,11 +74,11 @@ def alter(node_id: int, context: RequestContext, request: Any) -> Steps[Incremen
         try:
             if name != str(node_id):
                 message = f"this is broker {node_id}: send requests for broker '{name}' to that broker"
-                raise RefusedError(ErrorCode.INVALID_REQUEST, message)
+                raise ItemError(ErrorCode.INVALID_REQUEST, message)
             if counts[name] > 1:
-                raise RefusedError(ErrorCode.INVALID_REQUEST, "the resource is in the request more than once")
+                raise ItemError(ErrorCode.INVALID_REQUEST, "the resource is in the request more than once")
             levels = _levels(resource.configs, current_levels())
-        except RefusedError as refused:
+        except ItemError as refused:
             result.error_code, result.error_message = refused.error, refused.message
             continue
         for logger, level in () if request.validate_only else levels.items():
@@ -94,26 +94,24 @@ def _is_loggers(resource: Any) -> bool:
 
 
 def _levels(changes: Sequence[Any], known: Collection[str]) -> dict[str, str | None]:
-    """Return the new level of each logger, None for one that is reset. Raises RefusedError."""
+    """Return the new level of each logger, None for one that is reset. Raises ItemError."""
     levels: dict[str, str | None] = {}
     for change in changes:
         name, is_reset = change.name, change.config_operation == ConfigOperation.DELETE
         if name in levels:
-            raise RefusedError(ErrorCode.INVALID_REQUEST, f"{name} is in the request more than once")
+            raise ItemError(ErrorCode.INVALID_REQUEST, f"{name} is in the request more than once")
         if not is_reset and (change.config_operation != ConfigOperation.SET or change.value is None):
-            raise RefusedError(
+            raise ItemError(
                 ErrorCode.INVALID_REQUEST, f"the level of {name} can only be set to a value, or deleted"
             )
         if name not in known:
             meant = closest_name(f"odradek.{name[:100].removeprefix('odradek.')}", known, cutoff=0.85)
             advice = f"did you mean {meant}?" if meant else "describe the node's loggers to see all"
-            raise RefusedError(ErrorCode.INVALID_CONFIG, f"there is no logger {name[:100]}: {advice}")
+            raise ItemError(ErrorCode.INVALID_CONFIG, f"there is no logger {name[:100]}: {advice}")
         if is_reset and name == ROOT:
-            raise RefusedError(
-                ErrorCode.INVALID_REQUEST, f"the level of {ROOT} cannot be deleted: set another"
-            )
+            raise ItemError(ErrorCode.INVALID_REQUEST, f"the level of {ROOT} cannot be deleted: set another")
         if not is_reset and change.value not in KAFKA_LEVELS:
             message = f"{name}={change.value[:100]} is not valid: expected one of {', '.join(KAFKA_LEVELS)}"
-            raise RefusedError(ErrorCode.INVALID_CONFIG, message)
+            raise ItemError(ErrorCode.INVALID_CONFIG, message)
         levels[name] = None if is_reset else change.value
     return levels
