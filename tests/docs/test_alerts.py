@@ -6,8 +6,8 @@ import pytest
 import yaml
 from tests.support.places import ROOT
 
-from odradek.client.cli import diagnosis
-from odradek.client.cli.diagnosis import (
+from odradek.client.doctor import diagnosis
+from odradek.client.doctor.diagnosis import (
     Facts,
     GroupSample,
     LagFact,

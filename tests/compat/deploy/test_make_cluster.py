@@ -14,8 +14,8 @@ from tests.support.places import ROOT
 from tests.support.processes.clusters import Cluster, make_topic, until
 from tests.support.processes.presets import cluster_flavour, on_kafka
 
-from odradek.client.cli.local_cluster import next_addresses
-from odradek.client.cli.profiles import DEFAULT_SERVER
+from odradek.client.cli.connecting.local_cluster import next_addresses
+from odradek.client.cli.connecting.profiles import DEFAULT_SERVER
 from odradek.node.config import NodeConfig, load_config
 
 FILES = sorted((ROOT / "deploy" / "cluster").glob("*.properties"))

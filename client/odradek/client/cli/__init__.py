@@ -1,4 +1,4 @@
 """The `odradek` command, except `start`.
 
-Start with `main`, which parses the arguments and runs one of `commands`. The other modules are their helpers.
+Start with `main`, which parses the arguments and runs one of `commands`. The other folders have their helpers.
 """

@@ -15,12 +15,13 @@ from functools import cache
 from io import StringIO, TextIOWrapper
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
-from odradek.client.cli import credentials, exits
+from odradek.client.cli import exits
+from odradek.client.cli.connecting import credentials
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.cli.profiles import Profile
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.connecting.profiles import Profile
+    from odradek.client.cli.output.rendering import Table
     from odradek.client.security import Security
 
 #: Each command's name and help line. The module of that name in `commands` adds its arguments with `fill(parser)`.
@@ -236,7 +237,7 @@ def argument(parse: Callable[[str], Any]) -> Callable[[str], Any]:
 
 def period_ms(text: str) -> int:
     """Parse a duration argument into ms. A bare `30` means 30 ms, as old scripts expect, but prints a warning."""
-    from odradek.client.cli.quantities import parse_duration_ms
+    from odradek.client.quantities import parse_duration_ms
 
     duration_ms: int = argument(parse_duration_ms)(text)
     if text.isdecimal() and 0 < duration_ms < 1000:
@@ -336,21 +337,21 @@ def say(text: str) -> None:
 
 def show(options: argparse.Namespace, data: Any, tables: Iterable[Table]) -> None:
     """Print a result in the output format that -o selects: table, JSON or YAML."""
-    from odradek.client.cli.rendering import render
+    from odradek.client.cli.output.rendering import render
 
     sys.stdout.write(render(data, list(tables), options.output))
 
 
 def show_rows(options: argparse.Namespace, rows: Sequence[dict[str, Any]], columns: Sequence[str]) -> None:
     """Print rows as one table, or as JSON or YAML."""
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
 
     show(options, list(rows), [Table(rows, columns)])
 
 
 def cluster_of(options: argparse.Namespace) -> Profile:
     """Choose the cluster from the flags, the environment, the current profile or the default."""
-    from odradek.client.cli.profiles import choose, parse_servers
+    from odradek.client.cli.connecting.profiles import choose, parse_servers
 
     server, profile = options.server, options.profile
     if "" not in (server, profile):
@@ -397,7 +398,7 @@ def reachable(cluster: Profile, security: Security | None) -> str:
     """Return the servers that accept a TCP connection, joined by commas. Raises CommandError if none does.
 
     Without this check, gRPC would wait for a dead server until the call times out, and then give a vague error."""
-    from odradek.client.cli import local_cluster
+    from odradek.client.cli.connecting import local_cluster
 
     failures = {server: _why_closed(server) for server in cluster.servers}
     found = [server for server, why in failures.items() if not why]

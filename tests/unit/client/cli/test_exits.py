@@ -1,7 +1,7 @@
 import pytest
 
 from odradek.client.cli import exits
-from odradek.client.cli.profiles import ProfileError
+from odradek.client.cli.connecting.profiles import ProfileError
 from odradek.client.errors import from_reason
 
 

@@ -6,11 +6,12 @@ import argparse
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli import exits, name_checks
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli import exits
+from odradek.client.cli.arguments import name_checks
+from odradek.client.cli.arguments.name_checks import NameProblem
 from odradek.client.cli.main import CommandParser, Verbs, completes, open_admin, say, show_rows
-from odradek.client.cli.name_checks import NameProblem
-from odradek.client.cli.quantities import counted
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.quantities import counted
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import Acl
@@ -166,7 +167,7 @@ async def _add(options: argparse.Namespace) -> int:
 
 async def _delete(options: argparse.Namespace) -> int:
     """Delete ACLs. Their names are not validated first, because other tools may have stored invalid ones."""
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
 
     acls = _acls(options)
     async with open_admin(options) as admin:

@@ -9,6 +9,8 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
+from odradek.client.cli.arguments.setting_values import parse_settings
+from odradek.client.cli.arguments.times import format_time_ms, parse_time_ms
 from odradek.client.cli.exits import CommandError
 from odradek.client.cli.main import (
     CommandParser,
@@ -21,10 +23,8 @@ from odradek.client.cli.main import (
     show_rows,
     target_of,
 )
-from odradek.client.cli.progress import ProgressBar
-from odradek.client.cli.quantities import counted, format_size
-from odradek.client.cli.setting_values import parse_settings
-from odradek.client.cli.times import format_time_ms, parse_time_ms
+from odradek.client.cli.output.progress import ProgressBar
+from odradek.client.quantities import counted, format_size
 
 if TYPE_CHECKING:
     from odradek.client.backup.archive import Archive, Backup
@@ -96,7 +96,7 @@ def _time_ms(text: str) -> int:
 
 async def create(options: argparse.Namespace) -> int:
     from odradek.client.backup.create import create_backup
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
 
     with _archive(options) as archive:
         async with _cluster(options) as calls:

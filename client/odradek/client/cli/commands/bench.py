@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands.produce import COMPRESSIONS
-from odradek.client.cli.latencies import Latencies
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -21,8 +20,9 @@ from odradek.client.cli.main import (
     show,
     target_of,
 )
-from odradek.client.cli.progress import ProgressBar
-from odradek.client.cli.quantities import format_size, parse_duration_ms, parse_size_bytes
+from odradek.client.cli.output.latencies import Latencies
+from odradek.client.cli.output.progress import ProgressBar
+from odradek.client.quantities import format_size, parse_duration_ms, parse_size_bytes
 
 if TYPE_CHECKING:
     from odradek.client.producer import Producer
@@ -184,7 +184,7 @@ def _values(size: int) -> list[bytes]:
 
 async def _consume(options: argparse.Namespace) -> int:
     servers, client_id, security = target_of(options)
-    from odradek.client.cli.resolving import offset_bounds, partitions_of
+    from odradek.client.cli.arguments.resolving import offset_bounds, partitions_of
     from odradek.client.consumer import Consumer
     from odradek.client.records import Position
 
@@ -222,7 +222,7 @@ async def _consume(options: argparse.Namespace) -> int:
 def _show(
     options: argparse.Namespace, count: int, size_bytes: int, elapsed_s: float, latencies: Latencies | None
 ) -> None:
-    from odradek.client.cli.rendering import properties
+    from odradek.client.cli.output.rendering import properties
 
     seconds = max(elapsed_s, 0.001)
     data = {

@@ -7,8 +7,9 @@ import argparse
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from odradek.client.cli import exits, features
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli import exits
+from odradek.client.cli.arguments.partitions import parse_move, parse_topic_partitions
+from odradek.client.cli.cluster import features
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -22,9 +23,9 @@ from odradek.client.cli.main import (
     show,
     show_rows,
 )
-from odradek.client.cli.partitions import parse_move, parse_topic_partitions
-from odradek.client.cli.placement import cluster_counts
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.tasks.arguments import add_cluster_verbs
+from odradek.client.doctor.placement import cluster_counts
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -198,7 +199,7 @@ _NODE_COLUMNS = (
 
 
 async def _info(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table, properties
+    from odradek.client.cli.output.rendering import Table, properties
 
     async with open_admin(options) as admin:
         cluster = await admin.get_cluster()
@@ -210,7 +211,7 @@ async def _info(options: argparse.Namespace) -> int:
 
 
 async def _brokers(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
 
     async with open_admin(options) as admin:
         brokers, controllers = await _node_rows(admin, await admin.get_cluster())
@@ -220,7 +221,7 @@ async def _brokers(options: argparse.Namespace) -> int:
 
 
 async def _health(options: argparse.Namespace) -> int:
-    from odradek.client.cli.health import health
+    from odradek.client.cli.cluster.health import health
 
     return await health(options)
 
@@ -267,13 +268,13 @@ async def _partitions(options: argparse.Namespace) -> int:
 async def _partition_list(
     admin: Admin, chosen: Iterable[tuple[str, list[int] | None]]
 ) -> list[TopicPartition]:
-    from odradek.client.cli.resolving import partitions_of
+    from odradek.client.cli.arguments.resolving import partitions_of
 
     return [tp for topic, numbers in chosen for tp in await partitions_of(admin, topic, numbers)]
 
 
 async def _reassign(options: argparse.Namespace) -> int:
-    from odradek.client.cli.reassignments import confirm_fewer_replicas, watch
+    from odradek.client.cli.cluster.reassignments import confirm_fewer_replicas, watch
 
     changes: dict[TopicPartition, list[int] | None] = {}
     async with open_admin(options) as admin:
@@ -328,7 +329,7 @@ async def _elect_leaders(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         partitions = await _partition_list(admin, options.partitions)
         if options.unclean and is_shown(options):
-            from odradek.client.cli.deletion_previews import leaderless
+            from odradek.client.cli.output.deletion_previews import leaderless
 
             question = "Elect leaders that may lack acknowledged records?"
             confirm(options, await leaderless(admin, partitions), question)
@@ -365,8 +366,8 @@ async def _unregister(options: argparse.Namespace) -> int:
 
 
 async def _logdirs(options: argparse.Namespace) -> int:
-    from odradek.client.cli.quantities import format_size
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
+    from odradek.client.quantities import format_size
 
     rows: list[dict[str, Any]] = []
     codes = []
@@ -415,7 +416,7 @@ async def _logdirs(options: argparse.Namespace) -> int:
 
 
 async def _quorum(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table, properties
+    from odradek.client.cli.output.rendering import Table, properties
 
     async with open_admin(options) as admin:
         quorum = await admin.get_quorum()

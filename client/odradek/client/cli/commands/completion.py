@@ -10,7 +10,8 @@ import os
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from odradek.client.cli import credentials, exits
+from odradek.client.cli import exits
+from odradek.client.cli.connecting import credentials
 from odradek.client.cli.main import CommandParser, Verbs, cluster_options, say
 
 #: The timeout for looking up names in the cluster, while the user's shell waits.
@@ -198,7 +199,7 @@ def words_of(wanted: Completions, environ: Any) -> list[str]:
     if wanted.kind == "file":
         return [FILES]
     if wanted.kind == "profile":
-        from odradek.client.cli.profiles import ProfileError, read_profiles
+        from odradek.client.cli.connecting.profiles import ProfileError, read_profiles
 
         try:
             return [*words, *read_profiles(environ).by_name]

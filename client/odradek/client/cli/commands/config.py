@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
+from odradek.client.cli.arguments.setting_values import parse_settings
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -18,7 +19,6 @@ from odradek.client.cli.main import (
     say,
     show_rows,
 )
-from odradek.client.cli.setting_values import parse_settings
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -134,7 +134,7 @@ async def _get(options: argparse.Namespace) -> int:
 
 
 async def _set(options: argparse.Namespace) -> int:
-    from odradek.client.cli.ignored_settings import warn_of_ignored
+    from odradek.client.cli.arguments.ignored_settings import warn_of_ignored
     from odradek.client.descriptions import ConfigChange
 
     settings = parse_settings(options.settings)

@@ -7,6 +7,9 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
+from odradek.client.cli.arguments.partitions import parse_numbers
+from odradek.client.cli.arguments.positions import OffsetSpec, parse_offset_spec
+from odradek.client.cli.arguments.times import ALLOWED as TIMES
 from odradek.client.cli.main import (
     CommandParser,
     argument,
@@ -17,14 +20,11 @@ from odradek.client.cli.main import (
     target_of,
     with_unit,
 )
-from odradek.client.cli.partitions import parse_numbers
-from odradek.client.cli.positions import OffsetSpec, parse_offset_spec
-from odradek.client.cli.record_format import RecordPrinter, compile_format, pretty
-from odradek.client.cli.times import ALLOWED as TIMES
+from odradek.client.cli.records.record_format import RecordPrinter, compile_format, pretty
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.cli.pipe_tracking import TrackedOutput
+    from odradek.client.cli.records.pipe_tracking import TrackedOutput
     from odradek.client.consumer import Consumer
     from odradek.client.records import ConsumerRecord, Position, TopicPartition
 
@@ -104,7 +104,7 @@ def printer_of(template: str) -> RecordPrinter:
     """Return the function that formats a record for -f, which is `json` or a template. Raises ValueError."""
     if template != "json":
         return compile_format(template)
-    from odradek.client.cli.json_lines import as_json_line
+    from odradek.client.cli.records.json_lines import as_json_line
 
     return as_json_line
 
@@ -136,7 +136,7 @@ def _offset_spec(options: argparse.Namespace) -> OffsetSpec:
 async def _consume(options: argparse.Namespace) -> int:
     spec = _offset_spec(options)
     servers, client_id, security = target_of(options)
-    from odradek.client.cli.pipe_tracking import TrackedOutput
+    from odradek.client.cli.records.pipe_tracking import TrackedOutput
     from odradek.client.consumer import Consumer
 
     reads: dict[str, Any] = {}
@@ -212,7 +212,7 @@ def _membership(options: argparse.Namespace, spec: OffsetSpec) -> dict[str, Any]
 
 async def _partitions(admin: Admin, options: argparse.Namespace) -> list[TopicPartition]:
     """Look up the partitions that the command's arguments select. Raises CommandError if none match."""
-    from odradek.client.cli.resolving import partitions_of
+    from odradek.client.cli.arguments.resolving import partitions_of
 
     topics = options.topics
     if options.regex:
@@ -225,7 +225,7 @@ async def _partitions(admin: Admin, options: argparse.Namespace) -> list[TopicPa
 async def _positions(
     admin: Admin, options: argparse.Namespace, spec: OffsetSpec
 ) -> dict[TopicPartition, Position]:
-    from odradek.client.cli.resolving import positions_of
+    from odradek.client.cli.arguments.resolving import positions_of
 
     return await positions_of(admin, dict.fromkeys(await _partitions(admin, options), spec))
 

@@ -10,14 +10,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.diagnosis import (
-    ClockFact,
-    DialedListener,
-    DoctorFinding,
-    Facts,
-    diagnose,
-    tls_failure,
-)
 from odradek.client.cli.main import (
     CommandParser,
     completes,
@@ -27,6 +19,14 @@ from odradek.client.cli.main import (
     say,
     show,
     target_of,
+)
+from odradek.client.doctor.diagnosis import (
+    ClockFact,
+    DialedListener,
+    DoctorFinding,
+    Facts,
+    diagnose,
+    tls_failure,
 )
 from odradek.common.fsync import sync_descriptor
 
@@ -141,7 +141,7 @@ def _looked_at(facts: Facts) -> dict[str, int]:
 
 async def _collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) -> Facts:
     """Collect the facts about the cluster, and how it looks from here. Raises OdradekError if even GetCluster fails."""
-    from odradek.client.cli.fact_finding import find_facts
+    from odradek.client.doctor.fact_finding import find_facts
 
     cluster = await admin.get_cluster()
     refusals: list[DoctorFinding] = []

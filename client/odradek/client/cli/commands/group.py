@@ -7,7 +7,8 @@ import re
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.arguments.partitions import parse_topic_partitions
+from odradek.client.cli.arguments.times import ALLOWED as TIMES
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -21,12 +22,11 @@ from odradek.client.cli.main import (
     show_rows,
     with_unit,
 )
-from odradek.client.cli.partitions import parse_topic_partitions
-from odradek.client.cli.times import ALLOWED as TIMES
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.cli.positions import OffsetSpec
+    from odradek.client.cli.arguments.positions import OffsetSpec
     from odradek.client.records import TopicPartition
 
 STATES = (
@@ -143,7 +143,7 @@ async def _list(options: argparse.Namespace) -> int:
 
 
 async def _describe(options: argparse.Namespace) -> int:
-    from odradek.client.cli.group_views import group_data, group_text
+    from odradek.client.cli.output.group_views import group_data, group_text
 
     described, codes = [], []
     async with open_admin(options) as admin:
@@ -165,8 +165,8 @@ async def _describe(options: argparse.Namespace) -> int:
 async def _seek(options: argparse.Namespace) -> int:
     import time
 
-    from odradek.client.cli.positions import parse_offset_spec
-    from odradek.client.cli.resolving import resolve_offsets
+    from odradek.client.cli.arguments.positions import parse_offset_spec
+    from odradek.client.cli.arguments.resolving import resolve_offsets
 
     try:
         spec = parse_offset_spec(with_unit(options.to), round(time.time() * 1000)) if options.to else None
@@ -199,7 +199,7 @@ async def _seek(options: argparse.Namespace) -> int:
 
 async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
     """Raise CommandError for an offset outside its partition's range, which the node would refuse."""
-    from odradek.client.cli.resolving import offset_bounds
+    from odradek.client.cli.arguments.resolving import offset_bounds
 
     start, end = await offset_bounds(admin, list(offsets))
     for tp, offset in offsets.items():
@@ -231,7 +231,7 @@ async def _read_by(admin: Admin, group_id: str) -> list[TopicPartition]:
 
 
 async def _chosen(admin: Admin, topics: list[tuple[str, list[int] | None]]) -> list[TopicPartition]:
-    from odradek.client.cli.resolving import partitions_of
+    from odradek.client.cli.arguments.resolving import partitions_of
 
     return [tp for topic, numbers in topics for tp in await partitions_of(admin, topic, numbers)]
 
@@ -255,7 +255,7 @@ async def _offsets_of_group(admin: Admin, options: argparse.Namespace) -> dict[T
 async def _delete(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         if is_shown(options):
-            from odradek.client.cli.deletion_previews import groups_lost
+            from odradek.client.cli.output.deletion_previews import groups_lost
 
             confirm(options, await groups_lost(admin, options.groups), "Delete this?")
 
@@ -270,7 +270,7 @@ async def _offset_delete(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         chosen = await _chosen(admin, options.topic)
         if is_shown(options):
-            from odradek.client.cli.deletion_previews import offsets_lost
+            from odradek.client.cli.output.deletion_previews import offsets_lost
 
             lost = await offsets_lost(admin, options.group, chosen)
             confirm(options, lost, f"Delete these offsets of group {options.group}?")

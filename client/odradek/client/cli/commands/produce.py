@@ -11,13 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
-from odradek.client.cli.input_format import (
-    InputFormat,
-    InputRecord,
-    lines_with_keys,
-    parse_header,
-    parse_timestamp,
-)
+from odradek.client.cli.arguments.times import ALLOWED as TIMES
+from odradek.client.cli.arguments.times import parse_time_ms
 from odradek.client.cli.main import (
     CommandParser,
     argument,
@@ -28,14 +23,19 @@ from odradek.client.cli.main import (
     report,
     target_of,
 )
-from odradek.client.cli.quantities import parse_duration_with_unit_ms
-from odradek.client.cli.record_format import unescape
-from odradek.client.cli.times import ALLOWED as TIMES
-from odradek.client.cli.times import parse_time_ms
+from odradek.client.cli.records.input_format import (
+    InputFormat,
+    InputRecord,
+    lines_with_keys,
+    parse_header,
+    parse_timestamp,
+)
+from odradek.client.cli.records.record_format import unescape
+from odradek.client.quantities import parse_duration_with_unit_ms
 
 if TYPE_CHECKING:
-    from odradek.client.cli.input_reader import Splitter
-    from odradek.client.cli.named_partitions import PartitionChecker
+    from odradek.client.cli.records.input_reader import Splitter
+    from odradek.client.cli.records.named_partitions import PartitionChecker
     from odradek.client.producer import Producer
     from odradek.client.queue_options import QueueOptions
 
@@ -214,7 +214,7 @@ def _encoding(name: str) -> str:
 
 def _csv_cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Splitter | None:
     """Return the function that reads CSV; None for another format. Raises CommandError."""
-    from odradek.client.cli.csv_rows import CsvOptions, read_csv
+    from odradek.client.cli.records.csv_rows import CsvOptions, read_csv
 
     chosen = CsvOptions(
         options.delimiter, options.encoding, not options.no_header, options.key_column, options.value_column,
@@ -231,7 +231,7 @@ def _csv_cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) 
 
 def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Splitter:
     """Choose the function that splits the input into records, from -f, -K and --whole-files."""
-    from odradek.client.cli.input_reader import whole
+    from odradek.client.cli.records.input_reader import whole
 
     chosen = [options.format is not None, options.key_delimiter is not None, options.whole_files]
     if sum(chosen) > 1:
@@ -247,7 +247,7 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
     if not any(chosen) and any(name.lower().endswith(".csv") for name in options.files):
         complain("each line is written as it is, also a header row: -f csv reads the columns")
     if options.format == "json":
-        from odradek.client.cli.json_lines import read_json_lines
+        from odradek.client.cli.records.json_lines import read_json_lines
 
         if options.skip_bad:
             raise exits.usage("--skip-bad needs a template or csv in -f, not json")
@@ -260,9 +260,9 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
 
 
 async def _produce(options: argparse.Namespace) -> int:
-    from odradek.client.cli.input_reader import feed, only
-    from odradek.client.cli.named_partitions import PartitionChecker, check_topic
-    from odradek.client.cli.progress import ProgressBar
+    from odradek.client.cli.output.progress import ProgressBar
+    from odradek.client.cli.records.input_reader import feed, only
+    from odradek.client.cli.records.named_partitions import PartitionChecker, check_topic
 
     written = _Written(options.verbose)
     cut = _cut(options, written.on_bad)
@@ -314,7 +314,7 @@ async def _produce(options: argparse.Namespace) -> int:
 async def _check_csv(options: argparse.Namespace) -> None:
     """Read CSV files once without writing, so that one with a fault can be mended and written again without duplicates.
     Raises CommandError."""
-    from odradek.client.cli.input_reader import feed
+    from odradek.client.cli.records.input_reader import feed
 
     if files := [name for name in filter(os.path.isfile, options.files) if name != "-"]:
         try:

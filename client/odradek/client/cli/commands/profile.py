@@ -6,19 +6,9 @@ import argparse
 import os
 from typing import Any
 
-from odradek.client.cli import credentials, exits
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
-from odradek.client.cli.main import (
-    CommandParser,
-    Verbs,
-    argument,
-    cluster_of,
-    completes,
-    say,
-    show,
-    show_rows,
-)
-from odradek.client.cli.profiles import (
+from odradek.client.cli import exits
+from odradek.client.cli.connecting import credentials
+from odradek.client.cli.connecting.profiles import (
     DEFAULT_CLIENT_ID,
     DEFAULT_SERVER,
     Profile,
@@ -31,6 +21,17 @@ from odradek.client.cli.profiles import (
     read_profiles,
     write_profiles,
 )
+from odradek.client.cli.main import (
+    CommandParser,
+    Verbs,
+    argument,
+    cluster_of,
+    completes,
+    say,
+    show,
+    show_rows,
+)
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.common import text_files
 
 _COLUMNS = ("name", "in_use", "servers", "client_id")
@@ -111,7 +112,7 @@ def _list(options: argparse.Namespace) -> int:
 
 
 def _show(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import properties
+    from odradek.client.cli.output.rendering import properties
 
     profiles = read_profiles(os.environ)
     if options.name:
@@ -132,7 +133,7 @@ def _delete(options: argparse.Namespace) -> int:
     profiles = read_profiles(os.environ)
     rest = profiles.without(options.name)
     if is_shown(options):
-        from odradek.client.cli.rendering import Table
+        from odradek.client.cli.output.rendering import Table
 
         row = _row(options.name, profiles.get(options.name), profiles)
         confirm(options, Table([row], _COLUMNS), "Delete this?")

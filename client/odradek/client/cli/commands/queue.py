@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.arguments.setting_values import parse_settings
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -22,9 +22,9 @@ from odradek.client.cli.main import (
     say,
     show,
 )
-from odradek.client.cli.quantities import counted, format_duration_ms, parse_duration_with_unit_ms
-from odradek.client.cli.rendering import Table, printable
-from odradek.client.cli.setting_values import parse_settings
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.output.rendering import Table, printable
+from odradek.client.quantities import counted, format_duration_ms, parse_duration_with_unit_ms
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -241,7 +241,7 @@ async def _described(admin: Admin, names: Sequence[str]) -> tuple[list[Queue], l
 
 
 async def _list(options: argparse.Namespace) -> int:
-    from odradek.client.cli.queue_views import queue_data, queues_table
+    from odradek.client.cli.output.queue_views import queue_data, queues_table
 
     names: list[str] = []
     failed = []
@@ -260,7 +260,7 @@ async def _list(options: argparse.Namespace) -> int:
 
 
 async def _describe(options: argparse.Namespace) -> int:
-    from odradek.client.cli.queue_views import queue_data, queue_text
+    from odradek.client.cli.output.queue_views import queue_data, queue_text
 
     async with open_admin(options) as admin:
         queues, codes = await _described(admin, options.queues)
@@ -272,7 +272,7 @@ async def _describe(options: argparse.Namespace) -> int:
 
 
 async def _peek(options: argparse.Namespace) -> int:
-    from odradek.client.cli.queue_views import message_data, message_text, messages_table
+    from odradek.client.cli.output.queue_views import message_data, message_text, messages_table
 
     state = options.state or "ready"
     async with open_admin(options) as admin:

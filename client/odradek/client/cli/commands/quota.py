@@ -6,10 +6,11 @@ import argparse
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli import exits, name_checks
+from odradek.client.cli import exits
+from odradek.client.cli.arguments import name_checks
+from odradek.client.cli.arguments.name_checks import NameProblem
+from odradek.client.cli.arguments.setting_values import without_unit
 from odradek.client.cli.main import CommandParser, Verbs, argument, open_admin, say, show_rows
-from odradek.client.cli.name_checks import NameProblem
-from odradek.client.cli.setting_values import without_unit
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import QuotaEntity

@@ -6,7 +6,7 @@ import argparse
 
 from odradek.client.cli import exits
 from odradek.client.cli.main import CommandParser, completes, leaf, say, target_of
-from odradek.client.cli.progress import ProgressBar
+from odradek.client.cli.output.progress import ProgressBar
 
 
 def fill(parser: CommandParser) -> None:

@@ -6,10 +6,10 @@ import argparse
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.arguments.times import format_time_ms
 from odradek.client.cli.main import CommandParser, Verbs, argument, each, open_admin, show, show_rows
-from odradek.client.cli.quantities import parse_duration_with_unit_ms
-from odradek.client.cli.times import format_time_ms
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.quantities import parse_duration_with_unit_ms
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import DelegationToken
@@ -68,7 +68,7 @@ def _row(token: DelegationToken) -> dict[str, Any]:
 
 
 async def _create(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import properties
+    from odradek.client.cli.output.rendering import properties
 
     async with open_admin(options) as admin:
         token, password = await admin.create_token(
@@ -96,7 +96,7 @@ async def _renew(options: argparse.Namespace) -> int:
 
 
 async def _delete(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
 
     async with open_admin(options) as admin:
         if is_shown(options):

@@ -7,7 +7,9 @@ import argparse
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.arguments.partitions import parse_numbers
+from odradek.client.cli.arguments.setting_values import parse_settings
+from odradek.client.cli.arguments.times import ALLOWED as TIMES
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -22,11 +24,9 @@ from odradek.client.cli.main import (
     show,
     show_rows,
 )
-from odradek.client.cli.partitions import parse_numbers
-from odradek.client.cli.quantities import counted
-from odradek.client.cli.setting_values import parse_settings
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.tasks.arguments import add_set_replicas
-from odradek.client.cli.times import ALLOWED as TIMES
+from odradek.client.quantities import counted
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -184,7 +184,7 @@ async def _list(options: argparse.Namespace) -> int:
 
 
 async def _create(options: argparse.Namespace) -> int:
-    from odradek.client.cli.ignored_settings import warn_of_ignored
+    from odradek.client.cli.arguments.ignored_settings import warn_of_ignored
     from odradek.client.descriptions import ConfigResource
 
     names = _names(options)
@@ -222,7 +222,7 @@ async def _delete(options: argparse.Namespace) -> int:
     names = _names(options)
     async with open_admin(options) as admin:
         if is_shown(options):
-            from odradek.client.cli.deletion_previews import topics_lost
+            from odradek.client.cli.output.deletion_previews import topics_lost
 
             confirm(options, await topics_lost(admin, names), "Delete this?")
 
@@ -234,7 +234,7 @@ async def _delete(options: argparse.Namespace) -> int:
 
 
 async def _describe(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
 
     names = _names(options)
     described, codes = [], []
@@ -265,7 +265,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
     """Describe a topic and its partitions. The offsets are None if a leader cannot be asked."""
     from base64 import urlsafe_b64encode
 
-    from odradek.client.cli.resolving import offset_bounds
+    from odradek.client.cli.arguments.resolving import offset_bounds
     from odradek.client.errors import OdradekError
     from odradek.client.records import TopicPartition
 
@@ -303,7 +303,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
 
 
 async def _alter_config(options: argparse.Namespace) -> int:
-    from odradek.client.cli.ignored_settings import warn_of_ignored
+    from odradek.client.cli.arguments.ignored_settings import warn_of_ignored
     from odradek.client.descriptions import ConfigChange, ConfigResource
 
     names = _names(options)
@@ -347,8 +347,8 @@ async def _add_partitions(options: argparse.Namespace) -> int:
 async def _trim_prefix(options: argparse.Namespace) -> int:
     import time
 
-    from odradek.client.cli.positions import parse_offset_spec
-    from odradek.client.cli.resolving import partitions_of, resolve_offsets
+    from odradek.client.cli.arguments.positions import parse_offset_spec
+    from odradek.client.cli.arguments.resolving import partitions_of, resolve_offsets
     from odradek.client.errors import OdradekError
 
     try:
@@ -359,7 +359,7 @@ async def _trim_prefix(options: argparse.Namespace) -> int:
         partitions = await partitions_of(admin, options.topic, options.partitions)
         before = await resolve_offsets(admin, dict.fromkeys(partitions, spec))
         if is_shown(options):
-            from odradek.client.cli.deletion_previews import records_lost
+            from odradek.client.cli.output.deletion_previews import records_lost
 
             confirm(options, await records_lost(options, admin, before), "Delete these records?")
         try:

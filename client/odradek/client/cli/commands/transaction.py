@@ -6,9 +6,9 @@ import argparse
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.arguments.times import format_time_ms
 from odradek.client.cli.main import CommandParser, Verbs, completes, each, open_admin, report, show, show_rows
-from odradek.client.cli.times import format_time_ms
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import Transaction
@@ -70,7 +70,7 @@ async def _list(options: argparse.Namespace) -> int:
 
 
 async def _describe(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import properties
+    from odradek.client.cli.output.rendering import properties
 
     described, codes = [], []
     async with open_admin(options) as admin:
@@ -86,7 +86,7 @@ async def _describe(options: argparse.Namespace) -> int:
 
 
 async def _abort(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
     from odradek.client.errors import OdradekError
 
     async with open_admin(options) as admin:

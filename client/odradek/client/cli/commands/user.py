@@ -7,9 +7,9 @@ import os
 import sys
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli import exits, name_checks
-from odradek.client.cli.confirming import add_yes, confirm, is_shown
-from odradek.client.cli.credentials import ask_password, secret_in
+from odradek.client.cli import exits
+from odradek.client.cli.arguments import name_checks
+from odradek.client.cli.connecting.credentials import ask_password, secret_in
 from odradek.client.cli.main import (
     CommandParser,
     Verbs,
@@ -20,6 +20,7 @@ from odradek.client.cli.main import (
     show_rows,
     target_of,
 )
+from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.common import text_files
 
 if TYPE_CHECKING:
@@ -119,7 +120,7 @@ async def _lockout(admin: Admin, names: set[str], own: str | None) -> tuple[str,
 
 
 async def _delete(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import Table
+    from odradek.client.cli.output.rendering import Table
 
     async with open_admin(options) as admin:
         security = target_of(options).security

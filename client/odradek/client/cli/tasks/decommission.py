@@ -12,7 +12,6 @@ from functools import partial
 from odradek.client import connection
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
-from odradek.client.cli.diagnosis import few
 from odradek.client.cli.main import complain, open_admin
 from odradek.client.cli.tasks.moves import (
     PASSING,
@@ -38,6 +37,7 @@ from odradek.client.cli.tasks.voters import (
     voters_of,
 )
 from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.client.doctor.diagnosis import few
 from odradek.client.errors import InvalidRequestError, OdradekError
 
 _POLL_S = 0.5

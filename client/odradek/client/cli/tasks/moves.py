@@ -17,13 +17,11 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from odradek.client.admin import PAGE_SIZE, Admin
 from odradek.client.cli import exits
-from odradek.client.cli.confirming import confirm, is_shown
-from odradek.client.cli.diagnosis import AFTER_LOSS, few
+from odradek.client.cli.cluster.reassignments import awaited_nodes
 from odradek.client.cli.main import complain, say, show
-from odradek.client.cli.progress import TransferProgress
-from odradek.client.cli.quantities import counted, format_duration_ms, format_size
-from odradek.client.cli.reassignments import awaited_nodes
-from odradek.client.cli.rendering import Table
+from odradek.client.cli.output.confirming import confirm, is_shown
+from odradek.client.cli.output.progress import TransferProgress
+from odradek.client.cli.output.rendering import Table
 from odradek.client.cli.tasks.planner import BrokerState, Placement, Plan, Replicas
 from odradek.client.descriptions import (
     ConfigChange,
@@ -33,7 +31,9 @@ from odradek.client.descriptions import (
     PartitionOutcome,
     Reassignment,
 )
+from odradek.client.doctor.diagnosis import AFTER_LOSS, few
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
+from odradek.client.quantities import counted, format_duration_ms, format_size
 from odradek.client.records import TopicPartition
 
 THROTTLE: Final = "odradek.reassignment.throttled.rate"

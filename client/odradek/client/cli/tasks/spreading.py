@@ -8,10 +8,7 @@ from functools import partial
 
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
-from odradek.client.cli.diagnosis import few
 from odradek.client.cli.main import open_admin
-from odradek.client.cli.placement import min_in_sync_of
-from odradek.client.cli.quantities import counted
 from odradek.client.cli.tasks.moves import (
     ClusterTask,
     Survey,
@@ -24,6 +21,9 @@ from odradek.client.cli.tasks.moves import (
     tell,
 )
 from odradek.client.cli.tasks.planner import Plan, PlanningError, plan_rebalance, plan_replica_count
+from odradek.client.doctor.diagnosis import few
+from odradek.client.doctor.placement import min_in_sync_of
+from odradek.client.quantities import counted
 
 
 async def rebalance(options: argparse.Namespace) -> int:

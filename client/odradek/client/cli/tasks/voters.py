@@ -8,15 +8,15 @@ from functools import partial
 
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
-from odradek.client.cli.confirming import confirm, is_shown
-from odradek.client.cli.diagnosis import outdated_settings, voter_addresses
 from odradek.client.cli.main import complain, open_admin, say, show_rows
-from odradek.client.cli.quantities import counted
-from odradek.client.cli.rendering import Table
+from odradek.client.cli.output.confirming import confirm, is_shown
+from odradek.client.cli.output.rendering import Table
 from odradek.client.cli.tasks.moves import KRAFT_VERSION, patiently
 from odradek.client.connection import unavailable
 from odradek.client.descriptions import NodeStatus
+from odradek.client.doctor.diagnosis import outdated_settings, voter_addresses
 from odradek.client.errors import OdradekError
+from odradek.client.quantities import counted
 
 Nodes = Mapping[int, NodeStatus]
 

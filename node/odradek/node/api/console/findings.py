@@ -13,10 +13,10 @@ from time import thread_time
 from typing import Any, Final
 
 from odradek.client.admin import Admin
-from odradek.client.cli.diagnosis import ClockFact, DialedListener, DoctorFinding, diagnose_in_steps
-from odradek.client.cli.fact_finding import find_facts
 from odradek.client.connection import Rpc
 from odradek.client.descriptions import Cluster
+from odradek.client.doctor.diagnosis import ClockFact, DialedListener, DoctorFinding, diagnose_in_steps
+from odradek.client.doctor.fact_finding import find_facts
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, OdradekError, from_status
 from odradek.common.slices import run
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX

@@ -9,7 +9,7 @@ from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands.doctor import dial, exit_code
-from odradek.client.cli.diagnosis import DoctorFinding
+from odradek.client.doctor.diagnosis import DoctorFinding
 from odradek.client.sync import Producer, QueueConsumer
 from odradek.common import native
 from odradek.storage.compaction.compaction import Compaction
@@ -115,8 +115,8 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, tmp_path,
     run, is_damaged = Compaction.run, True
     monkeypatch.setattr(Compaction, "run", fail)
     monkeypatch.setattr("odradek.node.log_dirs.cleaner._RETRY_MS", 1)
-    monkeypatch.setattr("odradek.client.cli.diagnosis.GROUP_BEHIND_MS", 1)
-    monkeypatch.setattr("odradek.client.cli.diagnosis.QUEUE_BEHIND_MS", 1)
+    monkeypatch.setattr("odradek.client.doctor.diagnosis.GROUP_BEHIND_MS", 1)
+    monkeypatch.setattr("odradek.client.doctor.diagnosis.QUEUE_BEHIND_MS", 1)
     settings = "log.cleaner.backoff.ms=20", "offsets.topic.num.partitions=1"
     with running_node(tmp_path / "node", *settings) as address, Producer(address) as producer:
         monkeypatch.setenv("ODRADEK_SERVER", address)

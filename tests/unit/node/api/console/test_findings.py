@@ -117,7 +117,7 @@ async def test_clocks_are_compared_for_those_who_may_describe_the_cluster(node, 
 async def test_a_slow_node_delays_a_run_once_and_not_for_each_group(node, monkeypatch):
     monkeypatch.setattr(findings, "WAIT_S", 0.2)
     monkeypatch.setattr(findings, "_STALLED_S", 0.05)
-    monkeypatch.setattr("odradek.client.cli.fact_finding._CALLS_AT_ONCE", 1)
+    monkeypatch.setattr("odradek.client.doctor.fact_finding._CALLS_AT_ONCE", 1)
     for number in range(8):
         await lagging(node, f"g{number}", f"t{number}")
     await grant(node, "admin", "ALL CLUSTER", "ALL TOPIC *", "ALL GROUP *")

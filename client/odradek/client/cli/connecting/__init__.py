@@ -1,0 +1,1 @@
+"""Chooses the cluster of a command, and its credentials. Start with `profiles`."""

@@ -1,0 +1,1 @@
+"""What commands show: tables, descriptions, progress and prompts. Start with `rendering`."""

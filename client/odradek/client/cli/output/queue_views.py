@@ -1,0 +1,172 @@
+"""What `odradek queue` shows of queues and messages: the data for JSON and YAML, and the text for a terminal.
+
+Names, values and reasons come from clients, so the text has escapes for whatever is not printable."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, Final
+
+from odradek.client.cli.arguments.times import format_time_ms
+from odradek.client.cli.output.rendering import Table, printable, render
+from odradek.client.cli.records.json_lines import as_json
+from odradek.client.cli.records.record_format import pretty, readable
+from odradek.client.quantities import counted, format_duration_ms
+
+if TYPE_CHECKING:
+    from odradek.client.queue_descriptions import PeekedMessage, Queue, QueueCounts, QueuePartition
+
+_COUNT_COLUMNS: Final = ("ready", "in_progress", "backing_off", "delayed", "dead", "oldest_ready")
+#: How many characters of a value or reason a row of `peek` shows.
+_SHOWN: Final = 60
+
+
+def queue_data(queue: Queue) -> dict[str, Any]:
+    settings = {
+        "max_deliveries": queue.max_deliveries,
+        "backoff_ms": queue.backoff_ms,
+        "backoff_max_ms": queue.backoff_max_ms,
+        "lock_duration_ms": queue.lock_duration_ms,
+        "dead_letter_topic": queue.dead_letter_topic or None,
+        "configs": dict(sorted(queue.configs.items())),
+    }
+    is_shown = queue.max_deliveries > 0
+    return {
+        "queue": queue.name,
+        **_counts_data(queue.counts),
+        "topics": [
+            {"topic": topic, "bindings": list(bindings) if is_shown else None}
+            for topic, bindings in queue.topics.items()
+        ],
+        **(settings if is_shown else dict.fromkeys(settings)),
+        "partitions": list(map(_partition_data, queue.partitions)),
+        "workers": [
+            {
+                "worker": one.member_id,
+                "client": one.client_id,
+                "host": one.client_host,
+                "partitions": [f"{topic}/{partition}" for topic, partition in one.partitions],
+            }
+            for one in queue.workers
+        ],
+    }
+
+
+def _counts_data(counts: QueueCounts) -> dict[str, Any]:
+    return counts._asdict() | {
+        "oldest_ready_age_ms": counts.oldest_ready_age_ms if counts.ready else None,
+        "next_due_ms": counts.next_due_ms or None,
+    }
+
+
+def _partition_data(one: QueuePartition) -> dict[str, Any]:
+    numbers = {"start_offset": one.start_offset, **_counts_data(one.counts)}
+    return {
+        "topic": one.topic,
+        "partition": one.partition,
+        **(numbers if one.error is None else dict.fromkeys(numbers)),
+        "dead_letter_error": one.dead_letter_error or None,
+        "error": one.error and str(one.error),
+    }
+
+
+def _with_age(data: dict[str, Any]) -> dict[str, Any]:
+    age_ms = data["oldest_ready_age_ms"]
+    return data | {"oldest_ready": None if age_ms is None else format_duration_ms(age_ms)}
+
+
+def queues_table(queues: Iterable[Queue]) -> Table:
+    rows = [
+        _with_age(_counts_data(one.counts))
+        | {"queue": one.name, "workers": len(one.workers), "topics": list(one.topics)}
+        for one in queues
+    ]
+    return Table(rows, ("queue", *_COUNT_COLUMNS, "workers", "topics"))
+
+
+def queue_text(queue: Queue) -> str:
+    data = queue_data(queue)
+    tables = [Table(list(map(_with_age, data["partitions"])), ("topic", "partition", *_COUNT_COLUMNS))]
+    if queue.workers:
+        tables.append(Table(data["workers"], ("worker", "client", "host", "partitions")))
+    lines = "".join(f"{printable(line)}\n" for line in _summary(queue))
+    return f"{lines}\n{render(None, tables, 'table')}"
+
+
+def _summary(queue: Queue) -> Iterable[str]:
+    counts = queue.counts
+    yield (
+        f"{queue.name}: {counts.ready} ready, {counts.in_progress} in progress, {counts.backing_off} backing off,"
+        f" {counts.delayed} delayed, {counts.dead} dead, {counted(len(queue.workers), 'worker')}"
+    )
+    if counts.ready:
+        yield f"  oldest ready: {format_duration_ms(counts.oldest_ready_age_ms)}"
+    if counts.next_due_ms:
+        yield f"  next due:     {format_time_ms(counts.next_due_ms)}"
+    yield from _settings(queue)
+    if counts.dead_pending:
+        causes = sorted({one.dead_letter_error for one in queue.partitions} - {""})
+        state = f"stuck: {'; '.join(causes)}" if causes else "being written"
+        yield f"  dead letters: {counts.dead_pending} more {state}"
+    if counts.expired or counts.discarded or counts.lost:
+        yield (
+            f"  so far:       {counts.expired} expired, {counts.discarded} dropped without a dead letter,"
+            f" {counts.lost} deleted from the topic before they were done"
+        )
+
+
+def _settings(queue: Queue) -> Iterable[str]:
+    if not queue.max_deliveries:
+        yield "  settings:     hidden, because this user lacks DescribeConfigs on the group"
+        return
+    for topic, bindings in queue.topics.items():
+        routes = f"routes {', '.join(map(repr, bindings))}" if bindings else "all messages"
+        yield f"  topic:        {topic}, {routes}"
+    backoff = f"{format_duration_ms(queue.backoff_ms)} to {format_duration_ms(queue.backoff_max_ms)}"
+    yield (
+        f"  deliveries:   at most {queue.max_deliveries}, back-off {backoff if queue.backoff_ms else 'none'},"
+        f" lock {format_duration_ms(queue.lock_duration_ms)}"
+    )
+    yield f"  dead letters: {f'in {queue.dead_letter_topic}' if queue.dead_letter_topic else 'are dropped'}"
+
+
+def message_data(message: PeekedMessage) -> dict[str, Any]:
+    return as_json(message.record) | {
+        "state": message.state,
+        "deliveries": message.delivery_count,
+        "due_ms": message.due_ms or None,
+        "reason": message.reason or None,
+        "worker": message.member_id or None,
+    }
+
+
+def messages_table(messages: Iterable[PeekedMessage], state: str) -> Table:
+    rows = [
+        {
+            "message": f"{one.record.topic}/{one.record.partition}@{one.record.offset}",
+            "time": format_time_ms(one.record.timestamp_ms) if one.record.timestamp_ms >= 0 else None,
+            "deliveries": one.delivery_count,
+            "due": format_time_ms(one.due_ms) if one.due_ms else None,
+            "worker": one.member_id,
+            "reason": _cut(one.reason),
+            "value": one.record.value and _cut(readable(one.record.value)),
+        }
+        for one in messages
+    ]
+    own = {"ready": [], "in_progress": ["worker"], "dead": ["reason"]}.get(state, ["due"])
+    return Table(rows, ("message", "time:DIED" if state == "dead" else "time", "deliveries", *own, "value"))
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= _SHOWN else f"{text[: _SHOWN - 3]}..."
+
+
+def message_text(message: PeekedMessage) -> str:
+    """Render a whole message, like `odradek consume --pretty`."""
+    position, _, content = pretty(message.record).partition("\n")
+    head = f"{position}  {message.state.replace('_', ' ')}, deliveries: {message.delivery_count}"
+    if message.due_ms:
+        head += f", due: {format_time_ms(message.due_ms)}"
+    if message.reason:
+        head += f", reason: {printable(message.reason)}"
+    return f"{head}\n{content}"

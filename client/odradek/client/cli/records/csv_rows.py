@@ -1,0 +1,222 @@
+"""Reads CSV (RFC 4180) as spreadsheets and other programs save it, for `produce -f csv`.
+
+The first row names the columns. A row becomes a JSON object of strings, because only the reader knows whether 01067 or
+1.500 is a number. Nothing is guessed where a wrong guess would change records: the error names the option to give."""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
+from itertools import chain, islice
+from typing import Any, Final, NamedTuple
+
+from odradek.client.cli.main import complain
+from odradek.client.cli.records.input_format import InputRecord, Read, parse_timestamp
+from odradek.common import text_files
+
+_DELIMITERS: Final = ",;\t|"
+_CELL_CHARACTERS_MAX: Final = 100 * 1024 * 1024
+_HEAD_LINES_MAX: Final = 100
+_DECLARED_DELIMITER: Final = re.compile(r'"?sep=(.)"?[\r\n]*')
+_QUOTED: Final = re.compile(r'"[^"]*"')
+_UNDECODED: Final = re.compile("[\0\ud800-\udfff]")
+_NUMBER: Final = re.compile(r"-?[0-9][0-9.,:/ TZ+-]*")
+_WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
+_FIRST_PLAUSIBLE_MS: Final = 1_000_000_000
+
+
+class CsvOptions(NamedTuple):
+    """How to read CSV, and which columns fill a record. A column is given by its name, or by its number from 1."""
+
+    delimiter: str | None = None
+    encoding: str | None = None
+    has_header: bool = True
+    key: str | None = None
+    value: str | None = None
+    timestamp: str | None = None
+    headers: Sequence[str] = ()
+
+
+def read_csv(
+    options: CsvOptions, on_bad: Callable[[ValueError], None] | None, read: Read
+) -> Iterator[InputRecord]:
+    """Yield a record for each row that is not empty. Raises ValueError with the number of the line. A row that does not
+    fit the columns goes to `on_bad` instead, if that is given."""
+    columns: _Columns | None = None
+    for number, cells in _rows(_lines(read, options.encoding), options.delimiter):
+        is_first = columns is None
+        try:
+            columns = columns or _Columns(options, cells)
+            if not (options.has_header and columns.is_header(cells, is_first=is_first)):
+                yield columns.record(cells)
+        except ValueError as error:
+            named = ValueError(f"line {number} of the input: {error}")
+            if on_bad is None or columns is None:
+                raise named from None
+            on_bad(named)
+
+
+class _Columns:
+    """The columns of one input, as its first row gives them."""
+
+    def __init__(self, options: CsvOptions, first: list[str]) -> None:
+        self._has_header = options.has_header
+        self._first = first
+        self._names = [cell.strip() for cell in first]
+        if not options.has_header:
+            self._names = [str(number) for number in range(1, len(first) + 1)]
+        while not self._names[-1]:  # a spreadsheet saves every column that was ever used
+            self._names.pop()
+        for index, name in enumerate(self._names):
+            if name and name in self._names[:index]:
+                raise ValueError(
+                    f"two columns have the name {name!r}. Without a header row, give --no-header"
+                )
+        # Data frames are saved with an unnamed first column.
+        self._named = [index for index, name in enumerate(self._names) if name or not index]
+        self._key, self._value, self._timestamp = (
+            None if name is None else self._index(name)
+            for name in (options.key, options.value, options.timestamp)
+        )
+        self._headers = list(map(self._index, options.headers))
+        if options.has_header and any(map(_NUMBER.fullmatch, self._names)):
+            _warn_of_header()
+
+    def _index(self, wanted: str) -> int:
+        alike = [index for index, name in enumerate(self._names) if name.casefold() == wanted.casefold()]
+        if wanted in self._names or len(alike) == 1:
+            return self._names.index(wanted) if wanted in self._names else alike[0]
+        if wanted.isdecimal() and 1 <= int(wanted) <= len(self._names):
+            return int(wanted) - 1
+        names = ", ".join(map(repr, self._names))
+        hint = ": the first row must name the columns" if self._has_header else ""
+        raise ValueError(f"there is no column {wanted!r}, only {names:.500}{hint}")
+
+    def is_header(self, cells: list[str], *, is_first: bool) -> bool:
+        """Return whether a row is the header, or its repetition in files that were concatenated."""
+        return is_first or (len(cells) > 1 and cells == self._first)
+
+    def record(self, cells: list[str]) -> InputRecord:
+        count = len(self._names)
+        if len(cells) < count or any(cell.strip() for cell in cells[count:]):
+            cause = (
+                "a column is missing"
+                if len(cells) < count
+                else "quote a value that has the delimiter in it, remove a title above the header, or give --delimiter"
+            )
+            raise ValueError(f"this row has {len(cells)} columns, and the first has {count}: {cause}")
+        for index, name in enumerate(self._names):
+            if index and not name and cells[index].strip():
+                raise ValueError(f"column {index + 1} has a value, but no name in the header row")
+        return InputRecord(
+            value=(self._as_json(cells) if self._value is None else cells[self._value]).encode(),
+            key=None if self._key is None else cells[self._key].encode() or None,
+            timestamp_ms=None if self._timestamp is None else _time_ms(cells[self._timestamp].strip()),
+            headers=tuple((self._names[index], cells[index].encode()) for index in self._headers),
+        )
+
+    def _as_json(self, cells: list[str]) -> str:
+        row = {self._names[index]: cells[index] for index in self._named}
+        return json.dumps(
+            row if self._has_header else list(row.values()), ensure_ascii=False, separators=(",", ":")
+        )
+
+
+@cache
+def _warn_of_header() -> None:
+    complain(
+        "the first row has a number, but is read as the names of the columns: if it is a record, give --no-header"
+    )
+
+
+def _time_ms(text: str) -> int:
+    time_ms = parse_timestamp(text)
+    if 0 <= time_ms < _FIRST_PLAUSIBLE_MS:  # such as a spreadsheet's count of days
+        raise ValueError(f"{text!r} would be a time in January 1970: save the column as 2026-01-31T08:00:00Z")
+    return time_ms
+
+
+def _rows(lines: Iterator[str], delimiter: str | None) -> Iterator[tuple[int, list[str]]]:
+    """Yield the cells of each row that is not empty, with the number of its first line."""
+    head = _head(lines)
+    if head and (declared := _DECLARED_DELIMITER.fullmatch(head[0])):  # Excel's first line, such as sep=;
+        head[0], delimiter = "\n", delimiter or declared[1]
+    rows = [row for row in re.split("[\r\n]+", _QUOTED.sub("x", "".join(head))) if row.strip()]
+    delimiter = delimiter or _delimiter(rows)
+    # People type "id, name". Otherwise spaces belong to the value.
+    is_spaced = bool(rows) and 0 < rows[0].count(delimiter) == rows[0].count(f"{delimiter} ")
+    csv.field_size_limit(_CELL_CHARACTERS_MAX)
+    reader = csv.reader(chain(head, lines), delimiter=delimiter, skipinitialspace=is_spaced, strict=True)
+    number = 1
+    try:
+        for cells in reader:
+            if any(cell.strip() for cell in cells):
+                yield number, cells
+            number = reader.line_num + 1
+    except csv.Error as error:
+        raise ValueError(
+            f'line {number} of the input: a quoted value is not closed properly ({error}): write a quote in it as ""'
+        ) from None
+
+
+def _head(lines: Iterator[str]) -> list[str]:
+    """Read the lines of the first two rows, which tell the delimiter."""
+    head, quotes, rows = [], 0, 0
+    for line in islice(lines, _HEAD_LINES_MAX):
+        head.append(line)
+        quotes += line.count('"')
+        rows += quotes % 2 == 0 and bool(line.strip())
+        if rows == 2:
+            break
+    return head
+
+
+def _delimiter(rows: list[str]) -> str:
+    """Find the delimiter in the first rows, from which the quoted text has been removed."""
+    found = next((one for row in rows if (one := [each for each in _DELIMITERS if each in row])), [","])
+    if len(found) > 1:
+        found = [one for one in found if len({row.count(one) for row in rows}) == 1] or found
+    if len(found) > 1:
+        raise ValueError(
+            f"the columns may be separated by {' or by '.join(map(repr, found))}: say which with --delimiter"
+        )
+    return found[0]
+
+
+def _lines(read: Read, encoding: str | None) -> Iterator[str]:
+    """Yield the lines of the input with their ends. A byte-order mark tells the encoding, else it is `encoding`."""
+    data = io.BufferedReader(_Input(read))
+    start = data.peek(4)
+    if start.startswith(_WORKBOOKS):
+        raise ValueError('the input is a workbook or an archive: save the sheet as "CSV UTF-8"')
+    is_marked_utf_8 = start.startswith(text_files.MARK.encode())
+    encoding = text_files.marked_encoding(start) or (None if is_marked_utf_8 else encoding) or "utf-8"
+    for number, line in enumerate(io.TextIOWrapper(data, encoding, "surrogateescape", newline=""), 1):
+        if _UNDECODED.search(line):
+            fault, likely = (
+                ("has a zero byte", "utf-16-le") if "\0" in line else (f"is not {encoding.upper()}", "cp1252")
+            )
+            raise ValueError(
+                f'line {number} of the input {fault}: save the file as "CSV UTF-8", or name its'
+                f" encoding, such as --encoding {likely}"
+            )
+        yield line.lstrip(text_files.MARK)
+
+
+class _Input(io.RawIOBase):
+    """Makes a file object of a `Read` function."""
+
+    def __init__(self, read: Read) -> None:
+        self._read = read
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        chunk = self._read(len(buffer))
+        buffer[: len(chunk)] = chunk
+        return len(chunk)

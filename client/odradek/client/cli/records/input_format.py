@@ -1,0 +1,362 @@
+r"""Parses the input of `odradek produce` into records, by lines or by the template of -f.
+
+    %t topic   %p partition   %k key   %s value   %T timestamp (`times`)   %h headers as name=value,name=value
+    %K %S the length in bytes of the %k or %s that follows, in digits (-1: none)   %R that of %s as 4 bytes, big-endian
+
+A field without a length extends to the literal text that follows it in the template, so such text is required. The last
+record of the input may lack its final literal. The default template is one value per line: `%s\n`.
+
+A template that ends in \n and has neither lengths nor \r reads the input as text. Lines may then end in \r\n, a
+byte-order mark is skipped before any line (concatenated files have several), and input that starts with a UTF-16 mark
+is converted to UTF-8. Any other template keeps every byte."""
+
+from __future__ import annotations
+
+import re
+import struct
+import time
+from codecs import getincrementaldecoder
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+from typing import Final, NamedTuple
+
+from odradek.client.cli.arguments.times import parse_timestamp_ms
+from odradek.client.cli.main import complain
+from odradek.client.cli.records.header_text import parse_headers
+from odradek.client.cli.records.record_format import split_template
+from odradek.common import text_files
+
+LETTERS: Final = "tpksThKSR"
+_SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}
+_CHUNK_BYTES: Final = 256 * 1024
+_DIGITS: Final = re.compile(rb"\s*[+-]?[0-9]{1,20}\s*")
+_MARK: Final = text_files.MARK.encode()
+#: Matches input that is UTF-32, or UTF-16 without a byte-order mark.
+_NOT_UTF8: Final = re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff|(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}")
+
+Read = Callable[[int], bytes]
+
+
+class InputRecord(NamedTuple):
+    """One record as parsed from the input. A field that the input does not give is None."""
+
+    value: bytes | None
+    key: bytes | None = None
+    topic: str | None = None
+    partition: int | None = None
+    timestamp_ms: int | None = None
+    headers: tuple[tuple[str, bytes | None], ...] = ()
+
+
+class InputFormat:
+    """Splits an input into records by a -f template. Raises ValueError for an invalid template."""
+
+    def __init__(self, template: str) -> None:
+        self._parts = split_template(template, LETTERS)
+        letters = [letter for letter, _ in self._parts]
+        sized: set[str] = set()
+        if not any(letters):
+            raise ValueError("a format for records needs at least one letter, such as %s")
+        for index, letter in enumerate(letters):
+            if letter in _SIZED_BY:
+                sized.add(_SIZED_BY[letter])
+            if letter in ("", "R") or letter in sized:
+                continue
+            if index + 1 == len(letters) or letters[index + 1]:
+                raise ValueError(
+                    f"%{letter} ends where the text after it begins, so it needs one: for example %{letter}\\n"
+                )
+        literals = [literal for _, literal in self._parts if literal]
+        # The record terminator, which only the last field may run into. Empty if a field has a length (any bytes).
+        self._end = b"" if sized else literals[-1]
+        if self._end.endswith(b"\n") and self._end.count(b"\n") == 1:
+            self._end = b"\n"
+        self._lines = self._end.endswith(b"\n") and not any(b"\r" in literal for literal in literals)
+        #: The word by which error messages number the input.
+        self._unit = "line" if self._lines and b"".join(literals).count(b"\n") == 1 else "record"
+        # Blank lines are skipped if each line has several fields.
+        self._skips_blank = self._lines and self._end == b"\n" and b"\n" not in literals[0]
+
+    def records(
+        self, read: Read, on_bad: Callable[[ValueError], None] | None = None
+    ) -> Iterator[InputRecord]:
+        """Yield the records of an input, from which `read(n)` returns up to n bytes. A record that does not match the
+        template raises ValueError. If `on_bad` is given, it is called with the error instead and parsing continues,
+        unless the template has lengths: the start of the next record is unknown then."""
+        source = _Buffered(read, self._lines)
+        number = 0
+        while not source.at_end():
+            number += 1
+            if self._skips_blank and source.skip_blank_line():
+                continue
+            try:
+                yield _record(self._fields(source))
+            except ValueError as error:
+                named = ValueError(f"{self._unit} {number} of the input: {reason(error)}")
+                if on_bad is None or not self._end:
+                    raise named from None
+                on_bad(named)
+
+    def _fields(self, source: _Buffered) -> Mapping[str, bytes | None]:
+        fields: dict[str, bytes | None] = {}
+        lengths: dict[str, int] = {}
+        odd: list[tuple[bytes, bytes, bytes]] = []
+        separator = b""
+        parts = self._parts
+        for index, (letter, literal) in enumerate(parts):
+            if not letter:
+                # A field without a length has already consumed the literal after it.
+                before = parts[index - 1][0] if index else ""
+                if not before or before in lengths or before == "R":
+                    source.expect(literal, self._end)
+            elif letter == "R":
+                lengths["s"] = struct.unpack(">i", source.exactly(4))[0]
+            elif letter in lengths:
+                fields[letter] = None if lengths[letter] == -1 else source.exactly(lengths[letter])
+            elif letter in _SIZED_BY:
+                lengths[_SIZED_BY[letter]] = _number(
+                    source.until(parts[index + 1][1]), f"%{letter}", -1, 2**31
+                )
+            else:
+                delimiter = parts[index + 1][1]
+                # If the delimiter contains the record terminator, as in %k\n%s\n, search only for the delimiter.
+                text = source.until(delimiter, b"" if self._end in delimiter else self._end)
+                if self._skips_blank and (b'"' in text or b"\r" in text):
+                    odd.append((text, separator, delimiter))
+                fields[letter], separator = text, delimiter
+        # Check only now that the record is consumed, so that --skip-bad continues with the next one.
+        for column in odd:
+            _check_column(*column)
+        return fields
+
+
+def lines_with_keys(
+    read: Read, delimiter: bytes | None, *, needs_keys: bool = False
+) -> Iterator[InputRecord]:
+    """Parse each line as a record, whose key is the text before the first delimiter, if there is one (as in kcat). With
+    a delimiter, blank lines are skipped. Raises ValueError for a line without a key if `needs_keys`."""
+    source = _Buffered(read, lines=delimiter is None or b"\r" not in delimiter)
+    number = 0
+    while not source.at_end():
+        number += 1
+        line = source.until(b"\n")
+        if delimiter is None:
+            yield InputRecord(line)
+            continue
+        before, found, after = line.partition(delimiter)
+        if found:
+            if b'"' in line or b"\r" in line:
+                try:
+                    _check_column(before, b"", delimiter)
+                    _check_column(after, delimiter, b"\n")
+                except ValueError as error:
+                    raise ValueError(f"line {number} of the input: {error}") from None
+            yield InputRecord(after, before)
+        elif line.strip():
+            if needs_keys:
+                raise ValueError(
+                    f"line {number} of the input has no key, which a compacted topic needs:"
+                    f" there is no {shown(delimiter)} in {shown(line)}"
+                )
+            yield InputRecord(line)
+
+
+def _check_column(text: bytes, before: bytes, after: bytes) -> None:
+    """Raise ValueError if a column was cut inside CSV quotes, or holds several rows that end in a bare CR."""
+    if (before or after) in (b",", b";") and text.startswith(b'"') and text.count(b'"') % 2:
+        if after != b"\n":
+            raise ValueError(
+                f"the quoted column {shown(text)} continues after {shown(after)}, and only -f csv reads"
+                " quotes"
+            )
+        _warn_of_open_quote()
+    if b"\r" in text and before:
+        rows = [row for row in text.split(b"\r")[1:] if row]
+        if rows and all(before in row for row in rows):
+            raise ValueError(
+                f"there are several rows in {shown(text)}, because a carriage return alone does not end a line:"
+                " convert the input with tr '\\r' '\\n'"
+            )
+
+
+@cache
+def _warn_of_open_quote() -> None:
+    """Warn once of an unclosed quote. It is no error: in text that is not CSV, such a line is a whole record."""
+    complain(
+        "a quoted column does not end in its line, and each line is a record: if a column has several lines, use -f csv"
+    )
+
+
+def parse_header(text: str) -> tuple[str, bytes | None]:
+    """Parse the argument of -H: `name=value`, or `name` for a header without a value."""
+    name, found, value = text.partition("=")
+    if not name:
+        raise ValueError(f"{text!r} is not a header: write name=value")
+    if not name.isascii() and name != name.encode(errors="replace").decode():
+        raise ValueError(f"{text!r} is not a header: its name must be UTF-8")
+    return name, value.encode(errors="surrogateescape") if found else None
+
+
+def parse_timestamp(text: str) -> int:
+    """Parse a record timestamp from -T, %T or a JSON line into ms since 1970. Raises ValueError."""
+    return parse_timestamp_ms(text, round(time.time() * 1000))
+
+
+def _record(fields: Mapping[str, bytes | None]) -> InputRecord:
+    topic, headers = fields.get("t"), fields.get("h") or b""
+    try:
+        timestamp_ms = parse_timestamp((fields["T"] or b"").decode()) if "T" in fields else None
+    except ValueError as error:
+        raise ValueError(f"%T: {reason(error)}") from None
+    return InputRecord(
+        value=fields.get("s", b""),
+        key=fields.get("k"),
+        topic=None if topic is None else topic.decode(),
+        partition=_number(fields["p"], "%p", 0, 2**31) if "p" in fields else None,
+        timestamp_ms=timestamp_ms,
+        headers=parse_headers(headers),
+    )
+
+
+def _number(text: bytes | None, letter: str, least: int, end: int) -> int:
+    if text is None or _DIGITS.fullmatch(text) is None or not least <= int(text) < end:
+        raise ValueError(
+            f"{letter} must be a whole number from {least} to {end - 1}, not {shown(text or b'')}"
+        )
+    return int(text)
+
+
+def reason(error: ValueError) -> str:
+    """Return the message of an error, with a plainer text for a UnicodeDecodeError."""
+    if isinstance(error, UnicodeDecodeError):
+        return f"byte 0x{error.object[error.start]:02x} at position {error.start} is not {error.encoding.upper()}"
+    return str(error)
+
+
+def shown(data: bytes) -> str:
+    """Quote the first 80 bytes of some input for an error message."""
+    text = data[:80].decode(errors="replace")
+    return repr(text) + ("..." if len(data) > 80 else "")
+
+
+@cache
+def _search(delimiter: bytes, end: bytes, lines: bool) -> tuple[re.Pattern[bytes], int]:
+    """Compile a regex that matches the field delimiter or the record terminator `end`, and return it with the length of
+    its longest match. Only a match of the delimiter sets a regex group."""
+
+    def forms(text: bytes) -> set[bytes]:
+        return {text, text.replace(b"\n", b"\r\n")} if lines else {text}
+
+    found = [re.escape(form) + b"()" for form in forms(delimiter)]
+    found += [re.escape(form) for form in forms(end) if form]
+    return re.compile(b"|".join(found)), max(map(len, forms(delimiter) | forms(end)))
+
+
+class _Buffered:
+    """Buffers an input for the parser, which reads up to delimiters or by length. With `lines`, a \\n in a delimiter
+    also matches \\r\\n, and byte-order marks before records are skipped."""
+
+    def __init__(self, read: Read, lines: bool = True) -> None:
+        self._read = read
+        self._lines = lines
+        self._buffer = bytearray()
+        self._position = 0
+        self._ended = False
+        if lines and not self.at_end():
+            if _NOT_UTF8.match(self._buffer):
+                raise ValueError(
+                    "the input looks like UTF-32, or like UTF-16 without a byte-order mark: convert it to UTF-8, for"
+                    " example with `iconv -f UTF-16LE -t UTF-8`"
+                )
+            while len(self._buffer) < 2 and self._buffer[0] >= 0xFE and self._more():  # half a mark
+                pass
+            encoding = text_files.marked_encoding(self._buffer)
+            # Lines without a zero byte are not UTF-16, even if they start with the bytes of its byte-order mark.
+            if encoding and (b"\0" in self._buffer or b"\n" not in self._buffer):
+                self._decode(encoding)
+
+    def _decode(self, encoding: str) -> None:
+        """Transcode the buffer and all further input from `encoding` to UTF-8."""
+        decoder, read = getincrementaldecoder(encoding)(), self._read
+
+        def decoded(count: int) -> bytes:
+            while chunk := read(count):
+                if text := decoder.decode(chunk):
+                    return text.encode()
+            return decoder.decode(b"", final=True).encode()
+
+        self._buffer = bytearray(decoder.decode(bytes(self._buffer)).encode())
+        self._read = decoded
+
+    def at_end(self) -> bool:
+        if self._lines and self._starts_with(_MARK):
+            self._position += len(_MARK)
+        return self._position == len(self._buffer) and not self._more()
+
+    def skip_blank_line(self) -> bool:
+        for line in (b"\n", b"\r\n") if self._lines else (b"\n",):
+            if self._starts_with(line):
+                self._position += len(line)
+                return True
+        return False
+
+    def until(self, delimiter: bytes, end: bytes = b"") -> bytes:
+        """Consume the input through the next delimiter, and return the bytes before it; at EOF, return the rest. If the
+        record terminator `end` is given and comes first, consume it and raise ValueError."""
+        pattern, longest = _search(delimiter, end, self._lines)
+        start = self._position
+        while (found := pattern.search(self._buffer, start)) is None:
+            # The delimiter may start in the bytes that are already buffered.
+            behind = max(0, len(self._buffer) - self._position - longest + 1)
+            if not self._more():
+                break
+            start = self._position + behind
+        taken = self._take((found.start() if found else len(self._buffer)) - self._position)
+        if found:
+            self._position = found.end()
+        if end and (found is None or found.lastindex is None):
+            raise ValueError(f"there is no {shown(delimiter)} in {shown(taken)}")
+        # At EOF the delimiter may lack its line end.
+        return taken if found else taken.removesuffix(delimiter.rstrip(b"\r\n"))
+
+    def exactly(self, count: int) -> bytes:
+        if count < 0:
+            raise ValueError(f"{count} is not a length")
+        while len(self._buffer) - self._position < count:
+            if not self._more():
+                raise ValueError(f"the input ends where {count} bytes should be")
+        return self._take(count)
+
+    def expect(self, literal: bytes, end: bytes = b"") -> None:
+        """Consume `literal`. If other bytes are there, skip past the terminator `end`, if any, and raise ValueError."""
+        while len(self._buffer) - self._position < len(literal) and self._more():
+            pass
+        found = bytes(self._buffer[self._position : self._position + len(literal)])
+        # At the end of the input the last literal may be missing.
+        if found and found != literal:
+            if end:
+                self.until(end)
+            raise ValueError(f"expected {shown(literal)} and found {shown(found)}")
+        self._position += len(found)
+
+    def _starts_with(self, text: bytes) -> bool:
+        """Return whether the unread input starts with `text`, reading no more input than is needed to decide."""
+        while (here := self._buffer[self._position : self._position + len(text)]) != text:
+            if not text.startswith(here) or not self._more():
+                return False
+        return True
+
+    def _take(self, count: int) -> bytes:
+        taken = bytes(self._buffer[self._position : self._position + count])
+        self._position += count
+        return taken
+
+    def _more(self) -> bool:
+        if self._ended:
+            return False
+        del self._buffer[: self._position]
+        self._position = 0
+        chunk = self._read(_CHUNK_BYTES)
+        self._ended = not chunk
+        self._buffer += chunk
+        return bool(chunk)

@@ -1,0 +1,122 @@
+"""Reads the input of `odradek produce` from stdin or files, in a thread beside the event loop.
+
+A read of a pipe or terminal blocks. The thread is a daemon, so that Ctrl-C need not wait for the next line. It hands
+over the parsed records before each read, so that no record waits for later input."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from concurrent.futures import CancelledError
+from threading import Thread
+
+from odradek.client.cli.records.input_format import InputRecord, Read, reason
+
+#: Splits an input into records.
+Splitter = Callable[[Read], Iterator[InputRecord]]
+
+_BATCH_RECORDS = 500
+_BATCHES_WAITING = 4
+
+
+async def feed(
+    files: Sequence[str], cut: Splitter, on_read: Callable[[int], None]
+) -> AsyncIterator[list[InputRecord]]:
+    """Yield lists of records from the files in order, or from stdin (also `-`). `on_read` gets each read's size.
+
+    Raises OSError for an unreadable file before any record is yielded, and ValueError for malformed input."""
+    for name in files or ("-",):
+        _check_readable(name)
+    loop = asyncio.get_running_loop()
+    waiting: asyncio.Queue[list[InputRecord] | Exception | None] = asyncio.Queue(_BATCHES_WAITING)
+
+    def hand_over(batch: list[InputRecord] | Exception | None) -> None:
+        asyncio.run_coroutine_threadsafe(waiting.put(batch), loop).result()
+
+    def tell(count: int) -> None:
+        loop.call_soon_threadsafe(on_read, count)
+
+    def work() -> None:
+        try:
+            try:
+                for name in files or ("-",):
+                    _read_one(name, cut, tell, hand_over)
+                hand_over(None)
+            except (OSError, ValueError) as error:
+                hand_over(error)
+        except (RuntimeError, CancelledError):
+            # The event loop has ended, so the rest of the input is not written.
+            return
+
+    Thread(target=work, name="odradek-produce-input", daemon=True).start()
+    while (batch := await waiting.get()) is not None:
+        if isinstance(batch, Exception):
+            raise batch
+        yield batch
+
+
+def _check_readable(name: str) -> None:
+    """Raise OSError if the input is unreadable. It is not opened, since closing a named pipe would kill its writer."""
+    if name == "-":
+        code = errno.EBADF if sys.stdin is None else 0
+    elif os.path.isdir(name):
+        code = errno.EISDIR
+    elif not os.access(name, os.R_OK):
+        code = errno.EACCES if os.path.exists(name) else errno.ENOENT
+    else:
+        code = 0
+    if code:
+        raise OSError(code, os.strerror(code), "standard input" if name == "-" else name)
+
+
+def _read_one(
+    name: str, cut: Splitter, on_read: Callable[[int], None], hand_over: Callable[[list[InputRecord]], None]
+) -> None:
+    batch: list[InputRecord] = []
+
+    def read(count: int) -> bytes:
+        nonlocal batch
+        if batch:
+            hand_over(batch)
+            batch = []
+        try:
+            chunk = os.read(descriptor, count)
+        except OSError as error:  # such as a directory; the error lacks the file name
+            where = "standard input" if name == "-" else name
+            raise OSError(error.errno, error.strerror, where) from None
+        on_read(len(chunk))
+        return chunk
+
+    descriptor = 0 if name == "-" else os.open(name, os.O_RDONLY)
+    try:
+        try:
+            for record in cut(read):
+                batch.append(record)
+                if len(batch) >= _BATCH_RECORDS:
+                    hand_over(batch)
+                    batch = []
+        except ValueError as error:
+            # The records before a malformed one are still produced.
+            hand_over(batch)
+            raise ValueError(reason(error) if name == "-" else f"{name}: {reason(error)}") from None
+        if batch:
+            hand_over(batch)
+    finally:
+        if descriptor:
+            os.close(descriptor)
+
+
+def whole(read: Read) -> Iterator[InputRecord]:
+    """Yield the whole input as one record."""
+    chunks = []
+    while chunk := read(1024 * 1024):
+        chunks.append(chunk)
+    yield InputRecord(b"".join(chunks))
+
+
+async def only(record: InputRecord) -> AsyncIterator[list[InputRecord]]:
+    """Yield a list of just this record, which replaces the input when --tombstone is given."""
+    yield [record]

@@ -1,0 +1,146 @@
+r"""Formats records for `odradek consume`: by a -f template like kcat's, or for --pretty.
+
+    %t topic   %p partition   %o offset   %T timestamp in ms   %h headers as name=value,name=value
+    %k key     %s value       %K %S their lengths in bytes, -1 for none    %R the value's length as 4 bytes, big-endian
+    %% a percent sign; \n \r \t \\ \0 and \xHH are what they are in C
+
+Keys and values are printed as raw bytes, and a null one as nothing. Headers are escaped by `header_text`."""
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from odradek.client.cli.arguments.times import format_time_ms
+from odradek.client.cli.records.header_text import headers_text
+from odradek.client.records import ConsumerRecord
+
+_ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", "0": "\0", "a": "\a", "e": "\x1b"}
+_ESCAPE: Final = re.compile(r"\\(x[0-9A-Fa-f]{2}|.)|\\$", re.DOTALL)
+_TOKEN: Final = re.compile(r"%(.)|%$", re.DOTALL)
+#: Control characters that would affect a terminal, except line ends and tabs.
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
+#: A JSON number that `readable` has wrapped in NULs, so that indenting keeps all its digits.
+_NUMBER: Final = re.compile(r'"\\u0000([-+.\w]+)\\u0000"')
+
+
+RecordPrinter = Callable[[ConsumerRecord], bytes]
+
+
+def unescape(text: str) -> bytes:
+    r"""Convert a text with C-style backslash escapes to bytes. Raises ValueError for an unknown escape."""
+
+    def replaced(found: re.Match[str]) -> str:
+        code = found[1]
+        if code is not None and code in _ESCAPES:
+            return _ESCAPES[code]
+        if code is not None and len(code) == 3:
+            return chr(int(code[1:], 16))
+        raise ValueError(f"{found[0]!r} is not an escape: allowed are \\n \\r \\t \\\\ \\0 \\a \\e and \\xHH")
+
+    def encoded(literal: str) -> bytes:
+        # An argument that is not UTF-8, such as a separator in Latin-1, arrives with surrogates.
+        return literal.encode(errors="surrogateescape")
+
+    pieces: list[bytes] = []
+    end = 0
+    # Piece by piece, because \xHH is one byte and any other letter may be several.
+    for found in _ESCAPE.finditer(text):
+        pieces += [encoded(text[end : found.start()]), replaced(found).encode("latin-1")]
+        end = found.end()
+    return b"".join([*pieces, encoded(text[end:])])
+
+
+def split_template(template: str, letters: str) -> list[tuple[str, bytes]]:
+    """Split a -f template into literals, as ("", bytes), and % placeholders, as (letter, b""). Raises ValueError for a
+    placeholder that is not among `letters`."""
+    parts: list[tuple[str, bytes]] = []
+    literal = ""
+    end = 0
+    for found in _TOKEN.finditer(template):
+        literal += template[end : found.start()]
+        end = found.end()
+        if found[1] == "%":
+            literal += "%"
+            continue
+        if found[1] is None or found[1] not in letters:
+            allowed = " ".join(f"%{letter}" for letter in letters)
+            raise ValueError(f"{found[0]!r} is not known in a format: allowed are {allowed} %%")
+        if literal:
+            parts.append(("", unescape(literal)))
+            literal = ""
+        parts.append((found[1], b""))
+    literal += template[end:]
+    if literal:
+        parts.append(("", unescape(literal)))
+    return parts
+
+
+def compile_format(template: str) -> RecordPrinter:
+    """Compile a -f template to a function that formats a record. Raises ValueError for an invalid template."""
+    printers = [
+        _PRINTERS[letter] if letter else _constant(literal)
+        for letter, literal in split_template(template, "".join(_PRINTERS))
+    ]
+    return lambda record: b"".join([printer(record) for printer in printers])
+
+
+def _constant(literal: bytes) -> RecordPrinter:
+    return lambda _: literal
+
+
+def _length(data: bytes | None) -> int:
+    return -1 if data is None else len(data)
+
+
+_PRINTERS: Final[dict[str, RecordPrinter]] = {
+    "t": lambda record: record.topic.encode(),
+    "p": lambda record: b"%d" % record.partition,
+    "o": lambda record: b"%d" % record.offset,
+    "T": lambda record: b"%d" % record.timestamp_ms,
+    "h": lambda record: headers_text(record.headers),
+    "k": lambda record: record.key or b"",
+    "s": lambda record: record.value or b"",
+    "K": lambda record: b"%d" % _length(record.key),
+    "S": lambda record: b"%d" % _length(record.value),
+    "R": lambda record: struct.pack(">i", _length(record.value)),
+}
+
+
+def pretty(record: ConsumerRecord) -> str:
+    """Format a record for --pretty: a line with its position and time, then key, headers and value."""
+    when = format_time_ms(record.timestamp_ms) if record.timestamp_ms >= 0 else "no time"
+    lines = [f"{record.topic}/{record.partition} @{record.offset}  {when}"]
+    if record.key is not None:
+        lines.append(f"  key:   {readable(record.key)}")
+    lines += [
+        f"  {readable(name.encode())}: {'NULL' if value is None else readable(value)}"
+        for name, value in record.headers
+    ]
+    value = "(tombstone)" if record.value is None else readable(record.value, set_out=True)
+    return "\n".join([*lines, *(f"  {line}" for line in value.splitlines())]) + "\n"
+
+
+def readable(data: bytes, set_out: bool = False) -> str:
+    """Show bytes as text if they are UTF-8, else in hexadecimal. `set_out` indents JSON and keeps line ends."""
+    try:
+        text = data.decode()
+    except UnicodeDecodeError:
+        return f"0x{data.hex()}"
+    if set_out and text[:1] in ("{", "["):
+        import json
+
+        def as_written(number: str) -> str:
+            return f"\0{number}\0"
+
+        with suppress(ValueError, RecursionError):
+            parsed = json.loads(text, parse_float=as_written, parse_constant=as_written)
+            indented = _NUMBER.sub(r"\1", json.dumps(parsed, indent=2, ensure_ascii=False))
+            indented.encode()  # fails for half of a surrogate pair
+            text = indented
+    if set_out:
+        return _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
+    return text if text.isprintable() else repr(text)[1:-1]

@@ -1,0 +1,772 @@
+"""The rules of `odradek doctor`: they turn facts about a cluster into findings, without I/O.
+
+A finding is critical where something does not work now, a warning where it works and is at risk, and a note where one
+should only know. Each says what is wrong and what to do.
+
+A finding names the alert of deploy/monitoring/alerts.yaml that has the same condition, if there is one. Advice has
+commands in backquotes, which the console offers to copy: a name that a client chose gets there only by `_command`."""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import chain, pairwise
+from typing import TYPE_CHECKING, Final, Literal
+
+from odradek.client.cli.output.rendering import printable
+from odradek.client.quantities import format_duration_ms, format_size
+from odradek.common.slices import Steps, finish
+
+if TYPE_CHECKING:
+    from odradek.client.descriptions import NodeStatus
+    from odradek.client.queue_descriptions import Queue
+
+Severity = Literal["critical", "warning", "note"]
+SEVERITIES: Final[tuple[Severity, ...]] = ("critical", "warning", "note")
+
+#: A voter counts as down if the quorum leader has had no contact with it for longer than this.
+VOTER_SILENT_MS: Final = 5_000
+SLOW_FSYNC_MS: Final = 20.0
+VERY_SLOW_FSYNC_MS: Final = 100.0
+CLOCK_SKEW_MS: Final = 500
+CLOCK_SKEW_CRITICAL_MS: Final = 30_000
+LITTLE_SPACE: Final = 0.10
+NO_SPACE: Final = 0.03
+#: A group that rebalances this often while it is watched gets a warning.
+FLAPS: Final = 2
+#: So does one whose last five rebalances, all that a coordinator keeps, are this recent, and show as many returns.
+RECENT_MS: Final = 60_000
+#: So does one that waits this long for a member. A few heartbeat intervals are normal.
+LONG_WAIT_MS: Final = 30_000
+#: The age of a group's first unread record, and of a queue's oldest ready message, from which they are reported.
+GROUP_BEHIND_MS: Final = 15 * 60_000
+QUEUE_BEHIND_MS: Final = 10 * 60_000
+
+CERTIFICATE_ALERT: Final = "OdradekCertificateExpires"
+AFTER_LOSS: Final = (
+    "If its data is lost for good, give up the records that only it had: with `odradek cluster elect-leaders --unclean`"
+    " where another replica lives, else by starting it with an empty disk and `--lost-directory`."
+)
+
+_LOOPBACK: Final = ("localhost", "127.", "::1", "[::1]")
+_WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
+
+
+@dataclass(frozen=True)
+class DoctorFinding:
+    """One problem that `odradek doctor` reports, with its severity and advice."""
+
+    severity: Severity
+    check: str
+    subject: str
+    problem: str
+    advice: str
+    alert: str = ""
+
+    @property
+    def manual(self) -> str:
+        """The section of the manual about the finding's alert, or "" without one."""
+        return self.alert and f"docs/operate/alerts.md#{self.alert.lower()}"
+
+
+@dataclass(frozen=True)
+class DialedListener:
+    """An advertised listener, and the result of connecting to it from this machine. `failure` is None on success, else
+    "unresolved", "refused", "timeout" or another text."""
+
+    node_id: int
+    name: str
+    host: str
+    port: int
+    failure: str | None = None
+
+
+@dataclass(frozen=True)
+class NodeFact:
+    """A registered broker, and whether the controller gets its heartbeats."""
+
+    node_id: int
+    alive: bool
+    same_host_ids: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True)
+class PartitionFact:
+    """The leader, replicas, ISR and min.insync.replicas of one partition."""
+
+    topic: str
+    partition: int
+    leader_id: int
+    replicas: tuple[int, ...]
+    in_sync_replicas: tuple[int, ...]
+    #: None if the user may not read the topic's configs.
+    min_in_sync: int | None = None
+    adding_replicas: tuple[int, ...] = ()
+
+    @property
+    def name(self) -> str:
+        return f"{self.topic}/{self.partition}"
+
+    @property
+    def missing(self) -> tuple[int, ...]:
+        """The replicas that are not in sync, without those that a reassignment is still filling."""
+        return tuple(
+            node for node in self.replicas if node not in self.in_sync_replicas + self.adding_replicas
+        )
+
+
+@dataclass(frozen=True)
+class VoterFact:
+    """A voter of the metadata quorum: when the leader last heard from it, and whether it has caught up."""
+
+    node_id: int
+    #: The time since the quorum leader's last contact with this voter: 0 for the leader itself, -1 for never.
+    last_heard_ms: int
+    current: bool
+
+
+@dataclass(frozen=True)
+class GroupSample:
+    """The state and members of a consumer group at one moment. `generation` is 0 if it is not known."""
+
+    group_id: str
+    state: str
+    members: frozenset[str]
+    generation: int = 0
+    type: str = "classic"
+    #: The member that a rebalance in progress waits for, and since how long.
+    waited_for: str = ""
+    waited_ms: int = 0
+    #: How long that rebalance has lasted.
+    rebalancing_ms: int = 0
+    #: The causes of the rebalances of the last `RECENT_MS`, as far as the coordinator keeps them.
+    recent_causes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class LagFact:
+    """How many records of a topic a group has not committed, and the age of the first of them."""
+
+    group_id: str
+    topic: str
+    records: int
+    behind_ms: int
+
+
+@dataclass(frozen=True)
+class StorageFact:
+    """What a node reports of its logs: why directories take no writes, by path, and whose last compaction failed."""
+
+    node_id: int
+    unwritable: Mapping[str, str]
+    uncompacted: Sequence[str]
+
+
+@dataclass(frozen=True)
+class LogDirFact:
+    """The disk space of one log directory, or the error that took it offline."""
+
+    node_id: int
+    path: str
+    total_bytes: int
+    usable_bytes: int
+    error: str = ""
+
+
+@dataclass(frozen=True)
+class ClockFact:
+    """The offset of a node's clock from the local one, and its uncertainty (half the round trip)."""
+
+    node_id: int
+    ahead_ms: float
+    uncertainty_ms: float
+
+
+@dataclass(frozen=True)
+class Facts:
+    """Everything that `odradek doctor` collected. `unknown` has a sentence for each thing that it could not look at."""
+
+    #: The server address that the command used. It shows whether the cluster is on this machine.
+    server: str = "localhost:50051"
+    controller_id: int = -1
+    nodes: tuple[NodeFact, ...] = ()
+    listeners: tuple[DialedListener, ...] = ()
+    partitions: tuple[PartitionFact, ...] = ()
+    #: The topics that a restore has not finished.
+    restoring: tuple[str, ...] = ()
+    #: None: the quorum has no leader.
+    voters: tuple[VoterFact, ...] | None = ()
+    #: What brokers and controllers tell of their roles and settings.
+    statuses: tuple[NodeStatus, ...] = ()
+    #: The samples of all groups, oldest first.
+    groups: tuple[GroupSample, ...] = ()
+    watched_ms: int = 0
+    #: The groups that were too many to look at.
+    skipped_groups: tuple[str, ...] = ()
+    lags: tuple[LagFact, ...] = ()
+    queues: tuple[Queue, ...] = ()
+    log_dirs: tuple[LogDirFact, ...] = ()
+    storage: tuple[StorageFact, ...] = ()
+    clocks: tuple[ClockFact, ...] = ()
+    #: The node whose clock they are compared with. None for that of this machine.
+    clock_node_id: int | None = None
+    #: By node id, why the node runs in pure Python and what to do; empty if it has the compiled core.
+    why_not_compiled: Mapping[int, str] = field(default_factory=dict)
+    #: The directory of the fsync probe, and the duration of each fsync; empty without --data.
+    fsync_path: str = ""
+    fsync_ms: tuple[float, ...] = ()
+    #: The security findings that the nodes report about themselves, and failed TLS handshakes.
+    security: tuple[DoctorFinding, ...] = ()
+    unknown: tuple[str, ...] = ()
+
+
+_Found = Iterator[DoctorFinding | None]
+"""The findings of a rule whose work grows with the cluster. At None it may pause."""
+
+
+def diagnose(facts: Facts) -> list[DoctorFinding]:
+    """Apply all rules to the facts, and return the findings, the most severe first."""
+    return finish(diagnose_in_steps(facts))
+
+
+def diagnose_in_steps(facts: Facts) -> Steps[list[DoctorFinding]]:
+    """Do the work of `diagnose` as a generator for `common/slices`."""
+    again = "Run `odradek doctor` again when the node can be reached, as a user who may see this."
+    found: dict[Severity, list[DoctorFinding]] = {severity: [] for severity in SEVERITIES}
+    for finding in chain(
+        _nodes(facts),
+        _quorum(facts),
+        outdated_settings(facts.statuses, {one.node_id for one in facts.statuses if one.is_voter}),
+        _listeners(facts),
+        _partitions(facts),
+        _replication(facts),
+        _unfinished(facts),
+        _groups(facts),
+        _lags(facts),
+        _queues(facts),
+        _log_dirs(facts),
+        _storage(facts),
+        _fsync(facts),
+        _clocks(facts),
+        _cores(facts),
+        facts.security,
+        (DoctorFinding("note", "unknown", "-", sentence, again) for sentence in facts.unknown),
+    ):
+        if finding is not None:
+            found[finding.severity].append(finding)
+        yield
+    return list(chain(*found.values()))
+
+
+def _command(words: str, group_id: str) -> str:
+    """Return a command for a group in backquotes. An id that quoting cannot make safe there is left to the user."""
+    if "`" in group_id or "\\" in group_id or not group_id.isprintable():  # fish obeys backslashes in quotes
+        return f"`odradek {words} GROUP`"
+    return f"`odradek {words} {'-- ' if group_id.startswith('-') else ''}{shlex.quote(group_id)}`"
+
+
+def tls_failure(subject: str, message: str) -> DoctorFinding:
+    """Build the finding for a node with which the TLS handshake fails."""
+    advice = (
+        "Replace the file of ssl.keystore.location on that node. The node needs no restart."
+        if "expired" in message
+        else "Check --tls-ca, --tls-cert and --tls-key, the dates of these certificates, and the log of the node."
+    )
+    alert = CERTIFICATE_ALERT if "expired" in message else ""
+    return DoctorFinding("critical", "certificate", subject, f"TLS fails with {message}.", advice, alert)
+
+
+def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
+    if facts.controller_id < 0 and facts.nodes:
+        yield DoctorFinding(
+            "critical", "controller", "cluster",
+            "No node is the active controller: topics cannot be changed, and partitions get no new leaders.",
+            "Start nodes until more than half of the voters run and reach each other at their controller listeners.",
+            "OdradekNoController",
+        )  # fmt: skip
+    for node in facts.nodes:
+        if not node.alive:
+            yield DoctorFinding(
+                "warning", "node", f"node {node.node_id}",
+                f"Node {node.node_id} is registered, but the controller receives no heartbeats from it.",
+                "Start it. If it runs, read its log, and check whether it can reach the other nodes. If it is gone for"
+                f" good: `odradek cluster decommission {node.node_id}`.",
+                "OdradekBrokerDown",
+            )  # fmt: skip
+
+
+def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
+    voters = facts.voters
+    down = {one.node_id for one in facts.statuses if not one.reachable}  # before the leader misses them
+    if voters is None:
+        silent = ", ".join(map(str, sorted(down)))
+        who = f" Nodes {silent} do not answer." if len(down) > 1 else f" Node {silent} does not answer."
+        yield DoctorFinding(
+            "critical", "quorum", "metadata quorum",
+            f"The metadata quorum has no leader.{who if down else ''}",
+            "More than half of the voters have to run and reach each other: start those that are down.",
+            "OdradekNoController",
+        )  # fmt: skip
+        return
+    count, needed = len(voters), len(voters) // 2 + 1
+    lost = [one for one in voters if one.node_id in down or not 0 <= one.last_heard_ms <= VOTER_SILENT_MS]
+    living = count - len(lost)
+    names = ", ".join(str(voter.node_id) for voter in lost)
+    if count > 1 and living <= needed and lost:
+        yield DoctorFinding(
+            "warning" if living == needed else "critical", "quorum", "metadata quorum",
+            f"{living} of {count} voters answer and {needed} are needed: if one more fails, nothing can be changed."
+            if living == needed else f"Only {living} of {count} voters answer, and {needed} are needed.",
+            f"Bring back node {names} before any other node is restarted.",
+            "OdradekVoterDown",
+        )  # fmt: skip
+    elif lost:
+        yield DoctorFinding(
+            "warning", "quorum", "metadata quorum",
+            f"Of {count} voters {len(lost)} do not answer (node {names}); {living - needed} more may fail.",
+            f"Bring back node {names}.",
+            "OdradekVoterDown",
+        )  # fmt: skip
+    for voter in voters:
+        if voter not in lost and not voter.current:
+            yield DoctorFinding(
+                "note", "quorum", f"node {voter.node_id}",
+                f"Voter {voter.node_id} is behind the leader of the quorum.",
+                "It catches up by itself; if it does not, its disk or its network is too slow.",
+            )  # fmt: skip
+    if count == 1:
+        yield DoctorFinding(
+            "note", "quorum", "metadata quorum",
+            "There is one voter: if its disk is lost, the cluster is lost.",
+            "Fine for development. Otherwise run three nodes (controller.quorum.voters).",
+        )  # fmt: skip
+    elif count % 2 == 0 and count:
+        yield DoctorFinding(
+            "note", "quorum", "metadata quorum",
+            f"There are {count} voters, and no more of them may fail than of {count - 1}.",
+            "Use an odd number of voters.",
+        )  # fmt: skip
+
+
+def voter_addresses(nodes: Iterable[NodeStatus], voters: Collection[int]) -> str:
+    """Return the value of controller.quorum.bootstrap.servers that names these voters."""
+    return ",".join(one.controller_address or "HOST:PORT" for one in nodes if one.node_id in voters)
+
+
+def outdated_settings(nodes: Collection[NodeStatus], voters: set[int]) -> Iterator[DoctorFinding]:
+    """Find the nodes whose settings do not fit the voters. That matters when they start with an empty disk."""
+    advice = (
+        f"In the settings there, set controller.quorum.bootstrap.servers={voter_addresses(nodes, voters)}, and delete"
+        " controller.quorum.voters."
+    )
+    for one in nodes:
+        if one.founds_alone and voters - {one.node_id}:
+            yield DoctorFinding(
+                "warning", "settings", f"node {one.node_id}",
+                f"The settings of node {one.node_id} name no other controller: with an empty disk it would found a"
+                " second cluster, and take writes that this cluster never gets.",
+                f"{advice} Then restart the node.",
+            )  # fmt: skip
+    lists = {
+        one.node_id: set(one.listed_voters) for one in nodes if one.listed_voters and not one.founds_alone
+    }
+    if names := ", ".join(str(node) for node in lists if lists[node] != voters):
+        yield DoctorFinding(
+            "note", "settings", f"node {names}",
+            f"The list of voters of node {names} is outdated. A node that starts with an empty disk, or is no"
+            " controller, may not find the cluster by it.",
+            f"{advice} That takes effect at the next start.",
+        )  # fmt: skip
+
+
+def _is_loopback(host: str) -> bool:
+    return any(host == one or (one.endswith(".") and host.startswith(one)) for one in _LOOPBACK)
+
+
+_WHY_NOT_DIALED: Final = {
+    "unresolved": (
+        "its name cannot be resolved from here",
+        "Advertise a name or an address that clients can resolve, or give clients that name (DNS, /etc/hosts).",
+    ),
+    "refused": (
+        "nothing listens there",
+        "Start the node, or advertise the port that clients reach: behind Docker or NAT that is the published port,"
+        " not the one inside.",
+    ),
+    "timeout": (
+        "nothing answers there",
+        "Look for a firewall, or for an address of an internal network that clients outside cannot reach.",
+    ),
+}
+
+
+def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
+    dead = {node.node_id for node in facts.nodes if not node.alive}
+    is_local = _is_loopback(facts.server.rpartition(":")[0])
+    reached = {one.node_id for one in facts.listeners if one.failure is None and one.name != "GRPC"}
+    users = Counter((one.host, one.port) for one in facts.listeners if one.node_id not in dead)
+    for one in facts.listeners:
+        address = f"{one.host}:{one.port}"
+        subject = f"node {one.node_id} {one.name}"
+        setting = "odradek.grpc.advertised.listener" if one.name == "GRPC" else "advertised.listeners"
+        if one.host in _WILDCARD:
+            yield DoctorFinding(
+                "critical", "listener", subject,
+                f"Node {one.node_id} advertises {address}, which is not the address of a machine:"
+                " clients cannot connect to it.",
+                f"Set {setting} of node {one.node_id} to a name or address that clients can connect to.",
+            )  # fmt: skip
+        elif users[one.host, one.port] > 1 and one.node_id not in dead:
+            yield DoctorFinding(
+                "critical", "listener", subject,
+                f"Node {one.node_id} advertises {address}, and another node does too: clients reach only one of them.",
+                f"Set {setting} of each node to its own address.",
+            )  # fmt: skip
+        elif one.failure == "unresolved" and is_local and one.node_id in reached and one.name != "GRPC":
+            yield DoctorFinding(
+                "note", "listener", subject,
+                f"Node {one.node_id} advertises {address}, a name that is unknown here. Another listener answers.",
+                "Fine if this listener is for a network of containers.",
+            )  # fmt: skip
+        elif one.failure is not None and one.node_id not in dead:
+            why, advice = _WHY_NOT_DIALED.get(
+                one.failure, (one.failure, "Check whether this address is right.")
+            )
+            yield DoctorFinding(
+                "critical", "listener", subject,
+                f"Node {one.node_id} advertises {address}, and {why}. Clients use this address after"
+                " their first connection, so they connect and then fail.",
+                f"{advice} The setting is {setting}.",
+            )  # fmt: skip
+        elif _is_loopback(one.host) and not is_local:
+            yield DoctorFinding(
+                "critical", "listener", subject,
+                f"Node {one.node_id} advertises {address}: on another machine this is the address of"
+                " that machine itself.",
+                f"Set {setting} of node {one.node_id} to a name or address that other machines can connect to.",
+            )  # fmt: skip
+
+
+def few(names: Sequence[str]) -> str:
+    """Join the first five names, and say how many more there are."""
+    return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
+
+
+def _partitions(facts: Facts) -> _Found:
+    """Group partitions by their out-of-sync brokers, so that one broken broker gives one finding. A leaderless
+    partition is grouped by its last ISR, because only those brokers can become its leader."""
+    leaderless: dict[tuple[int, ...], list[str]] = defaultdict(list)
+    below: dict[tuple[int, ...], list[str]] = defaultdict(list)
+    under: dict[tuple[int, ...], list[str]] = defaultdict(list)
+    for one in facts.partitions:
+        if one.leader_id < 0:
+            leaderless[one.in_sync_replicas or one.replicas].append(one.name)
+        elif one.min_in_sync is not None and len(one.in_sync_replicas) < one.min_in_sync:
+            below[one.missing].append(one.name)
+        elif one.missing:
+            under[one.missing].append(one.name)
+        yield None
+    for missing, some in _by_missing(leaderless):
+        yield DoctorFinding(
+            "critical", "partition", few(some),
+            f"{_count(some)} no leader and can neither be read nor written: the replicas that may lead are on"
+            f" {missing}.",
+            f"Start {missing}. {AFTER_LOSS}",
+            "OdradekPartitionsOffline",
+        )  # fmt: skip
+    for missing, some in _by_missing(below):
+        yield DoctorFinding(
+            "critical", "partition", few(some),
+            f"{_count(some)} fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
+            f" Missing: {missing}.",
+            f"Bring {missing} back and let it catch up.",
+            "OdradekPartitionsUnderMinIsr",
+        )  # fmt: skip
+    for missing, some in _by_missing(under):
+        yield DoctorFinding(
+            "warning", "partition", few(some),
+            f"{_count(some)} fewer in-sync replicas than replicas: they are under-replicated. Missing: {missing}.",
+            f"Bring {missing} back. If it runs, it is too slow: look at its disk and network"
+            " (replica.lag.time.max.ms).",
+            "OdradekPartitionsUnderReplicated",
+        )  # fmt: skip
+
+
+def _unfinished(facts: Facts) -> Iterator[DoctorFinding]:
+    """Find what a restore or a decommission has begun. That may still run, or have been interrupted."""
+    if facts.restoring:
+        yield DoctorFinding(
+            "critical", "restore", few(facts.restoring),
+            f"{_topics(facts.restoring)} only a part of a backup: producers wait until the restore has ended.",
+            "Unless `odradek backup restore` still runs, repeat it with the same options, or delete these topics.",
+        )  # fmt: skip
+    for node_id in (one.node_id for one in facts.statuses if one.cordoned):
+        yield DoctorFinding(
+            "note", "node", f"node {node_id}",
+            f"Node {node_id} is cordoned, so it gets no new replicas.",
+            f"Finish with `odradek cluster decommission {node_id}`, or keep the node with `odradek config delete"
+            f" node:{node_id} cordoned.log.dirs`.",
+        )  # fmt: skip
+
+
+def _replication(facts: Facts) -> _Found:
+    """Find topics with too few replicas to survive the loss of a node. A single host is not checked."""
+    hosts = {node.node_id: min((node.node_id, *node.same_host_ids)) for node in facts.nodes}
+    if len(set(hosts.values())) < 2:
+        return
+    topics: dict[str, dict[str, None]] = defaultdict(dict)
+    for one in facts.partitions:
+        if len(one.replicas) == 1:
+            topics["single"][one.topic] = None
+        elif len(one.replicas) <= (one.min_in_sync or 1):
+            topics["tight"][one.topic] = None
+        if len({hosts.get(replica, replica) for replica in one.replicas}) < len(one.replicas):
+            topics["together"][one.topic] = None
+        if one.min_in_sync is None:
+            topics["hidden"][one.topic] = None
+        yield None
+    if single := sorted(topics["single"]):
+        yield DoctorFinding(
+            "warning", "replication", few(single),
+            f"{_topics(single)} partitions with one replica: they are offline while its node is down, and lost with"
+            " its disk.",
+            "Give them more replicas with `odradek topic set-replicas TOPIC N`, and new topics with"
+            " default.replication.factor.",
+        )  # fmt: skip
+    if tight := sorted(topics["tight"]):
+        yield DoctorFinding(
+            "warning", "replication", few(tight),
+            f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
+            " rejected while one of their nodes is down.",
+            "Give them more replicas with `odradek topic set-replicas TOPIC N`, or lower min.insync.replicas.",
+        )  # fmt: skip
+    if together := sorted(topics["together"]):
+        yield DoctorFinding(
+            "warning", "replication", few(together),
+            f"{_topics(together)} partitions with several replicas on one host, which fail together.",
+            "Spread them over the hosts with `odradek cluster reassign`, unless they are being moved.",
+        )  # fmt: skip
+    if hidden := sorted(topics["hidden"]):
+        yield DoctorFinding(
+            "note", "unknown", few(hidden),
+            "Could not look at min.insync.replicas: writes with acks=all may be rejected now, or when a node stops.",
+            "Run `odradek doctor` again as a user with DescribeConfigs on the topics.",
+        )  # fmt: skip
+
+
+def _topics(names: Sequence[str]) -> str:
+    return f"Topic {names[0]} has" if len(names) == 1 else f"{len(names)} topics have"
+
+
+def _count(partitions: Sequence[str]) -> str:
+    return "1 partition has" if len(partitions) == 1 else f"{len(partitions)} partitions have"
+
+
+def _by_missing(grouped: Mapping[tuple[int, ...], list[str]]) -> Iterator[tuple[str, list[str]]]:
+    for nodes, some in sorted(grouped.items()):
+        yield ("node " if len(nodes) == 1 else "nodes ") + ", ".join(map(str, nodes)), some
+
+
+def _groups(facts: Facts) -> _Found:
+    samples: dict[str, list[GroupSample]] = defaultdict(list)
+    for sample in facts.groups:
+        samples[sample.group_id].append(sample)
+    watched = format_duration_ms(facts.watched_ms)
+    for group_id, seen in sorted(samples.items()):
+        yield None
+        name = printable(group_id)
+        joined = {member for sample in seen for member in sample.members}
+        steady = frozenset.intersection(*(sample.members for sample in seen))
+        flaps, last = _changes(seen), seen[-1]
+        member = f"member {printable(last.waited_for)}" if last.waited_for else "a member"
+        if flaps >= FLAPS or (len(last.recent_causes) >= 5 and _returns(last) >= FLAPS):
+            often = f"about {flaps} times in {watched} ({len(joined)} members seen, {len(steady)} of them all the time)"
+            if flaps < FLAPS:
+                often = f"{len(last.recent_causes)} times or more in the last {format_duration_ms(RECENT_MS)}"
+            yield DoctorFinding(
+                "warning", "group", name,
+                f"Group {name} rebalanced {often}."
+                + (" It reads little during a rebalance." if last.type == "classic" else ""),
+                "Either members crash and restart (read their logs), or they take longer for the records of a poll than"
+                " max.poll.interval.ms allows: let them fetch fewer, or raise the limit. With group.instance.id a"
+                " restart causes no rebalance.",
+            )  # fmt: skip
+        elif len(seen) > 2 and all("rebalance" in sample.state for sample in seen):
+            yield DoctorFinding(
+                "warning", "group", name,
+                f"Group {name} has been rebalancing for {watched}: {member} does not rejoin.",
+                "Find the member that is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
+                "OdradekRebalanceStuck",
+            )  # fmt: skip
+        elif last.waited_ms >= LONG_WAIT_MS:
+            yield DoctorFinding(
+                "warning", "group", name,
+                f"A rebalance of group {name} has waited {format_duration_ms(last.waited_ms)} for {member}.",
+                "See whether that member is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
+                "OdradekRebalanceStuck",
+            )  # fmt: skip
+        elif (len(seen) > 2 or last.rebalancing_ms >= LONG_WAIT_MS) and all(
+            one.state == "not_ready" for one in seen
+        ):
+            yield DoctorFinding(
+                "warning", "group", name,
+                f"Streams group {name} gets no tasks: topics are missing, or have the wrong number of partitions.",
+                f"{_command('group describe', group_id)} lists its source topics. The application's log names the"
+                " cause.",
+            )  # fmt: skip
+    if facts.skipped_groups:
+        yield DoctorFinding(
+            "note", "unknown", printable(few(facts.skipped_groups)),
+            f"There are too many groups to look at all: left out {len(facts.skipped_groups)}.",
+            "Look at one with `odradek doctor --group GROUP`.",
+        )  # fmt: skip
+
+
+def _returns(sample: GroupSample) -> int:
+    """Estimate from a running group's recent rebalances how often a member has gone and come back."""
+    joins = sample.recent_causes.count("member_joined")
+    losses = sum(map(sample.recent_causes.count, ("member_left", "session_timeout", "rebalance_timeout")))
+    # A member that is removed during a rebalance begins none of its own.
+    return max(min(joins, losses), joins - len(sample.members)) if sample.members else 0
+
+
+def _changes(seen: Sequence[GroupSample]) -> int:
+    """Estimate how often a group rebalanced: from its generations if known, else from changes of members and state."""
+    generations = [sample.generation for sample in seen if sample.generation > 0]
+    if len(generations) > 1:
+        # The epoch of other types rises with each member, so a group that only grows or shrinks is not flapping.
+        resized = 0 if seen[-1].type == "classic" else abs(len(seen[-1].members) - len(seen[0].members))
+        return max(generations) - min(generations) - resized
+    pairs = list(pairwise(seen))
+    members = sum(before.members != after.members for before, after in pairs)
+    began = sum("rebalance" in after.state and "rebalance" not in before.state for before, after in pairs)
+    return max(members, began)
+
+
+def _lags(facts: Facts) -> _Found:
+    """Find groups that are far behind. One without members is only a note: it may be a job that runs once a day."""
+    has_members = {sample.group_id: bool(sample.members) for sample in facts.groups}
+    for one in facts.lags:
+        yield None
+        if one.behind_ms < GROUP_BEHIND_MS:
+            continue
+        name, is_running = printable(one.group_id), has_members.get(one.group_id, False)
+        yield DoctorFinding(
+            "warning" if is_running else "note", "lag", name,
+            f"Group {name} has a lag of {one.records} in {one.topic}, and its first unread record is"
+            f" {format_duration_ms(one.behind_ms)} old.",
+            f"{_command('group describe', one.group_id)} names the member of each partition: see whether it hangs,"
+            " fails or is too slow." if is_running else
+            f"Start its consumers. If they are gone for good, {_command('group delete', one.group_id)} removes it.",
+            "OdradekGroupStalled",
+        )  # fmt: skip
+
+
+def _queues(facts: Facts) -> _Found:
+    for queue in facts.queues:
+        yield None
+        name, counts = printable(queue.name), queue.counts
+        if counts.oldest_ready_age_ms > QUEUE_BEHIND_MS:
+            yield DoctorFinding(
+                "warning", "queue", name,
+                f"A message of queue {name} has waited {format_duration_ms(counts.oldest_ready_age_ms)} for a worker"
+                f" (ready: {counts.ready}, workers: {len(queue.workers)}).",
+                "Start more workers, or see why they are slow." if queue.workers else "Start its workers.",
+                "OdradekQueueBacklog",
+            )  # fmt: skip
+        if stuck := [one for one in queue.partitions if one.counts.dead_pending and one.dead_letter_error]:
+            yield DoctorFinding(
+                "warning", "queue", name,
+                f"Queue {name} cannot write its dead letters: {printable(stuck[0].dead_letter_error)}"
+                f" (waiting: {counts.dead_pending}).",
+                "Create or repair its dead-letter topic. The letters are then written.",
+                "OdradekDeadLettersStuck",
+            )  # fmt: skip
+        if counts.lost:
+            yield DoctorFinding(
+                "note", "queue", name,
+                f"Messages were deleted before queue {name} had finished them ({counts.lost} since it was created).",
+                "Raise retention.ms and retention.bytes of its topic, or start more workers.",
+                "OdradekQueueLostMessages",
+            )  # fmt: skip
+
+
+def _storage(facts: Facts) -> Iterator[DoctorFinding]:
+    for one in facts.storage:
+        for path, reason in one.unwritable.items():
+            yield DoctorFinding(
+                "critical", "disk", f"node {one.node_id} {path}",
+                f"The log directory {path} of node {one.node_id} takes no writes: {reason}.",
+                "Make room on its disk, or see why that hangs. The node needs no restart.",
+                "OdradekDiskTakesNoWrites",
+            )  # fmt: skip
+        if one.uncompacted:
+            yield DoctorFinding(
+                "warning", "compaction", f"node {one.node_id}",
+                f"Node {one.node_id} could not compact {few(one.uncompacted)}: its disk is full, or a log is damaged.",
+                "The node's log says which. It tries again by itself.",
+                "OdradekCompactionFails",
+            )  # fmt: skip
+
+
+def _log_dirs(facts: Facts) -> Iterator[DoctorFinding]:
+    for one in facts.log_dirs:
+        subject = f"node {one.node_id} {one.path}"
+        if one.error:
+            yield DoctorFinding(
+                "critical", "disk", subject,
+                f"The log directory {one.path} of node {one.node_id} is offline: {one.error}.",
+                "Replace the disk or repair the file system, then restart the node.",
+                "OdradekDiskFailed",
+            )  # fmt: skip
+        elif one.total_bytes > 0 and one.usable_bytes < LITTLE_SPACE * one.total_bytes:
+            yield DoctorFinding(
+                "critical" if one.usable_bytes < NO_SPACE * one.total_bytes else "warning", "disk", subject,
+                f"{format_size(one.usable_bytes)} of {format_size(one.total_bytes)} are left in {one.path} of node"
+                f" {one.node_id}.",
+                "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions"
+                " away, or add disk space.",
+                "OdradekDiskSpaceLow",
+            )  # fmt: skip
+
+
+def _fsync(facts: Facts) -> Iterator[DoctorFinding]:
+    if not facts.fsync_ms:
+        return
+    took = sorted(facts.fsync_ms)
+    median, slowest = took[len(took) // 2], took[-1]
+    if median >= SLOW_FSYNC_MS or slowest >= 10 * VERY_SLOW_FSYNC_MS:
+        yield DoctorFinding(
+            "critical" if median >= VERY_SLOW_FSYNC_MS else "warning", "fsync", facts.fsync_path,
+            f"The disk of {facts.fsync_path} takes {median:.1f} ms for an fsync (slowest {slowest:.0f} ms): every"
+            " record that is acknowledged waits for one.",
+            "Use a local SSD or NVMe disk, not a network or overlay file system, and keep other writers off it.",
+        )  # fmt: skip
+
+
+def _cores(facts: Facts) -> Iterator[DoctorFinding]:
+    for node_id, why in sorted(facts.why_not_compiled.items()):
+        if why:
+            reason, _, advice = why.rpartition("; ")
+            yield DoctorFinding(
+                "note", "core", f"node {node_id}",
+                f"Node {node_id} runs in pure Python, which is slower: {reason}.",
+                f"On its machine, {advice}. Then restart the node.",
+            )  # fmt: skip
+
+
+def _clocks(facts: Facts) -> Iterator[DoctorFinding]:
+    other = "here" if facts.clock_node_id is None else f"of node {facts.clock_node_id}"
+    for one in facts.clocks:
+        away = abs(one.ahead_ms) - one.uncertainty_ms
+        if away < CLOCK_SKEW_MS:
+            continue
+        direction = "ahead of" if one.ahead_ms > 0 else "behind"
+        yield DoctorFinding(
+            "critical" if away >= CLOCK_SKEW_CRITICAL_MS else "warning", "clock", f"node {one.node_id}",
+            f"The clock of node {one.node_id} is {format_duration_ms(abs(one.ahead_ms))} {direction} the clock"
+            f" {other}: timestamps, retention by time and offsets by time are off by as much.",
+            "Run an NTP client (chrony, systemd-timesyncd) on both machines.",
+        )  # fmt: skip

@@ -1,0 +1,280 @@
+"""Asks a cluster for the facts that `diagnosis` judges, for `odradek doctor` and for the console.
+
+The checks are independent: one that fails becomes a note, and the others continue. They run at the same time, because
+each call to a node that hangs lasts until its timeout. The console runs them on a node's event loop, so nothing here
+works for long without a pause.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import chain
+from typing import Final, TypeVar
+
+from odradek.client.admin import Admin
+from odradek.client.backup.settings import RESTORE_ID
+from odradek.client.descriptions import Cluster, ConfigResource, Group
+from odradek.client.doctor.diagnosis import (
+    CERTIFICATE_ALERT,
+    RECENT_MS,
+    DoctorFinding,
+    Facts,
+    GroupSample,
+    LagFact,
+    LogDirFact,
+    NodeFact,
+    PartitionFact,
+    StorageFact,
+    VoterFact,
+)
+from odradek.client.doctor.placement import all_of, partition_facts
+from odradek.client.errors import (
+    CallTimeoutError,
+    NodeUnavailableError,
+    OdradekError,
+    UnknownGroupError,
+    UnknownTopicError,
+)
+from odradek.client.queue_descriptions import Queue
+from odradek.common.slices import collect, run
+
+T = TypeVar("T")
+
+SAMPLE_PERIOD_S: Final = 0.5
+MAX_GROUPS: Final = 200
+_SECURITY_FINDINGS: Final = "odradek.security.findings"
+_WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
+_STORAGE_PROBLEMS: Final = "odradek.storage.problems"
+_CALLS_AT_ONCE: Final = 16
+
+
+async def find_facts(admin: Admin, cluster: Cluster, watch_ms: int = 0, groups: Sequence[str] = ()) -> Facts:
+    """Collect all that the cluster tells of itself. `groups`, or else all groups, are watched for `watch_ms`."""
+    finder = _FactFinder(admin, cluster)
+    await asyncio.gather(
+        *(finder.of_broker(node.node_id) for node in cluster.nodes if node.alive),
+        finder.of_voters(),
+        finder.of_roles(),
+        finder.of_topics(),
+        finder.of_groups(watch_ms, groups),
+        finder.of_queues(),
+    )
+    return finder.facts()
+
+
+class _FactFinder:
+    """The facts of one run, which each `of_` method adds to."""
+
+    def __init__(self, admin: Admin, cluster: Cluster) -> None:
+        self._admin = admin
+        self._cluster = cluster
+        nodes = tuple(NodeFact(node.node_id, node.alive, node.same_host_ids) for node in cluster.nodes)
+        self._facts = Facts(controller_id=cluster.controller_id, nodes=nodes)
+        self._log_dirs: list[LogDirFact] = []
+        self._storage: list[StorageFact] = []
+        self._security: dict[int, list[DoctorFinding]] = {}
+        self._why_not_compiled: dict[int, str] = {}
+        self._unknown: list[str] = []
+
+    def facts(self) -> Facts:
+        """Return the facts in an order that does not depend on which node answered first."""
+        return replace(
+            self._facts,
+            log_dirs=tuple(sorted(self._log_dirs, key=lambda one: one.node_id)),
+            storage=tuple(sorted(self._storage, key=lambda one: one.node_id)),
+            security=tuple(chain(*(self._security[one] for one in sorted(self._security)))),
+            why_not_compiled=self._why_not_compiled,
+            unknown=tuple(sorted(self._unknown)),
+        )
+
+    async def _asked(self, what: str, question: Awaitable[T], otherwise: T) -> T:
+        try:
+            return await question
+        except OdradekError as error:
+            self._unknown.append(f"Could not look at {what}: {error.message or error.reason}.")
+            return otherwise
+
+    async def of_broker(self, node_id: int) -> None:
+        listing = all_of(self._admin.list_log_dirs(node_id, omit_partitions=True))
+        log_dirs, _ = await asyncio.gather(
+            self._asked(f"the disks of node {node_id}", listing, []), self._of_node(node_id)
+        )
+        for one in log_dirs:
+            error = "" if one.error is None else str(one.error)
+            self._log_dirs.append(LogDirFact(node_id, one.path, one.total_bytes, one.usable_bytes, error))
+
+    async def _of_node(self, node_id: int) -> None:
+        self._security[node_id], why, storage = await asyncio.gather(
+            self._asked(f"the security of node {node_id}", _security(self._admin, node_id), []),
+            _report(self._admin, node_id, _WHY_NOT_COMPILED),
+            _storage(self._admin, node_id),
+        )
+        if why is not None:
+            self._why_not_compiled[node_id] = why
+        if storage is not None:
+            self._storage.append(storage)
+
+    async def of_voters(self) -> None:
+        voters = await self._asked("the quorum", _voters(self._admin), ())
+        self._facts = replace(self._facts, voters=voters)
+        brokers = {node.node_id for node in self._cluster.nodes if node.alive}
+        others = (one.node_id for one in voters or () if one.current and one.node_id not in brokers)
+        await asyncio.gather(*map(self._of_node, others))
+
+    async def of_roles(self) -> None:
+        statuses = await self._asked("the settings of the controllers", self._admin.list_nodes(), [])
+        self._facts = replace(self._facts, statuses=tuple(statuses))
+
+    async def of_topics(self) -> None:
+        partitions, restoring = await self._asked("the partitions", _partitions(self._admin), ((), ()))
+        self._facts = replace(self._facts, partitions=partitions, restoring=restoring)
+
+    async def of_groups(self, watch_ms: int, only: Sequence[str]) -> None:
+        names = only or await self._asked("the groups", _group_names(self._admin), [])
+        watching = _watch(
+            self._admin, names[:MAX_GROUPS], watch_ms, self._cluster.time_ms, must_exist=bool(only)
+        )
+        samples = await self._asked("the groups", watching, ())
+        lags = await self._asked("the lag of the groups", _lags(self._admin, samples), ())
+        skipped = tuple(names[MAX_GROUPS:])
+        self._facts = replace(
+            self._facts, groups=samples, watched_ms=watch_ms, skipped_groups=skipped, lags=lags
+        )
+
+    async def of_queues(self) -> None:
+        queues = await self._asked("the queues", _queues(self._admin), ())
+        self._facts = replace(self._facts, queues=queues)
+
+
+async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
+    """Fetch a node's own security findings. Only the node knows all its listeners and certificates."""
+    return [
+        DoctorFinding(
+            one["severity"],
+            one["check"],
+            f"node {node_id} {one['subject']}",
+            one["problem"],
+            one["advice"],
+            CERTIFICATE_ALERT if one["check"] == "certificate" else "",
+        )
+        async for config in admin.list_configs(ConfigResource.node(node_id), [_SECURITY_FINDINGS])
+        for one in json.loads(config.value or "[]")
+    ]
+
+
+async def _report(admin: Admin, node_id: int, name: str) -> str | None:
+    """Read what a node reports as a setting. None if its release has no such report, or it does not answer."""
+    with suppress(OdradekError):  # `_security` has met the same error, and the user is told of it
+        async for config in admin.list_configs(ConfigResource.node(node_id), [name]):
+            return config.value or ""
+    return None
+
+
+async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
+    found = json.loads(await _report(admin, node_id, _STORAGE_PROBLEMS) or "{}")
+    return StorageFact(node_id, found["unwritable"], found["uncompacted"]) if found else None
+
+
+async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, ...]:
+    """Look up how far behind the watched groups are in each of their topics."""
+
+    async def look_up(name: str) -> list[LagFact]:
+        topics = defaultdict(list)
+        for one in await all_of(admin.list_group_offsets(name, include_lag_ms=True)):
+            topics[one.topic].append(one)
+        lags = (
+            LagFact(name, topic, sum(one.lag or 0 for one in some), max(one.lag_ms or 0 for one in some))
+            for topic, some in topics.items()
+        )
+        return await run(collect(lags))
+
+    names = sorted({one.group_id for one in samples if one.type != "share"})
+    return tuple(chain(*await _for_each(names, look_up)))
+
+
+async def _queues(admin: Admin) -> tuple[Queue, ...]:
+    return tuple(await _for_each(await all_of(admin.list_queues()), admin.describe_queue))
+
+
+async def _for_each(
+    names: Sequence[str],
+    look_up: Callable[[str], Awaitable[T]],
+    gone: tuple[type[OdradekError], ...] = (UnknownGroupError, UnknownTopicError),
+) -> list[T]:
+    """Look up groups or topics, a few at a time, and leave out those that fail with one of the errors `gone`."""
+    found = []
+    for first in range(0, len(names), _CALLS_AT_ONCE):
+        some = map(look_up, names[first : first + _CALLS_AT_ONCE])
+        for one in await asyncio.gather(*some, return_exceptions=True):
+            if not isinstance(one, BaseException):
+                found.append(one)
+            elif not isinstance(one, gone):
+                raise one
+    return found
+
+
+async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:
+    try:
+        quorum = await admin.get_quorum()
+    except (NodeUnavailableError, CallTimeoutError):
+        return None
+    return tuple(VoterFact(one.node_id, one.last_heard_ms, one.current) for one in quorum.voters)
+
+
+async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], tuple[str, ...]]:
+    """Return all partitions, and the names of the topics that are being restored."""
+    partitions, topics = await partition_facts(admin)
+    if not all(one.min_in_sync_replicas for one in topics):  # an earlier release lists no configs
+        topics = await _for_each([one.name for one in topics], admin.get_topic)
+    return partitions, tuple(one.name for one in topics if RESTORE_ID in one.configs)
+
+
+async def _group_names(admin: Admin) -> list[str]:
+    """List the groups that read records: first those in a rebalance, and last those without members."""
+    groups = await all_of(admin.list_groups())
+    groups.sort(key=lambda one: {"stable": 1, "empty": 2, "dead": 2}.get(one.state, 0))
+    return [one.group_id for one in groups if one.protocol_type in ("consumer", "share", "streams", "")]
+
+
+async def _watch(
+    admin: Admin, names: Sequence[str], watch_ms: int, now_ms: int, *, must_exist: bool
+) -> tuple[GroupSample, ...]:
+    """Sample the state and members of groups repeatedly for `watch_ms`, and at least once."""
+
+    async def sample(name: str) -> list[GroupSample]:
+        try:
+            return [_sample_of(await admin.get_group(name), now_ms)]
+        except OdradekError as error:
+            # A group that is not classic is hidden from those who may not describe all of its topics.
+            if must_exist or error.reason not in ("GROUP_ID_NOT_FOUND", "TOPIC_AUTHORIZATION_FAILED"):
+                raise
+            return []
+
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + watch_ms / 1000
+    samples: list[GroupSample] = []
+    while names:
+        samples += chain(*await _for_each(names, sample, gone=()))
+        if loop.time() + SAMPLE_PERIOD_S >= deadline:
+            break
+        await asyncio.sleep(SAMPLE_PERIOD_S)
+    return tuple(samples)
+
+
+def _sample_of(group: Group, now_ms: int) -> GroupSample:
+    members = frozenset(member.member_id for member in group.members)
+    causes = tuple(one.cause for one in group.rebalances if one.start_time_ms >= now_ms - RECENT_MS)
+    sample = GroupSample(
+        group.group_id, group.state, members, group.generation, group.type, recent_causes=causes
+    )
+    if group.rebalances and (last := group.rebalances[-1]).is_in_progress:
+        sample = replace(sample, rebalancing_ms=last.duration_ms)
+        if last.waited_for:
+            waited_for = f"{last.waited_for} ({last.waited_client})"
+            sample = replace(sample, waited_for=waited_for, waited_ms=last.waited_ms)
+    return sample

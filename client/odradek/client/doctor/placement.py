@@ -1,0 +1,97 @@
+"""Looks up the replicas and min.insync.replicas of partitions, for `odradek cluster` and `odradek doctor`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+if TYPE_CHECKING:
+    from odradek.client.admin import Admin
+    from odradek.client.descriptions import Cluster, Topic
+    from odradek.client.doctor.diagnosis import PartitionFact
+
+T = TypeVar("T")
+
+_TOPICS_AT_ONCE: Final = 16
+_ITEMS_A_TURN: Final = 50
+
+
+def cluster_counts(cluster: Cluster) -> dict[str, Any]:
+    return {
+        "cluster_id": cluster.cluster_id,
+        "version": cluster.version,
+        "controller": cluster.controller_id if cluster.controller_id >= 0 else None,
+        "topics": cluster.topic_count,
+        "partitions": cluster.partition_count,
+        "leaderless_partitions": cluster.leaderless_partition_count,
+        "under_replicated_partitions": cluster.under_replicated_partition_count,
+        "under_min_in_sync_partitions": cluster.under_min_in_sync_partition_count,
+    }
+
+
+async def min_in_sync_of(admin: Admin, topics: Iterable[str]) -> dict[str, int]:
+    """Look up min.insync.replicas by topic. Topics that ACLs hide are omitted, and a deleted topic gets 1."""
+    import asyncio
+
+    from odradek.client.descriptions import ConfigResource
+    from odradek.client.errors import AccessDeniedError, UnknownTopicError
+
+    found: dict[str, int] = {}
+
+    async def look_up(topic: str) -> None:
+        try:
+            async for config in admin.list_configs(ConfigResource.topic(topic), ["min.insync.replicas"]):
+                found[topic] = int(config.value or 1)
+        except UnknownTopicError:
+            found[topic] = 1
+        except AccessDeniedError:
+            return
+
+    names = sorted(topics)
+    for first in range(0, len(names), _TOPICS_AT_ONCE):
+        await asyncio.gather(*map(look_up, names[first : first + _TOPICS_AT_ONCE]))
+    return found
+
+
+async def partition_facts(admin: Admin) -> tuple[tuple[PartitionFact, ...], list[Topic]]:
+    """Look up all partitions, and all topics with their configs, as far as the node's release lists these.
+
+    As on the nodes, min.insync.replicas is capped at the replicas before any move."""
+    from odradek.client.doctor.diagnosis import PartitionFact
+    from odradek.common.slices import Steps, release, run
+
+    partitions = await all_of(admin.list_partitions())
+    topics = await all_of(admin.list_topics(include_configs=True))
+    needed = {one.name: one.min_in_sync_replicas for one in topics}
+    if 0 in needed.values():  # from an earlier release
+        replicated = {one.topic for one in partitions if len(one.replicas) > 1}
+        needed = dict.fromkeys(replicated, -1) | await min_in_sync_of(admin, replicated)
+    found = []
+
+    def convert() -> Steps[None]:
+        for one in partitions:
+            least = needed.get(one.topic, 1) if len(one.replicas) > 1 else 1
+            capped = None if least < 0 else min(least, len(one.replicas) - len(one.adding_replicas))
+            found.append(
+                PartitionFact(
+                    one.topic, one.partition, one.leader_id, one.replicas, one.in_sync_replicas, capped,
+                    one.adding_replicas,
+                )
+            )  # fmt: skip
+            yield
+        yield from release(partitions)
+
+    await run(convert())
+    return tuple(found), topics
+
+
+async def all_of(items: AsyncIterator[T]) -> list[T]:
+    """Collect one of the admin client's lists. The event loop, which may be a node's, gets turns within a page too."""
+    import asyncio
+
+    found = []
+    async for item in items:
+        found.append(item)
+        if len(found) % _ITEMS_A_TURN == 0:
+            await asyncio.sleep(0)
+    return found

@@ -1,0 +1,47 @@
+"""The default cluster while the node at the default address is down."""
+
+import socket
+
+import pytest
+from tests.support.processes.servers import quiet_ports
+from tests.unit.client.cli.node_thread import running_node
+
+from odradek.client.cli import exits
+from odradek.client.cli.connecting import profiles
+
+
+@pytest.fixture
+def port(monkeypatch):
+    """The default port, which refuses connections, as does the one after the next."""
+    first = next(one for one in quiet_ports(30) if all(is_free(one + step) for step in range(3)))
+    monkeypatch.setattr(profiles, "DEFAULT_SERVER", f"localhost:{first}")
+    with socket.socket() as one, socket.socket() as three:
+        one.bind(("127.0.0.1", first))
+        three.bind(("127.0.0.1", first + 2))
+        yield first
+
+
+def is_free(port):
+    with socket.socket() as trial:
+        try:
+            trial.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+@pytest.mark.parametrize(("host", "code"), [("localhost", exits.OK), ("elsewhere", exits.UNREACHABLE)])
+def test_only_a_node_whose_cluster_has_the_default_address_stands_in(alone, port, tmp_path, host, code):
+    settings = (
+        f"odradek.grpc.listener=127.0.0.1:{port + 1}",
+        f"odradek.grpc.advertised.listener={host}:{port}",
+    )
+    with running_node(tmp_path / "data", *settings):
+        assert alone("topic", "list").code == code
+        assert alone("topic", "list", "-s", f"localhost:{port}").code == exits.UNREACHABLE
+
+
+def test_a_separate_node_on_the_next_port_is_named_and_not_used(alone, port, tmp_path):
+    with running_node(tmp_path / "data", f"odradek.grpc.listener=127.0.0.1:{port + 1}"):
+        outcome = alone("topic", "list")
+    assert outcome.code == exits.UNREACHABLE and f"What listens at localhost:{port + 1}" in outcome.err
