@@ -4,8 +4,7 @@ Enums become lower-case strings without their prefix ("stable", "preparing_rebal
 module imports no generated code. It uses named tuples because every command defines all of these classes at its start,
 and defining a dataclass takes a millisecond or more.
 
-Programs may unpack or compare these tuples, so a released one gets no more items. A new field is an attribute of a
-subclass, as in `os.stat_result`."""
+Programs may unpack or compare these tuples, so a released one gets no more items: see `ExtendedTuple`."""
 
 from __future__ import annotations
 
@@ -13,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, TypeVar
 
 from odradek.client.errors import OdradekError, from_proto
+from odradek.client.extended_tuple import ExtendedTuple
 
 ValueT = TypeVar("ValueT")
 
@@ -29,7 +29,7 @@ class _TopicItems(NamedTuple):
     configs: Mapping[str, str]
 
 
-class Topic(_TopicItems):
+class Topic(ExtendedTuple, _TopicItems):
     """A topic with its partition count, replication factor and config overrides."""
 
     #: With `include_configs`: min.insync.replicas, or -1 if the user may not read it. 0 from an earlier release.
@@ -133,7 +133,7 @@ class _GroupMemberItems(NamedTuple):
     partitions: tuple[tuple[str, int], ...]
 
 
-class GroupMember(_GroupMemberItems):
+class GroupMember(ExtendedTuple, _GroupMemberItems):
     """A member of a group, with its assigned partitions. In a streams group, they are those of its active tasks."""
 
     #: The member epoch, or the generation of a classic group. -2: a static member that has left and may come back.
@@ -201,7 +201,7 @@ class _GroupItems(NamedTuple):
     members: tuple[GroupMember, ...] = ()
 
 
-class Group(_GroupItems):
+class Group(ExtendedTuple, _GroupItems):
     """A group with its state, coordinator and members. `list_groups` leaves out members, epochs and rebalances."""
 
     #: "classic", "consumer", "share" or "streams".
@@ -228,7 +228,7 @@ class _GroupOffsetItems(NamedTuple):
     high_watermark: int
 
 
-class GroupOffset(_GroupOffsetItems):
+class GroupOffset(ExtendedTuple, _GroupOffsetItems):
     """The committed offset of a group in one partition, with the high watermark for computing the lag."""
 
     #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
@@ -278,7 +278,7 @@ class _ClusterNodeItems(NamedTuple):
     listeners: tuple[Listener, ...] = ()
 
 
-class ClusterNode(_ClusterNodeItems):
+class ClusterNode(ExtendedTuple, _ClusterNodeItems):
     """A registered broker, with its liveness and the number of partitions that it leads and replicates."""
 
     #: The other nodes that are processes of the same `odradek start --processes`.
@@ -474,10 +474,7 @@ def value_of(cls: Callable[..., ValueT], message: Any, **given: Any) -> ValueT:
         value = given[name] if name in given else getattr(message, name)
         is_plain = isinstance(value, str | bytes | int | float | tuple | dict | OdradekError)
         values[name] = value if value is None or is_plain else tuple(value)
-    built = cls(*map(values.pop, names))
-    for name, value in values.items():
-        setattr(built, name, value)
-    return built
+    return cls(**values)
 
 
 def enum_text(message: Any, name: str) -> str:

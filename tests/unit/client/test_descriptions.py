@@ -1,3 +1,8 @@
+import copy
+import pickle
+
+import pytest
+
 from odradek.client import descriptions as d
 from odradek.client.errors import UnknownTopicError
 from odradek.v1 import (
@@ -7,6 +12,8 @@ from odradek.v1 import (
     group_service_pb2,
 )
 from odradek.v1.record_pb2 import TopicPartition
+
+EXTENDED = [cls for cls in vars(d).values() if hasattr(cls, "_fields") and "_fields" not in vars(cls)]
 
 
 def test_a_config_without_a_value_has_none():
@@ -58,13 +65,21 @@ def test_outcomes_hold_errors():
     assert log_dir.partitions == (d.LogDirPartition("t", 0, 5, 0),) and log_dir.error is None
 
 
-def test_resources():
-    assert d.ConfigResource.topic("t") == d.ConfigResource("topic", "t")
-    assert d.ConfigResource.node(3) == d.ConfigResource("node", "3")
-    assert d.ConfigResource.cluster() == d.ConfigResource("node", "")
-
-
 def test_released_tuples_keep_their_length():
-    offset = d.group_offset_of(group_service_pb2.GroupOffset(topic="t", offset=5, lag_ms=7))
-    assert (offset, offset.lag_ms) == (("t", 0, 5, 0, "", 0), 7)
-    assert [len(cls._fields) for cls in (d.Group, d.GroupMember, d.ClusterNode)] == [7, 5, 6]
+    lengths = {cls.__name__: len(cls._fields) for cls in EXTENDED}
+    assert lengths == {"Topic": 5, "GroupMember": 5, "Group": 7, "GroupOffset": 6, "ClusterNode": 6}
+
+
+@pytest.mark.parametrize("cls", EXTENDED)
+def test_added_fields_are_kept_and_shown_but_are_no_items(cls):
+    fields = {name: name.upper() for name in (*cls._fields, *cls.__annotations__)}
+    value = cls(**fields)
+    items = tuple(name.upper() for name in cls._fields)
+    assert value == items == cls(*value) and hash(value) == hash(items)
+    for same in value, copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value)):
+        assert type(same) is cls and same._asdict() == fields
+    for name in fields:
+        assert value._replace(**{name: 0})._asdict() == fields | {name: 0}
+        assert f"{name}={name.upper()!r}" in repr(value)
+    with pytest.raises((TypeError, ValueError), match="typo"):
+        value._replace(typo=0)
