@@ -6,19 +6,11 @@ import pytest
 import yaml
 from tests.support.places import ROOT
 
+from odradek.client.descriptions import ClusterNode, LogDir, QuorumVoter
 from odradek.client.doctor import diagnosis
-from odradek.client.doctor.diagnosis import (
-    Facts,
-    GroupSample,
-    LagFact,
-    LogDirFact,
-    NodeFact,
-    PartitionFact,
-    StorageFact,
-    VoterFact,
-    diagnose,
-    tls_failure,
-)
+from odradek.client.doctor.diagnosis import diagnose, tls_failure
+from odradek.client.doctor.facts import Facts, GroupSample, LagFact, PartitionFact, StorageFact
+from odradek.client.errors import from_reason
 from odradek.client.queue_descriptions import Queue, QueueCounts, QueuePartition
 
 FOLDER = ROOT / "deploy" / "monitoring"
@@ -39,14 +31,16 @@ def partition(leader, in_sync):
 
 
 def voters(heard_ms):
-    return Facts(voters=(VoterFact(1, 0, True), VoterFact(2, 0, True), VoterFact(3, heard_ms, True)))
+    return Facts(
+        voters=(QuorumVoter(1, 0, 0, True), QuorumVoter(2, 0, 0, True), QuorumVoter(3, 0, heard_ms, True))
+    )
 
 
 #: For each alert: facts with its condition, and similar ones without it.
 CONDITIONS = {
     "OdradekNoController": (Facts(voters=None), voters(0)),
     "OdradekBrokerDown": tuple(
-        Facts(controller_id=1, nodes=(NodeFact(2, alive),)) for alive in (False, True)
+        Facts(controller_id=1, nodes=(ClusterNode(2, alive, "", 0, 0),)) for alive in (False, True)
     ),
     "OdradekVoterDown": (voters(60_000), voters(100)),
     "OdradekCertificateExpires": tuple(
@@ -56,12 +50,13 @@ CONDITIONS = {
     "OdradekPartitionsUnderMinIsr": (partition(1, (1,)), partition(1, (1, 2, 3))),
     "OdradekPartitionsUnderReplicated": (partition(1, (1, 2)), partition(1, (1, 2, 3))),
     "OdradekDiskFailed": tuple(
-        Facts(log_dirs=(LogDirFact(1, "/d", -1, -1, error),)) for error in ("EIO", "")
+        Facts(log_dirs=((1, LogDir("/d", -1, -1, error=error)),))
+        for error in (from_reason("KAFKA_STORAGE_ERROR", ""), None)
     ),
     "OdradekDiskTakesNoWrites": tuple(
         Facts(storage=(StorageFact(1, reasons, ()),)) for reasons in ({"/d": "its disk hangs"}, {})
     ),
-    "OdradekDiskSpaceLow": tuple(Facts(log_dirs=(LogDirFact(1, "/d", 100, free),)) for free in (9, 10)),
+    "OdradekDiskSpaceLow": tuple(Facts(log_dirs=((1, LogDir("/d", 100, free)),)) for free in (9, 10)),
     "OdradekCompactionFails": tuple(Facts(storage=(StorageFact(1, {}, logs),)) for logs in (["t-0"], [])),
     "OdradekGroupStalled": tuple(Facts(lags=(LagFact("g", "t", 2, ms),)) for ms in (900_000, 899_000)),
     "OdradekRebalanceStuck": tuple(

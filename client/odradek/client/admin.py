@@ -10,11 +10,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Final
 
-from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection, Rpc
+from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection, Rpc, rpc_of
 from odradek.client.descriptions import (
     Acl,
     Cluster,
@@ -74,6 +74,10 @@ from odradek.v1 import transaction_service_pb2 as transaction_pb
 
 PAGE_SIZE: Final = 500
 
+AdminTransport = Callable[[Rpc[Any, Any], Any], Awaitable[Any]]
+"""Answers a request in place of a connection. A node's console gives one to `Admin` instead of addresses. It serves
+the calls that any node can answer and that may be repeated."""
+
 
 class Admin:
     """Administers a cluster: `async with Admin("host:port,host:port") as admin`.
@@ -82,13 +86,17 @@ class Admin:
 
     def __init__(
         self,
-        bootstrap: str,
+        bootstrap: str | AdminTransport,
         *,
         client_id: str = DEFAULT_CLIENT_ID,
         timeout_ms: int = DEFAULT_TIMEOUT_MS,
         security: Security | None = None,
     ) -> None:
-        self._connection = ClusterConnection(bootstrap, client_id=client_id, security=security)
+        self._transport = (
+            bootstrap
+            if callable(bootstrap)
+            else ClusterConnection(bootstrap, client_id=client_id, security=security)
+        )
         self._timeout_ms = timeout_ms
 
     async def __aenter__(self) -> Admin:
@@ -100,7 +108,8 @@ class Admin:
         await self.close()
 
     async def close(self) -> None:
-        await self._connection.close()
+        if isinstance(self._transport, ClusterConnection):
+            await self._transport.close()
 
     # -- topics
 
@@ -109,13 +118,13 @@ class Admin:
     ) -> AsyncIterator[Topic]:
         """Yield the topics by name; with `name_pattern`, those whose whole name matches."""
         request = topic_pb.ListTopicsRequest(name_pattern=name_pattern, include_configs=include_configs)
-        async for page in self._pages(_LIST_TOPICS, request):
+        async for page in self._pages(request):
             for message in page.topics:
                 yield topic_of(message)
 
     async def get_topic(self, name: str) -> Topic:
         """Return a topic with the configs that were set for it."""
-        return topic_of((await self._call(_GET_TOPIC, topic_pb.GetTopicRequest(name=name))).topic)
+        return topic_of((await self._call(topic_pb.GetTopicRequest(name=name))).topic)
 
     async def create_topic(
         self,
@@ -136,10 +145,10 @@ class Admin:
             assignments=_assignments(assignments),
             validate_only=validate_only,
         )
-        return topic_of((await self._call_once(_CREATE_TOPIC, request)).topic)
+        return topic_of((await self._call_once(request)).topic)
 
     async def delete_topic(self, name: str) -> None:
-        await self._call_once(_DELETE_TOPIC, topic_pb.DeleteTopicRequest(name=name))
+        await self._call_once(topic_pb.DeleteTopicRequest(name=name))
 
     async def list_partitions(
         self, topic: str = "", *, only_unhealthy: bool = False
@@ -147,7 +156,7 @@ class Admin:
         """Yield the partitions of a topic, or of all topics. `only_unhealthy` selects those that have no leader or have
         replicas outside the ISR."""
         request = topic_pb.ListPartitionsRequest(topic=topic, only_unhealthy=only_unhealthy)
-        async for page in self._pages(_LIST_PARTITIONS, request):
+        async for page in self._pages(request):
             for message in page.partitions:
                 yield value_of(Partition, message)
 
@@ -166,7 +175,7 @@ class Admin:
             assignments=_assignments(assignments),
             validate_only=validate_only,
         )
-        await self._call_once(_CREATE_PARTITIONS, request)
+        await self._call_once(request)
 
     async def delete_records(self, before: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
         """Delete the records before these offsets (-1: all records). Returns the oldest offsets that remain."""
@@ -176,7 +185,7 @@ class Admin:
                 for (topic, partition), offset in before.items()
             ]
         )
-        answer = await self._call(_DELETE_RECORDS, request)
+        answer = await self._call(request)
         return {TopicPartition(one.topic, one.partition): one.offset for one in answer.log_start_offsets}
 
     # -- settings
@@ -186,7 +195,7 @@ class Admin:
     ) -> AsyncIterator[Config]:
         """Yield the configs of a resource in order of name; only `names`, if any are given."""
         request = config_pb.ListConfigsRequest(resource=_resource(resource), names=list(names))
-        async for page in self._pages(_LIST_CONFIGS, request):
+        async for page in self._pages(request):
             for message in page.configs:
                 yield config_of(message)
 
@@ -205,7 +214,7 @@ class Admin:
         request = config_pb.UpdateConfigsRequest(
             resource=_resource(resource), changes=messages, validate_only=validate_only
         )
-        await self._call(_UPDATE_CONFIGS, request)
+        await self._call(request)
 
     # -- groups
 
@@ -221,7 +230,7 @@ class Admin:
             types=[f"GROUP_TYPE_{kind.upper()}" for kind in types],
         )
         failed = []
-        async for page in self._pages(_LIST_GROUPS, request):
+        async for page in self._pages(request):
             for message in page.groups:
                 # A node of an earlier release ignores the types.
                 if not request.types or (message.type or group_pb.GROUP_TYPE_CLASSIC) in request.types:
@@ -232,11 +241,11 @@ class Admin:
 
     async def get_group(self, group_id: str) -> Group:
         """Describe a group of any type, including its members and its last rebalances."""
-        return group_of((await self._call(_GET_GROUP, group_pb.GetGroupRequest(group_id=group_id))).group)
+        return group_of((await self._call(group_pb.GetGroupRequest(group_id=group_id))).group)
 
     async def delete_group(self, group_id: str) -> None:
         """Delete a group that has no members, and its offsets."""
-        await self._call_once(_DELETE_GROUP, group_pb.DeleteGroupRequest(group_id=group_id))
+        await self._call_once(group_pb.DeleteGroupRequest(group_id=group_id))
 
     async def list_group_offsets(
         self, group_id: str, *, include_lag_ms: bool = False
@@ -245,7 +254,7 @@ class Admin:
 
         With `include_lag_ms`, the leaders also look up how old the first unread record of each partition is."""
         request = group_pb.ListGroupOffsetsRequest(group_id=group_id, include_lag_ms=include_lag_ms)
-        async for page in self._pages(_LIST_GROUP_OFFSETS, request):
+        async for page in self._pages(request):
             for message in page.offsets:
                 yield group_offset_of(message)
 
@@ -262,13 +271,13 @@ class Admin:
                 for (topic, partition), place in positions.items()
             ],
         )
-        answer = await self._call(_SET_GROUP_OFFSETS, request)
+        answer = await self._call(request)
         return {TopicPartition(one.topic, one.partition): one.offset for one in answer.offsets}
 
     async def delete_group_offsets(self, group_id: str, partitions: Iterable[TopicPartition]) -> None:
         """Delete the committed offsets of a group in these partitions."""
         request = group_pb.DeleteGroupOffsetsRequest(group_id=group_id, partitions=_partitions(partitions))
-        await self._call(_DELETE_GROUP_OFFSETS, request)
+        await self._call(request)
 
     async def remove_group_member(self, group_id: str, *, member_id: str = "", instance_id: str = "") -> None:
         """Remove a member from a group, by one of its ids."""
@@ -279,7 +288,7 @@ class Admin:
             request.member_id = member_id
         else:
             request.instance_id = instance_id
-        await self._call_once(_REMOVE_GROUP_MEMBER, request)
+        await self._call_once(request)
 
     # -- queues
 
@@ -326,12 +335,12 @@ class Admin:
             configs=_texts(configs),
             topic_configs=_texts(topic_configs),
         )
-        return value_of(CreatedQueue, await self._call(_CREATE_QUEUE, request))
+        return value_of(CreatedQueue, await self._call(request))
 
     async def list_queues(self) -> AsyncIterator[str]:
         """Yield the names of the queues in order. A coordinator's error is raised last."""
         failed = []
-        async for page in self._pages(_LIST_QUEUES, queue_pb.ListQueuesRequest()):
+        async for page in self._pages(queue_pb.ListQueuesRequest()):
             for name in page.queues:
                 yield name
             failed += page.errors
@@ -340,7 +349,7 @@ class Admin:
 
     async def describe_queue(self, name: str) -> Queue:
         """Return a queue with its settings, workers and numbers of messages."""
-        return queue_of((await self._call(_DESCRIBE_QUEUE, queue_pb.DescribeQueueRequest(queue=name))).queue)
+        return queue_of((await self._call(queue_pb.DescribeQueueRequest(queue=name))).queue)
 
     async def peek_queue(self, name: str, state: str = "ready", *, limit: int = 10) -> list[PeekedMessage]:
         """Return up to `limit` (at most 1000) messages that are "ready", "in_progress", "backing_off", "delayed" or
@@ -348,12 +357,12 @@ class Admin:
         request = queue_pb.PeekQueueRequest(
             queue=name, state=f"MESSAGE_STATE_{state.upper()}", limit=check_int("limit", limit, 1, 1000)
         )
-        return [peeked_of(one) for one in (await self._call(_PEEK_QUEUE, request)).messages]
+        return [peeked_of(one) for one in (await self._call(request)).messages]
 
     async def purge_queue(self, name: str, *, dead: bool = False) -> int:
         """Drop the messages that are ready, backing off or delayed, or instead the `dead` ones. Returns how many."""
         request = queue_pb.PurgeQueueRequest(queue=name, states=[queue_pb.MESSAGE_STATE_DEAD] if dead else [])
-        return int((await self._call_once(_PURGE_QUEUE, request)).purged)
+        return int((await self._call_once(request)).purged)
 
     async def redrive_queue(
         self, name: str, *, limit: int | None = None, copy: bool = False
@@ -362,7 +371,7 @@ class Admin:
         no longer has is published again from its dead letter, and then every group of the topic gets it."""
         most = 0 if limit is None else check_int("limit", limit, 1)
         request = queue_pb.RedriveQueueRequest(queue=name, limit=most, copy=copy)
-        return value_of(RedriveOutcome, await self._call_once(_REDRIVE_QUEUE, request))
+        return value_of(RedriveOutcome, await self._call_once(request))
 
     async def delete_queue(self, name: str) -> Queue:
         """Delete a queue that has no workers, with its settings, and return what it was. Its topics stay."""
@@ -378,7 +387,7 @@ class Admin:
             states=[f"TRANSACTION_STATE_{one.upper()}" for one in states]
         )
         failed = []
-        async for page in self._pages(_LIST_TRANSACTIONS, request):
+        async for page in self._pages(request):
             for message in page.transactions:
                 yield transaction_of(message)
             failed += page.errors
@@ -387,36 +396,32 @@ class Admin:
 
     async def get_transaction(self, transactional_id: str) -> Transaction:
         request = transaction_pb.GetTransactionRequest(transactional_id=transactional_id)
-        return transaction_of((await self._call(_GET_TRANSACTION, request)).transaction)
+        return transaction_of((await self._call(request)).transaction)
 
     async def terminate_transaction(self, transactional_id: str) -> None:
         """Abort the open transaction and fence its producer. Without one, the error has reason INVALID_TXN_STATE."""
         request = transaction_pb.TerminateTransactionRequest(transactional_id=transactional_id)
-        await self._call_once(_TERMINATE_TRANSACTION, request)
+        await self._call_once(request)
 
     # -- the cluster
 
     async def get_cluster(self, address: str | None = None) -> Cluster:
         """Describe the cluster as any node sees it, or as the node at `address` (host:port) does."""
         request = cluster_pb.GetClusterRequest()
-        if address is None:
-            return cluster_of(await self._call(_GET_CLUSTER, request))
-        return cluster_of(
-            await self._connection.call_at(address, _GET_CLUSTER, request, timeout_ms=self._timeout_ms)
-        )
+        return cluster_of(await (self._call(request) if address is None else self._call_at(address, request)))
 
     async def get_quorum(self) -> Quorum:
         """Describe the metadata quorum: its leader and voters."""
-        return quorum_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest()))
+        return quorum_of(await self._call(cluster_pb.GetQuorumRequest()))
 
     async def probe_quorum(self) -> QuorumProbe:
         """Describe the metadata quorum, and probe each voter: whether it runs, and whether its coordinator shards have
         caught up. Without an active controller, `quorum.leader_id` is -1."""
-        return probe_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest(ask_voters=True)))
+        return probe_of(await self._call(cluster_pb.GetQuorumRequest(ask_voters=True)))
 
     async def list_reassignments(self) -> AsyncIterator[Reassignment]:
         """Yield the partition reassignments that are in progress."""
-        async for page in self._pages(_LIST_REASSIGNMENTS, cluster_pb.ListReassignmentsRequest()):
+        async for page in self._pages(cluster_pb.ListReassignmentsRequest()):
             for message in page.reassignments:
                 yield value_of(Reassignment, message)
 
@@ -432,7 +437,7 @@ class Admin:
             ],
             keep_replication_factor=keep_replication_factor,
         )
-        return [outcome_of(one) for one in (await self._call(_ALTER_REASSIGNMENTS, request)).outcomes]
+        return [outcome_of(one) for one in (await self._call(request)).outcomes]
 
     async def elect_leaders(
         self, partitions: Iterable[TopicPartition] = (), *, unclean: bool = False
@@ -441,24 +446,21 @@ class Admin:
         left, make any live replica the leader. Records that it does not have are lost."""
         kind = cluster_pb.ELECTION_TYPE_UNCLEAN if unclean else cluster_pb.ELECTION_TYPE_PREFERRED
         request = cluster_pb.ElectLeadersRequest(type=kind, partitions=_partitions(partitions))
-        return [outcome_of(one) for one in (await self._call(_ELECT_LEADERS, request)).outcomes]
+        return [outcome_of(one) for one in (await self._call(request)).outcomes]
 
     async def list_log_dirs(self, node_id: int, *, omit_partitions: bool = False) -> AsyncIterator[LogDir]:
         request = cluster_pb.ListLogDirsRequest(node_id=node_id, omit_partitions=omit_partitions)
-        answer = await self._call(_LIST_LOG_DIRS, request)
+        answer = await self._call(request)
         for message in answer.log_dirs:
             yield log_dir_of(message)
 
     async def unregister_node(self, node_id: int) -> None:
         """Remove the registration of a broker that is gone for good. Reassign its partitions first."""
-        await self._call_once(_UNREGISTER_NODE, cluster_pb.UnregisterNodeRequest(node_id=node_id))
+        await self._call_once(cluster_pb.UnregisterNodeRequest(node_id=node_id))
 
     async def list_nodes(self) -> list[NodeStatus]:
         """Return all brokers and controllers, with their roles and releases. Each of them is asked."""
-        return [
-            value_of(NodeStatus, one)
-            for one in (await self._call(_LIST_NODES, cluster_pb.ListNodesRequest())).nodes
-        ]
+        return [value_of(NodeStatus, one) for one in (await self._call(cluster_pb.ListNodesRequest())).nodes]
 
     async def discover_nodes(self) -> None:
         """Let later calls also go to the live nodes that the cluster advertises, if the given ones do not answer."""
@@ -468,24 +470,24 @@ class Admin:
 
     async def add_voter(self, node_id: int) -> None:
         """Make a running controller a voter. Needs level 1 of the feature `kraft.version`."""
-        await self._call_once(_ADD_VOTER, cluster_pb.AddVoterRequest(node_id=node_id))
+        await self._call_once(cluster_pb.AddVoterRequest(node_id=node_id))
 
     async def remove_voter(self, node_id: int) -> None:
         """Make a voter an observer. Needs `kraft.version` too, and a running majority of the other voters."""
-        await self._call_once(_REMOVE_VOTER, cluster_pb.RemoveVoterRequest(node_id=node_id))
+        await self._call_once(cluster_pb.RemoveVoterRequest(node_id=node_id))
 
     async def retire_node(self, node_id: int) -> None:
         """Stop a node that has no replicas and is no voter. A broker must be cordoned. The node starts again only with
         empty directories."""
-        await self._call_once(_RETIRE_NODE, cluster_pb.RetireNodeRequest(node_id=node_id))
+        await self._call_once(cluster_pb.RetireNodeRequest(node_id=node_id))
 
     async def unregister_controller(self, node_id: int) -> None:
         """Remove the registration of a controller that is no voter, and is gone for good."""
-        await self._call_once(_UNREGISTER_CONTROLLER, cluster_pb.UnregisterControllerRequest(node_id=node_id))
+        await self._call_once(cluster_pb.UnregisterControllerRequest(node_id=node_id))
 
     async def list_features(self) -> list[Feature]:
         """Return the features in order of name, with their levels in this cluster."""
-        response = await self._call(_LIST_FEATURES, cluster_pb.ListFeaturesRequest())
+        response = await self._call(cluster_pb.ListFeaturesRequest())
         return [value_of(Feature, one) for one in response.features]
 
     async def upgrade_features(
@@ -495,7 +497,7 @@ class Admin:
 
         All nodes must be running and support the levels. Afterwards none can go back to a release without them."""
         request = cluster_pb.UpgradeFeaturesRequest(levels=levels, validate_only=validate_only)
-        response = await self._call(_UPGRADE_FEATURES, request)
+        response = await self._call(request)
         return [value_of(FeatureUpgrade, one) for one in response.upgrades]
 
     # -- offsets
@@ -529,7 +531,7 @@ class Admin:
     ) -> OdradekError | None:
         """Request offsets from each partition leader once, and add them to `found`. Returns one error, if any."""
         topics = sorted({tp.topic for tp in positions})
-        metadata = await self._call(_METADATA, log_pb.MetadataRequest(topics=topics))
+        metadata = await self._call(log_pb.MetadataRequest(topics=topics))
         addresses = {node.node_id: f"{_bracketed(node.host)}:{node.port}" for node in metadata.nodes}
         leaders = {
             TopicPartition(topic.name, one.partition): addresses.get(one.leader_id)
@@ -561,9 +563,7 @@ class Admin:
                 isolation_level=isolation,
             )
             try:
-                answer = await self._connection.call_at(
-                    address, _LIST_OFFSETS, request, timeout_ms=self._timeout_ms
-                )
+                answer = await self._call_at(address, request)
             except OdradekError as failed:
                 error = failed
                 continue
@@ -578,17 +578,17 @@ class Admin:
 
     async def list_users(self) -> AsyncIterator[User]:
         """Yield the users that have SCRAM credentials."""
-        async for page in self._pages(_LIST_USERS, security_pb.ListUsersRequest()):
+        async for page in self._pages(security_pb.ListUsersRequest()):
             for message in page.users:
                 yield value_of(User, message)
 
     async def set_user(self, name: str, password: str) -> None:
         """Create a user, or change its password, for both SCRAM mechanisms."""
-        await self._call(_SET_USER, security_pb.SetUserRequest(name=name, password=password))
+        await self._call(security_pb.SetUserRequest(name=name, password=password))
 
     async def delete_user(self, name: str) -> None:
         """Delete a user's SCRAM credentials. The user's ACLs and quotas stay."""
-        await self._call_once(_DELETE_USER, security_pb.DeleteUserRequest(name=name))
+        await self._call_once(security_pb.DeleteUserRequest(name=name))
 
     async def create_token(
         self, *, owner: str = "", renewers: Iterable[str] = (), max_lifetime_ms: int = 0
@@ -597,39 +597,39 @@ class Admin:
         request = security_pb.CreateTokenRequest(
             owner=owner, renewers=renewers, max_lifetime_ms=max_lifetime_ms
         )
-        response = await self._call_once(_CREATE_TOKEN, request)
+        response = await self._call_once(request)
         return value_of(DelegationToken, response.token), response.password
 
     async def list_tokens(self) -> AsyncIterator[DelegationToken]:
         """Yield the delegation tokens that the caller may see."""
-        async for page in self._pages(_LIST_TOKENS, security_pb.ListTokensRequest()):
+        async for page in self._pages(security_pb.ListTokensRequest()):
             for message in page.tokens:
                 yield value_of(DelegationToken, message)
 
     async def renew_token(self, token_id: str, period_ms: int = 0) -> int:
         """Prolong a delegation token, by default for as long as the cluster allows. Returns its new expiry time."""
         request = security_pb.RenewTokenRequest(token_id=token_id, period_ms=period_ms)
-        return int((await self._call(_RENEW_TOKEN, request)).expiry_time_ms)
+        return int((await self._call(request)).expiry_time_ms)
 
     async def delete_token(self, token_id: str) -> None:
-        await self._call_once(_DELETE_TOKEN, security_pb.DeleteTokenRequest(token_id=token_id))
+        await self._call_once(security_pb.DeleteTokenRequest(token_id=token_id))
 
     async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
         """Yield all ACLs, or only those of `principal`."""
-        async for page in self._pages(_LIST_ACLS, security_pb.ListAclsRequest(principal=principal)):
+        async for page in self._pages(security_pb.ListAclsRequest(principal=principal)):
             for message in page.acls:
                 yield _acl_of(message)
 
     async def create_acls(self, acls: Iterable[Acl]) -> None:
-        await self._call(_CREATE_ACLS, security_pb.CreateAclsRequest(acls=map(_acl_message, acls)))
+        await self._call(security_pb.CreateAclsRequest(acls=map(_acl_message, acls)))
 
     async def delete_acls(self, acls: Iterable[Acl]) -> list[Acl]:
         """Delete exactly these ACLs. Returns those that existed."""
         request = security_pb.DeleteAclsRequest(acls=map(_acl_message, acls))
-        return [_acl_of(one) for one in (await self._call_once(_DELETE_ACLS, request)).deleted]
+        return [_acl_of(one) for one in (await self._call_once(request)).deleted]
 
     async def list_quotas(self) -> AsyncIterator[Quota]:
-        async for page in self._pages(_LIST_QUOTAS, security_pb.ListQuotasRequest()):
+        async for page in self._pages(security_pb.ListQuotasRequest()):
             for message in page.quotas:
                 names = {field.name: name for field, name in message.entity.ListFields()}
                 yield Quota(QuotaEntity(**names), dict(message.values))
@@ -641,24 +641,38 @@ class Admin:
             values={name: value for name, value in values.items() if value is not None},
             delete_names=[name for name, value in values.items() if value is None],
         )
-        await self._call(_UPDATE_QUOTAS, request)
+        await self._call(request)
 
     # -- calls
 
-    async def _call(self, method: Rpc[Any, Any], request: Any) -> Any:
-        return await self._connection.call(method, request, timeout_ms=self._timeout_ms)
+    @property
+    def _connection(self) -> ClusterConnection:
+        if not isinstance(self._transport, ClusterConnection):
+            raise TypeError("this method needs an Admin that was given addresses")
+        return self._transport
 
-    async def _call_once(self, method: Rpc[Any, Any], request: Any) -> Any:
+    async def _call(self, request: Any) -> Any:
+        method = rpc_of(type(request))
+        if callable(self._transport):
+            return await self._transport(method, request)
+        return await self._transport.call(method, request, timeout_ms=self._timeout_ms)
+
+    async def _call_at(self, address: str, request: Any) -> Any:
+        method = rpc_of(type(request))
+        return await self._connection.call_at(address, method, request, timeout_ms=self._timeout_ms)
+
+    async def _call_once(self, request: Any) -> Any:
         """Make a call that is not idempotent, such as CreateTopic, without a retry after a broken connection. If there
         are several nodes, a GetCluster first finds one that answers."""
         if len(self._connection.addresses) > 1:
-            await self._call(_GET_CLUSTER, cluster_pb.GetClusterRequest())
+            await self._call(cluster_pb.GetClusterRequest())
+        method = rpc_of(type(request))
         return await self._connection.call(method, request, timeout_ms=self._timeout_ms, is_repeatable=False)
 
-    async def _pages(self, method: Rpc[Any, Any], request: Any) -> AsyncIterator[Any]:
+    async def _pages(self, request: Any) -> AsyncIterator[Any]:
         request.page_size = PAGE_SIZE
         while True:
-            page = await self._call(method, request)
+            page = await self._call(request)
             yield page
             if not page.next_page_token:
                 return
@@ -697,62 +711,3 @@ def _acl_message(acl: Acl) -> security_pb.Acl:
         resource_type=f"ACL_RESOURCE_TYPE_{acl.resource_type.upper()}",
     )
     return security_pb.Acl(**named._asdict())
-
-
-def _method(module: Any, service: str, name: str) -> Rpc[Any, Any]:
-    return Rpc(f"{service}/{name}", getattr(module, f"{name}Request"), getattr(module, f"{name}Response"))
-
-
-_LIST_TOPICS: Final = _method(topic_pb, "TopicService", "ListTopics")
-_GET_TOPIC: Final = _method(topic_pb, "TopicService", "GetTopic")
-_CREATE_TOPIC: Final = _method(topic_pb, "TopicService", "CreateTopic")
-_DELETE_TOPIC: Final = _method(topic_pb, "TopicService", "DeleteTopic")
-_LIST_PARTITIONS: Final = _method(topic_pb, "TopicService", "ListPartitions")
-_CREATE_PARTITIONS: Final = _method(topic_pb, "TopicService", "CreatePartitions")
-_DELETE_RECORDS: Final = _method(topic_pb, "TopicService", "DeleteRecords")
-_LIST_CONFIGS: Final = _method(config_pb, "ConfigService", "ListConfigs")
-_UPDATE_CONFIGS: Final = _method(config_pb, "ConfigService", "UpdateConfigs")
-_LIST_GROUPS: Final = _method(group_pb, "GroupService", "ListGroups")
-_GET_GROUP: Final = _method(group_pb, "GroupService", "GetGroup")
-_DELETE_GROUP: Final = _method(group_pb, "GroupService", "DeleteGroup")
-_LIST_GROUP_OFFSETS: Final = _method(group_pb, "GroupService", "ListGroupOffsets")
-_SET_GROUP_OFFSETS: Final = _method(group_pb, "GroupService", "SetGroupOffsets")
-_DELETE_GROUP_OFFSETS: Final = _method(group_pb, "GroupService", "DeleteGroupOffsets")
-_REMOVE_GROUP_MEMBER: Final = _method(group_pb, "GroupService", "RemoveGroupMember")
-_CREATE_QUEUE: Final = _method(queue_pb, "QueueService", "CreateQueue")
-_LIST_QUEUES: Final = _method(queue_pb, "QueueService", "ListQueues")
-_DESCRIBE_QUEUE: Final = _method(queue_pb, "QueueService", "DescribeQueue")
-_PEEK_QUEUE: Final = _method(queue_pb, "QueueService", "PeekQueue")
-_PURGE_QUEUE: Final = _method(queue_pb, "QueueService", "PurgeQueue")
-_REDRIVE_QUEUE: Final = _method(queue_pb, "QueueService", "RedriveQueue")
-_LIST_TRANSACTIONS: Final = _method(transaction_pb, "TransactionService", "ListTransactions")
-_GET_TRANSACTION: Final = _method(transaction_pb, "TransactionService", "GetTransaction")
-_TERMINATE_TRANSACTION: Final = _method(transaction_pb, "TransactionService", "TerminateTransaction")
-_GET_CLUSTER: Final = _method(cluster_pb, "ClusterService", "GetCluster")
-_GET_QUORUM: Final = _method(cluster_pb, "ClusterService", "GetQuorum")
-_LIST_REASSIGNMENTS: Final = _method(cluster_pb, "ClusterService", "ListReassignments")
-_ALTER_REASSIGNMENTS: Final = _method(cluster_pb, "ClusterService", "AlterReassignments")
-_ELECT_LEADERS: Final = _method(cluster_pb, "ClusterService", "ElectLeaders")
-_LIST_LOG_DIRS: Final = _method(cluster_pb, "ClusterService", "ListLogDirs")
-_UNREGISTER_NODE: Final = _method(cluster_pb, "ClusterService", "UnregisterNode")
-_LIST_NODES: Final = _method(cluster_pb, "ClusterService", "ListNodes")
-_ADD_VOTER: Final = _method(cluster_pb, "ClusterService", "AddVoter")
-_REMOVE_VOTER: Final = _method(cluster_pb, "ClusterService", "RemoveVoter")
-_RETIRE_NODE: Final = _method(cluster_pb, "ClusterService", "RetireNode")
-_UNREGISTER_CONTROLLER: Final = _method(cluster_pb, "ClusterService", "UnregisterController")
-_LIST_FEATURES: Final = _method(cluster_pb, "ClusterService", "ListFeatures")
-_UPGRADE_FEATURES: Final = _method(cluster_pb, "ClusterService", "UpgradeFeatures")
-_METADATA: Final = _method(log_pb, "LogService", "Metadata")
-_LIST_OFFSETS: Final = _method(log_pb, "LogService", "ListOffsets")
-_LIST_USERS: Final = _method(security_pb, "SecurityService", "ListUsers")
-_SET_USER: Final = _method(security_pb, "SecurityService", "SetUser")
-_DELETE_USER: Final = _method(security_pb, "SecurityService", "DeleteUser")
-_CREATE_TOKEN: Final = _method(security_pb, "SecurityService", "CreateToken")
-_LIST_TOKENS: Final = _method(security_pb, "SecurityService", "ListTokens")
-_RENEW_TOKEN: Final = _method(security_pb, "SecurityService", "RenewToken")
-_DELETE_TOKEN: Final = _method(security_pb, "SecurityService", "DeleteToken")
-_LIST_ACLS: Final = _method(security_pb, "SecurityService", "ListAcls")
-_CREATE_ACLS: Final = _method(security_pb, "SecurityService", "CreateAcls")
-_DELETE_ACLS: Final = _method(security_pb, "SecurityService", "DeleteAcls")
-_LIST_QUOTAS: Final = _method(security_pb, "SecurityService", "ListQuotas")
-_UPDATE_QUOTAS: Final = _method(security_pb, "SecurityService", "UpdateQuotas")

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import grpc
 import grpc.aio
+from google.protobuf.message_factory import GetMessageClass
 
 from odradek.client import wrong_port
 from odradek.client.errors import (
@@ -88,6 +89,13 @@ class Rpc(Generic[RequestT, ResponseT]):
     @property
     def path(self) -> str:
         return f"/odradek.v1.{self.name}"
+
+
+def rpc_of(request: type[RequestT]) -> Rpc[RequestT, Any]:
+    """Find the method that takes this request. Each .proto file has one service, and `X` takes `XRequest`."""
+    (service,) = request.DESCRIPTOR.file.services_by_name.values()
+    method = service.methods_by_name[request.DESCRIPTOR.name.removesuffix("Request")]
+    return Rpc(f"{service.name}/{method.name}", request, GetMessageClass(method.output_type))
 
 
 def parse_addresses(bootstrap: str) -> tuple[str, ...]:

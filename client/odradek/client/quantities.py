@@ -76,8 +76,3 @@ def format_duration_ms(duration_ms: float) -> str:
     if duration_ms < 7_200_000:
         return f"{duration_ms / 60_000:.0f} min"
     return f"{duration_ms / 3_600_000:.0f} h"
-
-
-def counted(number: int, noun: str) -> str:
-    """Format a number with its noun in singular or plural: `1 replica`, `3 replicas`."""
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

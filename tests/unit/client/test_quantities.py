@@ -1,11 +1,6 @@
 import pytest
 
-from odradek.client.quantities import (
-    format_duration_ms,
-    format_size,
-    parse_duration_ms,
-    parse_size_bytes,
-)
+from odradek.client.quantities import format_duration_ms, format_size, parse_duration_ms, parse_size_bytes
 
 
 @pytest.mark.parametrize(

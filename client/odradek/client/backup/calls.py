@@ -7,9 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from itertools import count
 from typing import Any, Final, TypeVar
 
-from google.protobuf.message_factory import GetMessageClass
-
-from odradek.client.connection import ClusterConnection, Rpc
+from odradek.client.connection import ClusterConnection, rpc_of
 from odradek.client.errors import OdradekError, from_proto, from_reason
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import log_service_pb2 as log_pb
@@ -92,14 +90,7 @@ class Calls:
         return address
 
     async def _call_at(self, address: str, request: Any) -> Any:
-        name = request.DESCRIPTOR.name.removesuffix("Request")
-        (service,) = request.DESCRIPTOR.file.services_by_name.values()
-        method = Rpc(
-            f"{service.name}/{name}",
-            type(request),
-            GetMessageClass(service.methods_by_name[name].output_type),
-        )
-        return await self._connection.call_at(address, method, request, timeout_ms=_ATTEMPT_MS)
+        return await self._connection.call_at(address, rpc_of(type(request)), request, timeout_ms=_ATTEMPT_MS)
 
     async def _repeat(self, attempt: Callable[[], Awaitable[T]]) -> T:
         now_s = asyncio.get_running_loop().time

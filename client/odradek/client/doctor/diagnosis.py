@@ -11,19 +11,17 @@ from __future__ import annotations
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from itertools import chain, pairwise
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli.output.rendering import printable
+from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity
 from odradek.client.quantities import format_duration_ms, format_size
+from odradek.client.wording import few, printable
 from odradek.common.slices import Steps, finish
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import NodeStatus
-    from odradek.client.queue_descriptions import Queue
 
-Severity = Literal["critical", "warning", "note"]
 SEVERITIES: Final[tuple[Severity, ...]] = ("critical", "warning", "note")
 
 #: A voter counts as down if the quorum leader has had no contact with it for longer than this.
@@ -52,174 +50,6 @@ AFTER_LOSS: Final = (
 
 _LOOPBACK: Final = ("localhost", "127.", "::1", "[::1]")
 _WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
-
-
-@dataclass(frozen=True)
-class DoctorFinding:
-    """One problem that `odradek doctor` reports, with its severity and advice."""
-
-    severity: Severity
-    check: str
-    subject: str
-    problem: str
-    advice: str
-    alert: str = ""
-
-    @property
-    def manual(self) -> str:
-        """The section of the manual about the finding's alert, or "" without one."""
-        return self.alert and f"docs/operate/alerts.md#{self.alert.lower()}"
-
-
-@dataclass(frozen=True)
-class DialedListener:
-    """An advertised listener, and the result of connecting to it from this machine. `failure` is None on success, else
-    "unresolved", "refused", "timeout" or another text."""
-
-    node_id: int
-    name: str
-    host: str
-    port: int
-    failure: str | None = None
-
-
-@dataclass(frozen=True)
-class NodeFact:
-    """A registered broker, and whether the controller gets its heartbeats."""
-
-    node_id: int
-    alive: bool
-    same_host_ids: tuple[int, ...] = ()
-
-
-@dataclass(frozen=True)
-class PartitionFact:
-    """The leader, replicas, ISR and min.insync.replicas of one partition."""
-
-    topic: str
-    partition: int
-    leader_id: int
-    replicas: tuple[int, ...]
-    in_sync_replicas: tuple[int, ...]
-    #: None if the user may not read the topic's configs.
-    min_in_sync: int | None = None
-    adding_replicas: tuple[int, ...] = ()
-
-    @property
-    def name(self) -> str:
-        return f"{self.topic}/{self.partition}"
-
-    @property
-    def missing(self) -> tuple[int, ...]:
-        """The replicas that are not in sync, without those that a reassignment is still filling."""
-        return tuple(
-            node for node in self.replicas if node not in self.in_sync_replicas + self.adding_replicas
-        )
-
-
-@dataclass(frozen=True)
-class VoterFact:
-    """A voter of the metadata quorum: when the leader last heard from it, and whether it has caught up."""
-
-    node_id: int
-    #: The time since the quorum leader's last contact with this voter: 0 for the leader itself, -1 for never.
-    last_heard_ms: int
-    current: bool
-
-
-@dataclass(frozen=True)
-class GroupSample:
-    """The state and members of a consumer group at one moment. `generation` is 0 if it is not known."""
-
-    group_id: str
-    state: str
-    members: frozenset[str]
-    generation: int = 0
-    type: str = "classic"
-    #: The member that a rebalance in progress waits for, and since how long.
-    waited_for: str = ""
-    waited_ms: int = 0
-    #: How long that rebalance has lasted.
-    rebalancing_ms: int = 0
-    #: The causes of the rebalances of the last `RECENT_MS`, as far as the coordinator keeps them.
-    recent_causes: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True)
-class LagFact:
-    """How many records of a topic a group has not committed, and the age of the first of them."""
-
-    group_id: str
-    topic: str
-    records: int
-    behind_ms: int
-
-
-@dataclass(frozen=True)
-class StorageFact:
-    """What a node reports of its logs: why directories take no writes, by path, and whose last compaction failed."""
-
-    node_id: int
-    unwritable: Mapping[str, str]
-    uncompacted: Sequence[str]
-
-
-@dataclass(frozen=True)
-class LogDirFact:
-    """The disk space of one log directory, or the error that took it offline."""
-
-    node_id: int
-    path: str
-    total_bytes: int
-    usable_bytes: int
-    error: str = ""
-
-
-@dataclass(frozen=True)
-class ClockFact:
-    """The offset of a node's clock from the local one, and its uncertainty (half the round trip)."""
-
-    node_id: int
-    ahead_ms: float
-    uncertainty_ms: float
-
-
-@dataclass(frozen=True)
-class Facts:
-    """Everything that `odradek doctor` collected. `unknown` has a sentence for each thing that it could not look at."""
-
-    #: The server address that the command used. It shows whether the cluster is on this machine.
-    server: str = "localhost:50051"
-    controller_id: int = -1
-    nodes: tuple[NodeFact, ...] = ()
-    listeners: tuple[DialedListener, ...] = ()
-    partitions: tuple[PartitionFact, ...] = ()
-    #: The topics that a restore has not finished.
-    restoring: tuple[str, ...] = ()
-    #: None: the quorum has no leader.
-    voters: tuple[VoterFact, ...] | None = ()
-    #: What brokers and controllers tell of their roles and settings.
-    statuses: tuple[NodeStatus, ...] = ()
-    #: The samples of all groups, oldest first.
-    groups: tuple[GroupSample, ...] = ()
-    watched_ms: int = 0
-    #: The groups that were too many to look at.
-    skipped_groups: tuple[str, ...] = ()
-    lags: tuple[LagFact, ...] = ()
-    queues: tuple[Queue, ...] = ()
-    log_dirs: tuple[LogDirFact, ...] = ()
-    storage: tuple[StorageFact, ...] = ()
-    clocks: tuple[ClockFact, ...] = ()
-    #: The node whose clock they are compared with. None for that of this machine.
-    clock_node_id: int | None = None
-    #: By node id, why the node runs in pure Python and what to do; empty if it has the compiled core.
-    why_not_compiled: Mapping[int, str] = field(default_factory=dict)
-    #: The directory of the fsync probe, and the duration of each fsync; empty without --data.
-    fsync_path: str = ""
-    fsync_ms: tuple[float, ...] = ()
-    #: The security findings that the nodes report about themselves, and failed TLS handshakes.
-    security: tuple[DoctorFinding, ...] = ()
-    unknown: tuple[str, ...] = ()
 
 
 _Found = Iterator[DoctorFinding | None]
@@ -447,11 +277,6 @@ def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
                 " that machine itself.",
                 f"Set {setting} of node {one.node_id} to a name or address that other machines can connect to.",
             )  # fmt: skip
-
-
-def few(names: Sequence[str]) -> str:
-    """Join the first five names, and say how many more there are."""
-    return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
 def _partitions(facts: Facts) -> _Found:
@@ -712,20 +537,20 @@ def _storage(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _log_dirs(facts: Facts) -> Iterator[DoctorFinding]:
-    for one in facts.log_dirs:
-        subject = f"node {one.node_id} {one.path}"
-        if one.error:
+    for node_id, log_dir in facts.log_dirs:
+        subject = f"node {node_id} {log_dir.path}"
+        if log_dir.error:
             yield DoctorFinding(
                 "critical", "disk", subject,
-                f"The log directory {one.path} of node {one.node_id} is offline: {one.error}.",
+                f"The log directory {log_dir.path} of node {node_id} is offline: {log_dir.error}.",
                 "Replace the disk or repair the file system, then restart the node.",
                 "OdradekDiskFailed",
             )  # fmt: skip
-        elif one.total_bytes > 0 and one.usable_bytes < LITTLE_SPACE * one.total_bytes:
+        elif log_dir.total_bytes > 0 and log_dir.usable_bytes < LITTLE_SPACE * log_dir.total_bytes:
             yield DoctorFinding(
-                "critical" if one.usable_bytes < NO_SPACE * one.total_bytes else "warning", "disk", subject,
-                f"{format_size(one.usable_bytes)} of {format_size(one.total_bytes)} are left in {one.path} of node"
-                f" {one.node_id}.",
+                "critical" if log_dir.usable_bytes < NO_SPACE * log_dir.total_bytes else "warning", "disk", subject,
+                f"{format_size(log_dir.usable_bytes)} of {format_size(log_dir.total_bytes)} are left in"
+                f" {log_dir.path} of node {node_id}.",
                 "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions"
                 " away, or add disk space.",
                 "OdradekDiskSpaceLow",

@@ -18,20 +18,9 @@ from typing import Final, TypeVar
 
 from odradek.client.admin import Admin
 from odradek.client.backup.settings import RESTORE_ID
-from odradek.client.descriptions import Cluster, ConfigResource, Group
-from odradek.client.doctor.diagnosis import (
-    CERTIFICATE_ALERT,
-    RECENT_MS,
-    DoctorFinding,
-    Facts,
-    GroupSample,
-    LagFact,
-    LogDirFact,
-    NodeFact,
-    PartitionFact,
-    StorageFact,
-    VoterFact,
-)
+from odradek.client.descriptions import Cluster, ConfigResource, Group, LogDir, QuorumVoter
+from odradek.client.doctor.diagnosis import CERTIFICATE_ALERT, RECENT_MS
+from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, LagFact, PartitionFact, StorageFact
 from odradek.client.doctor.placement import all_of, partition_facts
 from odradek.client.errors import (
     CallTimeoutError,
@@ -73,9 +62,8 @@ class _FactFinder:
     def __init__(self, admin: Admin, cluster: Cluster) -> None:
         self._admin = admin
         self._cluster = cluster
-        nodes = tuple(NodeFact(node.node_id, node.alive, node.same_host_ids) for node in cluster.nodes)
-        self._facts = Facts(controller_id=cluster.controller_id, nodes=nodes)
-        self._log_dirs: list[LogDirFact] = []
+        self._facts = Facts(controller_id=cluster.controller_id, nodes=cluster.nodes)
+        self._log_dirs: list[tuple[int, LogDir]] = []
         self._storage: list[StorageFact] = []
         self._security: dict[int, list[DoctorFinding]] = {}
         self._why_not_compiled: dict[int, str] = {}
@@ -85,7 +73,7 @@ class _FactFinder:
         """Return the facts in an order that does not depend on which node answered first."""
         return replace(
             self._facts,
-            log_dirs=tuple(sorted(self._log_dirs, key=lambda one: one.node_id)),
+            log_dirs=tuple(sorted(self._log_dirs, key=lambda pair: pair[0])),
             storage=tuple(sorted(self._storage, key=lambda one: one.node_id)),
             security=tuple(chain(*(self._security[one] for one in sorted(self._security)))),
             why_not_compiled=self._why_not_compiled,
@@ -104,9 +92,7 @@ class _FactFinder:
         log_dirs, _ = await asyncio.gather(
             self._asked(f"the disks of node {node_id}", listing, []), self._of_node(node_id)
         )
-        for one in log_dirs:
-            error = "" if one.error is None else str(one.error)
-            self._log_dirs.append(LogDirFact(node_id, one.path, one.total_bytes, one.usable_bytes, error))
+        self._log_dirs += [(node_id, log_dir) for log_dir in log_dirs]
 
     async def _of_node(self, node_id: int) -> None:
         self._security[node_id], why, storage = await asyncio.gather(
@@ -218,12 +204,11 @@ async def _for_each(
     return found
 
 
-async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:
+async def _voters(admin: Admin) -> tuple[QuorumVoter, ...] | None:
     try:
-        quorum = await admin.get_quorum()
+        return (await admin.get_quorum()).voters
     except (NodeUnavailableError, CallTimeoutError):
         return None
-    return tuple(VoterFact(one.node_id, one.last_heard_ms, one.current) for one in quorum.voters)
 
 
 async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], tuple[str, ...]]:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterable
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Final, TypeVar
 
-if TYPE_CHECKING:
-    from odradek.client.admin import Admin
-    from odradek.client.descriptions import Cluster, Topic
-    from odradek.client.doctor.diagnosis import PartitionFact
+from odradek.client.admin import Admin
+from odradek.client.descriptions import ConfigResource, Topic
+from odradek.client.doctor.facts import PartitionFact
+from odradek.client.errors import AccessDeniedError, UnknownTopicError
+from odradek.common.slices import Steps, release, run
 
 T = TypeVar("T")
 
@@ -16,26 +18,8 @@ _TOPICS_AT_ONCE: Final = 16
 _ITEMS_A_TURN: Final = 50
 
 
-def cluster_counts(cluster: Cluster) -> dict[str, Any]:
-    return {
-        "cluster_id": cluster.cluster_id,
-        "version": cluster.version,
-        "controller": cluster.controller_id if cluster.controller_id >= 0 else None,
-        "topics": cluster.topic_count,
-        "partitions": cluster.partition_count,
-        "leaderless_partitions": cluster.leaderless_partition_count,
-        "under_replicated_partitions": cluster.under_replicated_partition_count,
-        "under_min_in_sync_partitions": cluster.under_min_in_sync_partition_count,
-    }
-
-
 async def min_in_sync_of(admin: Admin, topics: Iterable[str]) -> dict[str, int]:
     """Look up min.insync.replicas by topic. Topics that ACLs hide are omitted, and a deleted topic gets 1."""
-    import asyncio
-
-    from odradek.client.descriptions import ConfigResource
-    from odradek.client.errors import AccessDeniedError, UnknownTopicError
-
     found: dict[str, int] = {}
 
     async def look_up(topic: str) -> None:
@@ -57,9 +41,6 @@ async def partition_facts(admin: Admin) -> tuple[tuple[PartitionFact, ...], list
     """Look up all partitions, and all topics with their configs, as far as the node's release lists these.
 
     As on the nodes, min.insync.replicas is capped at the replicas before any move."""
-    from odradek.client.doctor.diagnosis import PartitionFact
-    from odradek.common.slices import Steps, release, run
-
     partitions = await all_of(admin.list_partitions())
     topics = await all_of(admin.list_topics(include_configs=True))
     needed = {one.name: one.min_in_sync_replicas for one in topics}
@@ -87,8 +68,6 @@ async def partition_facts(admin: Admin) -> tuple[tuple[PartitionFact, ...], list
 
 async def all_of(items: AsyncIterator[T]) -> list[T]:
     """Collect one of the admin client's lists. The event loop, which may be a node's, gets turns within a page too."""
-    import asyncio
-
     found = []
     async for item in items:
         found.append(item)

@@ -2,31 +2,26 @@ import shlex
 
 import pytest
 
-from odradek.client.descriptions import NodeStatus
-from odradek.client.doctor.diagnosis import (
-    ClockFact,
-    DialedListener,
-    Facts,
-    GroupSample,
-    LagFact,
-    LogDirFact,
-    NodeFact,
-    PartitionFact,
-    VoterFact,
-    diagnose,
-    diagnose_in_steps,
-)
+from odradek.client.descriptions import ClusterNode, LogDir, NodeStatus, QuorumVoter
+from odradek.client.doctor.diagnosis import diagnose, diagnose_in_steps
+from odradek.client.doctor.facts import ClockFact, DialedListener, Facts, GroupSample, LagFact, PartitionFact
+from odradek.client.errors import from_reason
+
+
+def _node(node_id, alive, same_host_ids=()):
+    return ClusterNode(node_id, alive, "", 0, 0, same_host_ids=same_host_ids)
+
 
 HEALTHY = Facts(
     server="10.0.0.1:50051",
     controller_id=1,
-    nodes=tuple(NodeFact(number, True) for number in (1, 2, 3)),
+    nodes=tuple(_node(number, True) for number in (1, 2, 3)),
     listeners=tuple(DialedListener(number, "GRPC", f"10.0.0.{number}", 50051) for number in (1, 2, 3)),
     partitions=(PartitionFact("orders", 0, 1, (1, 2, 3), (1, 2, 3), min_in_sync=2),),
-    voters=(VoterFact(1, 0, True), VoterFact(2, 40, True), VoterFact(3, 40, True)),
+    voters=(QuorumVoter(1, 0, 0, True), QuorumVoter(2, 0, 40, True), QuorumVoter(3, 0, 40, True)),
     groups=tuple(GroupSample("billing", "stable", frozenset({"m1", "m2"}), 7) for _ in range(8)),
     watched_ms=4000,
-    log_dirs=(LogDirFact(1, "/data", 100, 50),),
+    log_dirs=((1, LogDir("/data", 100, 50)),),
     clocks=(ClockFact(1, 3.0, 1.0),),
     fsync_path="/data",
     fsync_ms=(1.0, 2.0, 3.0),
@@ -45,7 +40,7 @@ def _only(facts):
 
 def test_two_nodes_advertise_one_address():
     listeners = tuple(DialedListener(number, "PLAINTEXT", "10.0.0.1", 9092) for number in (1, 2, 3))
-    found = diagnose(_with(nodes=(*HEALTHY.nodes[:2], NodeFact(3, False)), listeners=listeners))
+    found = diagnose(_with(nodes=(*HEALTHY.nodes[:2], _node(3, False)), listeners=listeners))
     shared = [one for one in found if one.check == "listener"]
     assert [(one.severity, one.subject) for one in shared] == [
         ("critical", "node 1 PLAINTEXT"),
@@ -55,7 +50,7 @@ def test_two_nodes_advertise_one_address():
 
 
 def test_a_node_that_is_down_is_not_also_an_address_that_cannot_be_dialed():
-    nodes = (NodeFact(1, True), NodeFact(2, False))
+    nodes = (_node(1, True), _node(2, False))
     listeners = (DialedListener(2, "GRPC", "10.0.0.2", 50051, "refused"),)
     found = _only(_with(nodes=nodes, listeners=listeners))
     assert (found.severity, found.subject) == ("warning", "node 2")
@@ -127,14 +122,14 @@ def test_a_quorum_without_a_leader():
     ],
 )
 def test_quorums(heard, severity, said):
-    voters = tuple(VoterFact(number, ms, True) for number, ms in enumerate(heard, 1))
+    voters = tuple(QuorumVoter(number, 0, ms, True) for number, ms in enumerate(heard, 1))
     found = _only(_with(voters=voters))
     assert (found.severity, said in found.problem) == (severity, True), found
 
 
 def test_a_quorum_without_a_leader_and_a_voter_behind():
     assert _only(_with(voters=None)).severity == "critical"
-    behind = (*HEALTHY.voters[:2], VoterFact(3, 10, False))
+    behind = (*HEALTHY.voters[:2], QuorumVoter(3, 0, 10, False))
     assert _only(_with(voters=behind)).severity == "note"
 
 
@@ -187,10 +182,15 @@ def test_a_rebalance_without_an_end():
 
 
 def test_disks():
-    assert _only(_with(log_dirs=(LogDirFact(1, "/d", 0, 0, "KAFKA_STORAGE_ERROR"),))).severity == "critical"
-    assert _only(_with(log_dirs=(LogDirFact(1, "/d", 1000, 90),))).severity == "warning"
-    assert _only(_with(log_dirs=(LogDirFact(1, "/d", 1000, 20),))).severity == "critical"
-    assert diagnose(_with(log_dirs=(LogDirFact(1, "/d", -1, -1),))) == []
+    assert (
+        _only(
+            _with(log_dirs=((1, LogDir("/d", 0, 0, error=from_reason("KAFKA_STORAGE_ERROR", ""))),))
+        ).severity
+        == "critical"
+    )
+    assert _only(_with(log_dirs=((1, LogDir("/d", 1000, 90)),))).severity == "warning"
+    assert _only(_with(log_dirs=((1, LogDir("/d", 1000, 20)),))).severity == "critical"
+    assert diagnose(_with(log_dirs=((1, LogDir("/d", -1, -1)),))) == []
 
 
 def test_fsync():
@@ -229,19 +229,19 @@ def test_a_setting_that_the_user_may_not_see_is_told():
 
 
 def test_one_host_is_not_advised_to_have_more_replicas():
-    nodes = (NodeFact(1, True, (1001,)), NodeFact(1001, True, (1,)))
+    nodes = (_node(1, True, (1001,)), _node(1001, True, (1,)))
     partitions = (PartitionFact("thin", 0, 1, (1,), (1,), 1),)
     assert not diagnose(_with(nodes=nodes, partitions=partitions))
 
 
 def test_replicas_that_share_a_host_are_reported_once_there_is_another():
-    host = (NodeFact(1, True, (1001,)), NodeFact(1001, True, (1,)))
+    host = (_node(1, True, (1001,)), _node(1001, True, (1,)))
     partitions = (
         PartitionFact("early", 0, 1, (1, 1001), (1, 1001), 1),
         PartitionFact("late", 0, 1, (1001, 2), (1001, 2), 1),
     )
     assert not diagnose(_with(nodes=host, partitions=partitions[:1]))
-    (finding,) = diagnose(_with(nodes=(*host, NodeFact(2, True)), partitions=partitions))
+    (finding,) = diagnose(_with(nodes=(*host, _node(2, True)), partitions=partitions))
     assert "Topic early has partitions with several replicas on one host" in repr(finding)
 
 

@@ -18,9 +18,11 @@ from odradek.client.cli.cluster.stop_impact import (
 from odradek.client.cli.main import complain, open_admin, show
 from odradek.client.cli.output.rendering import properties
 from odradek.client.descriptions import Cluster, QuorumProbe
-from odradek.client.doctor.diagnosis import VOTER_SILENT_MS, PartitionFact, few
-from odradek.client.doctor.placement import cluster_counts, partition_facts
+from odradek.client.doctor.diagnosis import VOTER_SILENT_MS
+from odradek.client.doctor.facts import PartitionFact
+from odradek.client.doctor.placement import partition_facts
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
+from odradek.client.wording import few
 
 _QUORUM_TIMEOUT_S: Final = 10.0
 #: The quorum is probed several times, because a coordinator shard is briefly leaderless when its leader changes.
@@ -80,6 +82,19 @@ async def health(options: argparse.Namespace) -> int:
             f"there is no node {options.without}: the nodes are {known}", exits.NOT_FOUND
         )
     return _show_impact(options, data, impact(options.without))
+
+
+def cluster_counts(cluster: Cluster) -> dict[str, Any]:
+    return {
+        "cluster_id": cluster.cluster_id,
+        "version": cluster.version,
+        "controller": cluster.controller_id if cluster.controller_id >= 0 else None,
+        "topics": cluster.topic_count,
+        "partitions": cluster.partition_count,
+        "leaderless_partitions": cluster.leaderless_partition_count,
+        "under_replicated_partitions": cluster.under_replicated_partition_count,
+        "under_min_in_sync_partitions": cluster.under_min_in_sync_partition_count,
+    }
 
 
 def _show_impact(options: argparse.Namespace, data: dict[str, Any], impact: StopImpact) -> int:

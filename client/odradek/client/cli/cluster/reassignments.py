@@ -13,9 +13,9 @@ from odradek.client.cli.output.confirming import confirm, is_shown
 from odradek.client.cli.output.progress import ProgressBar
 from odradek.client.cli.output.rendering import Table
 from odradek.client.descriptions import Reassignment
-from odradek.client.doctor.diagnosis import few
 from odradek.client.doctor.placement import min_in_sync_of
 from odradek.client.records import TopicPartition
+from odradek.client.wording import few
 
 _POLL_S: Final = 0.5
 

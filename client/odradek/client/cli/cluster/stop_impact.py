@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from odradek.client.doctor.diagnosis import PartitionFact
+from odradek.client.doctor.facts import PartitionFact
 
 METADATA = "metadata"
 

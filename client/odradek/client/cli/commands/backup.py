@@ -24,7 +24,8 @@ from odradek.client.cli.main import (
     target_of,
 )
 from odradek.client.cli.output.progress import ProgressBar
-from odradek.client.quantities import counted, format_size
+from odradek.client.quantities import format_size
+from odradek.client.wording import counted
 
 if TYPE_CHECKING:
     from odradek.client.backup.archive import Archive, Backup

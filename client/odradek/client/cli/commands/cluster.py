@@ -25,7 +25,6 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.tasks.arguments import add_cluster_verbs
-from odradek.client.doctor.placement import cluster_counts
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -199,6 +198,7 @@ _NODE_COLUMNS = (
 
 
 async def _info(options: argparse.Namespace) -> int:
+    from odradek.client.cli.cluster.health import cluster_counts
     from odradek.client.cli.output.rendering import Table, properties
 
     async with open_admin(options) as admin:

@@ -20,14 +20,8 @@ from odradek.client.cli.main import (
     show,
     target_of,
 )
-from odradek.client.doctor.diagnosis import (
-    ClockFact,
-    DialedListener,
-    DoctorFinding,
-    Facts,
-    diagnose,
-    tls_failure,
-)
+from odradek.client.doctor.diagnosis import diagnose, tls_failure
+from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding, Facts
 from odradek.common.fsync import sync_descriptor
 
 if TYPE_CHECKING:

@@ -23,8 +23,9 @@ from odradek.client.cli.main import (
     show,
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
-from odradek.client.cli.output.rendering import Table, printable
-from odradek.client.quantities import counted, format_duration_ms, parse_duration_with_unit_ms
+from odradek.client.cli.output.rendering import Table
+from odradek.client.quantities import format_duration_ms, parse_duration_with_unit_ms
+from odradek.client.wording import counted, printable
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin

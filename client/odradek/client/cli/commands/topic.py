@@ -26,7 +26,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.tasks.arguments import add_set_replicas
-from odradek.client.quantities import counted
+from odradek.client.wording import counted
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin

@@ -8,10 +8,11 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli.arguments.times import format_time_ms
-from odradek.client.cli.output.rendering import Table, printable, render
+from odradek.client.cli.output.rendering import Table, render
 from odradek.client.cli.records.json_lines import as_json
 from odradek.client.cli.records.record_format import pretty, readable
-from odradek.client.quantities import counted, format_duration_ms
+from odradek.client.quantities import format_duration_ms
+from odradek.client.wording import counted, printable
 
 if TYPE_CHECKING:
     from odradek.client.queue_descriptions import PeekedMessage, Queue, QueueCounts, QueuePartition

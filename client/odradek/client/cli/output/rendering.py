@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from odradek.client.wording import printable
+
 Row = Mapping[str, Any]
 
 
@@ -68,13 +70,6 @@ def cell(value: Any) -> str:
     if isinstance(value, float):
         return f"{value:.1f}"
     return printable(str(value))
-
-
-def printable(text: str) -> str:
-    """Escape what a terminal would obey or hide, such as line breaks and escape sequences in a client's id."""
-    if text.isprintable():
-        return text
-    return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
 def properties(data: Mapping[str, Any]) -> Table:

@@ -37,8 +37,8 @@ from odradek.client.cli.tasks.voters import (
     voters_of,
 )
 from odradek.client.descriptions import ConfigChange, ConfigResource
-from odradek.client.doctor.diagnosis import few
 from odradek.client.errors import InvalidRequestError, OdradekError
+from odradek.client.wording import few
 
 _POLL_S = 0.5
 _REFUSAL_S = 3.0

@@ -31,10 +31,11 @@ from odradek.client.descriptions import (
     PartitionOutcome,
     Reassignment,
 )
-from odradek.client.doctor.diagnosis import AFTER_LOSS, few
+from odradek.client.doctor.diagnosis import AFTER_LOSS
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
-from odradek.client.quantities import counted, format_duration_ms, format_size
+from odradek.client.quantities import format_duration_ms, format_size
 from odradek.client.records import TopicPartition
+from odradek.client.wording import counted, few
 
 THROTTLE: Final = "odradek.reassignment.throttled.rate"
 KRAFT_VERSION: Final = "kraft.version"

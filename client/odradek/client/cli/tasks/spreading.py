@@ -21,9 +21,8 @@ from odradek.client.cli.tasks.moves import (
     tell,
 )
 from odradek.client.cli.tasks.planner import Plan, PlanningError, plan_rebalance, plan_replica_count
-from odradek.client.doctor.diagnosis import few
 from odradek.client.doctor.placement import min_in_sync_of
-from odradek.client.quantities import counted
+from odradek.client.wording import counted, few
 
 
 async def rebalance(options: argparse.Namespace) -> int:

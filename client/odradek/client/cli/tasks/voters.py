@@ -16,7 +16,7 @@ from odradek.client.connection import unavailable
 from odradek.client.descriptions import NodeStatus
 from odradek.client.doctor.diagnosis import outdated_settings, voter_addresses
 from odradek.client.errors import OdradekError
-from odradek.client.quantities import counted
+from odradek.client.wording import counted
 
 Nodes = Mapping[int, NodeStatus]
 

@@ -15,8 +15,9 @@ from typing import Any, Final
 from odradek.client.admin import Admin
 from odradek.client.connection import Rpc
 from odradek.client.descriptions import Cluster
-from odradek.client.doctor.diagnosis import ClockFact, DialedListener, DoctorFinding, diagnose_in_steps
+from odradek.client.doctor.diagnosis import diagnose_in_steps
 from odradek.client.doctor.fact_finding import find_facts
+from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, OdradekError, from_status
 from odradek.common.slices import run
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX
@@ -106,7 +107,7 @@ class Findings:
         return fenced, self._node.controller.active_controller_id
 
     async def _find(self, context: RequestContext) -> dict[str, Any]:
-        admin = _LocalAdmin(self._node, self._invoke, context, self._pace)
+        admin = Admin(_LocalTransport(self._node, self._invoke, context, self._pace).call)
         try:
             cluster = await admin.get_cluster()
         except OdradekError as error:
@@ -147,8 +148,8 @@ class _Pace:
                 self._rested_s = after(0)
 
 
-class _LocalAdmin(Admin):
-    """An admin client without a connection, whose calls this node serves for one user.
+class _LocalTransport:
+    """Serves the calls of an admin client in this process, for one user.
 
     Once a call has stalled, all that involve other nodes end `WAIT_S` after its start. So a frozen node delays a run
     once, and not for each group."""
@@ -160,7 +161,7 @@ class _LocalAdmin(Admin):
         self._pace = pace
         self._deadline_s = float("inf")
 
-    async def _call(self, method: Rpc[Any, Any], request: Any) -> Any:
+    async def call(self, method: Rpc[Any, Any], request: Any) -> Any:
         needed = _ON_CLUSTER.get(method.name)
         if needed is not None and not self._access.allows(self._context, needed, Resource.CLUSTER):
             message = f"{self._context.principal} lacks {needed.name} on the cluster"

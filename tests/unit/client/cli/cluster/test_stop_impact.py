@@ -1,7 +1,7 @@
 import pytest
 
 from odradek.client.cli.cluster.stop_impact import RaftGroupFact, StopImpact, impact_of, lagging_voters
-from odradek.client.doctor.diagnosis import PartitionFact
+from odradek.client.doctor.facts import PartitionFact
 
 ALL = {1, 2, 3}
 WELL = RaftGroupFact("metadata", ALL, ALL)

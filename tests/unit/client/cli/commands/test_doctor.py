@@ -9,7 +9,7 @@ from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands.doctor import dial, exit_code
-from odradek.client.doctor.diagnosis import DoctorFinding
+from odradek.client.doctor.facts import DoctorFinding
 from odradek.client.sync import Producer, QueueConsumer
 from odradek.common import native
 from odradek.storage.compaction.compaction import Compaction

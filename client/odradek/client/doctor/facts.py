@@ -1,0 +1,152 @@
+"""The values that `odradek doctor` works with: what it has seen of a cluster, and its findings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Literal
+
+if TYPE_CHECKING:
+    from odradek.client.descriptions import ClusterNode, LogDir, NodeStatus, QuorumVoter
+    from odradek.client.queue_descriptions import Queue
+
+Severity = Literal["critical", "warning", "note"]
+
+
+@dataclass(frozen=True)
+class DoctorFinding:
+    """One problem that `odradek doctor` reports, with its severity and advice."""
+
+    severity: Severity
+    check: str
+    subject: str
+    problem: str
+    advice: str
+    alert: str = ""
+
+    @property
+    def manual(self) -> str:
+        """The section of the manual about the finding's alert, or "" without one."""
+        return self.alert and f"docs/operate/alerts.md#{self.alert.lower()}"
+
+
+@dataclass(frozen=True)
+class DialedListener:
+    """An advertised listener, and the result of connecting to it from this machine. `failure` is None on success, else
+    "unresolved", "refused", "timeout" or another text."""
+
+    node_id: int
+    name: str
+    host: str
+    port: int
+    failure: str | None = None
+
+
+@dataclass(frozen=True)
+class PartitionFact:
+    """The leader, replicas, ISR and min.insync.replicas of one partition."""
+
+    topic: str
+    partition: int
+    leader_id: int
+    replicas: tuple[int, ...]
+    in_sync_replicas: tuple[int, ...]
+    #: None if the user may not read the topic's configs.
+    min_in_sync: int | None = None
+    adding_replicas: tuple[int, ...] = ()
+
+    @property
+    def name(self) -> str:
+        return f"{self.topic}/{self.partition}"
+
+    @property
+    def missing(self) -> tuple[int, ...]:
+        """The replicas that are not in sync, without those that a reassignment is still filling."""
+        return tuple(
+            node for node in self.replicas if node not in self.in_sync_replicas + self.adding_replicas
+        )
+
+
+@dataclass(frozen=True)
+class GroupSample:
+    """The state and members of a consumer group at one moment. `generation` is 0 if it is not known."""
+
+    group_id: str
+    state: str
+    members: frozenset[str]
+    generation: int = 0
+    type: str = "classic"
+    #: The member that a rebalance in progress waits for, and since how long.
+    waited_for: str = ""
+    waited_ms: int = 0
+    #: How long that rebalance has lasted.
+    rebalancing_ms: int = 0
+    #: The causes of the rebalances of the last `diagnosis.RECENT_MS`, as far as the coordinator keeps them.
+    recent_causes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class LagFact:
+    """How many records of a topic a group has not committed, and the age of the first of them."""
+
+    group_id: str
+    topic: str
+    records: int
+    behind_ms: int
+
+
+@dataclass(frozen=True)
+class StorageFact:
+    """What a node reports of its logs: why directories take no writes, by path, and whose last compaction failed."""
+
+    node_id: int
+    unwritable: Mapping[str, str]
+    uncompacted: Sequence[str]
+
+
+@dataclass(frozen=True)
+class ClockFact:
+    """The offset of a node's clock from the local one, and its uncertainty (half the round trip)."""
+
+    node_id: int
+    ahead_ms: float
+    uncertainty_ms: float
+
+
+@dataclass(frozen=True)
+class Facts:
+    """Everything that `odradek doctor` collected. `unknown` has a sentence for each thing that it could not look at."""
+
+    #: The server address that the command used. It shows whether the cluster is on this machine.
+    server: str = "localhost:50051"
+    controller_id: int = -1
+    nodes: tuple[ClusterNode, ...] = ()
+    listeners: tuple[DialedListener, ...] = ()
+    partitions: tuple[PartitionFact, ...] = ()
+    #: The topics that a restore has not finished.
+    restoring: tuple[str, ...] = ()
+    #: None: the quorum has no leader.
+    voters: tuple[QuorumVoter, ...] | None = ()
+    #: What brokers and controllers tell of their roles and settings.
+    statuses: tuple[NodeStatus, ...] = ()
+    #: The samples of all groups, oldest first.
+    groups: tuple[GroupSample, ...] = ()
+    watched_ms: int = 0
+    #: The groups that were too many to look at.
+    skipped_groups: tuple[str, ...] = ()
+    lags: tuple[LagFact, ...] = ()
+    queues: tuple[Queue, ...] = ()
+    #: Each with the id of its node.
+    log_dirs: tuple[tuple[int, LogDir], ...] = ()
+    storage: tuple[StorageFact, ...] = ()
+    clocks: tuple[ClockFact, ...] = ()
+    #: The node whose clock they are compared with. None for that of this machine.
+    clock_node_id: int | None = None
+    #: By node id, why the node runs in pure Python and what to do; empty if it has the compiled core.
+    why_not_compiled: Mapping[int, str] = field(default_factory=dict)
+    #: The directory of the fsync probe, and the duration of each fsync; empty without --data.
+    fsync_path: str = ""
+    fsync_ms: tuple[float, ...] = ()
+    #: The security findings that the nodes report about themselves, and failed TLS handshakes.
+    security: tuple[DoctorFinding, ...] = ()
+    unknown: tuple[str, ...] = ()
