@@ -62,6 +62,7 @@ from odradek.client.queue_descriptions import (
 )
 from odradek.client.records import Position, TopicPartition, check_int, isolation_of
 from odradek.client.security import Security
+from odradek.common.addresses import format_address
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import group_service_pb2 as group_pb
@@ -466,7 +467,7 @@ class Admin:
         """Let later calls also go to the live nodes that the cluster advertises, if the given ones do not answer."""
         nodes = (await self.get_cluster()).nodes
         listeners = [one for node in nodes if node.alive for one in node.listeners if one.name == "GRPC"]
-        self._connection.learn(f"{_bracketed(one.host)}:{one.port}" for one in listeners)
+        self._connection.learn(format_address(one.host, one.port) for one in listeners)
 
     async def add_voter(self, node_id: int) -> None:
         """Make a running controller a voter. Needs level 1 of the feature `kraft.version`."""
@@ -532,7 +533,7 @@ class Admin:
         """Request offsets from each partition leader once, and add them to `found`. Returns one error, if any."""
         topics = sorted({tp.topic for tp in positions})
         metadata = await self._call(log_pb.MetadataRequest(topics=topics))
-        addresses = {node.node_id: f"{_bracketed(node.host)}:{node.port}" for node in metadata.nodes}
+        addresses = {node.node_id: format_address(node.host, node.port) for node in metadata.nodes}
         leaders = {
             TopicPartition(topic.name, one.partition): addresses.get(one.leader_id)
             for topic in metadata.topics
@@ -677,10 +678,6 @@ class Admin:
             if not page.next_page_token:
                 return
             request.page_token = page.next_page_token
-
-
-def _bracketed(host: str) -> str:
-    return f"[{host}]" if ":" in host and not host.startswith("[") else host
 
 
 def _texts(configs: Mapping[str, str | int] | None) -> dict[str, str]:

@@ -29,6 +29,7 @@ from odradek.client.errors import (
 )
 from odradek.client.event_loop import check_loop, on_channel_closed
 from odradek.client.security import Security
+from odradek.common.addresses import split_address
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -107,9 +108,9 @@ def parse_addresses(bootstrap: str) -> tuple[str, ...]:
         address = part.strip()
         if not address:
             continue
-        host, colon, port = address.rpartition(":")
+        host, port = split_address(address)
         is_url = address.startswith(("http://", "https://"))
-        if is_url or not colon or not host or not port.isdigit() or not 0 < int(port) < 65536:
+        if is_url or not host or not port:
             raise ValueError(f"{address!r} is not an address of the form host:port")
         addresses[address] = None
     if not addresses:

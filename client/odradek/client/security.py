@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from odradek.client.errors import AuthenticationError
 from odradek.client.wrong_port import other_listener
 from odradek.common import text_files
+from odradek.common.addresses import split_address
 
 if TYPE_CHECKING:
     import grpc
@@ -156,10 +157,9 @@ class Security:
     async def _open(
         self, address: str, context: ssl.SSLContext | None
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        host, _, port = address.rpartition(":")
-        host = host.strip("[]")
+        host, port = split_address(address)
         name = (self.tls_server_name or host) if context else None
-        return await asyncio.open_connection(host, int(port), ssl=context, server_hostname=name)
+        return await asyncio.open_connection(host, port, ssl=context, server_hostname=name)
 
     def _certificate_refused(self) -> str:
         if self.tls_cert:

@@ -13,6 +13,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from typing import Final
 
+from odradek.common.addresses import format_address, split_address
+
 Connect = Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 
 _ANSWER_BYTES_MAX: Final = 2048
@@ -26,7 +28,7 @@ log = logging.getLogger(__name__)
 
 async def other_listener(address: str, connect: Connect) -> str | None:
     """Say which other listener is at `address`, and what to use instead. None if no such listener answers."""
-    usual = f"{address.rpartition(':')[0]}:50051"
+    usual = format_address(split_address(address)[0], 50051)
     guess = f"use the address of the node's odradek.grpc.listener, usually {usual}"
     answer = await _ask(connect, _OPTIONS)
     if answer.startswith(b"HTTP/1."):

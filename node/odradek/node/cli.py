@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from odradek.client.cli.main import CommandParser, mount
+from odradek.common.addresses import is_wildcard, split_address
 from odradek.common.version import VERSION
 
 if TYPE_CHECKING:
@@ -21,7 +23,6 @@ if TYPE_CHECKING:
     from odradek.node.runtime.signals import StopSignals
     from odradek.node.runtime.supervisor import Parent
 
-_EVERYWHERE: Final = ("", "0.0.0.0", "[::]", "::")
 EXIT_CLEAN: Final = 0
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
@@ -243,8 +244,8 @@ def console_url(config: NodeConfig, address: str | None) -> str | None:
 
 def _reachable(address: str) -> str:
     """Replace a wildcard host, to which a client cannot connect."""
-    host, _, port = address.rpartition(":")
-    return f"localhost:{port}" if host in _EVERYWHERE else address
+    host, port = split_address(address)
+    return f"localhost:{port}" if is_wildcard(host) else address
 
 
 def _refuse(reason: str, parent: Parent | None) -> int:
@@ -392,19 +393,16 @@ def announcement(
     if config.client_listeners[0].protocol != "PLAINTEXT":
         return f"{first}Try it:\n  {_program()} doctor --help  (clients need TLS or a login: docs/secure/security.md)\n"
     if grpc:
-        host, _, port = grpc.rpartition(":")
-        flag = (
-            ""
-            if port == "50051" and host in (*_EVERYWHERE, "127.0.0.1")
-            else f" -s {'localhost' if host in _EVERYWHERE else host}:{port}"
-        )
+        grpc = _reachable(grpc)
+        flag = "" if grpc in ("localhost:50051", "127.0.0.1:50051") else f" -s {shlex.quote(grpc)}"
         program = _program()
         own = f"  echo hello | {program} produce greetings{flag}; {program} consume greetings -e{flag}\n"
     else:
         own = "  (the odradek command needs gRPC: start with --grpc HOST:PORT)\n"
     return (
         f"{first}Try it:\n{own}"
-        f"  echo hello | kcat -P -b {server} -t greetings; kcat -C -e -b {server} -t greetings\n"
+        f"  echo hello | kcat -P -b {shlex.quote(server)} -t greetings;"
+        f" kcat -C -e -b {shlex.quote(server)} -t greetings\n"
         '  python -c "from confluent_kafka import Producer; p ='
         f" Producer({{'bootstrap.servers': '{server}'}});"
         " p.produce('greetings', 'hello'); p.flush()\"\n"

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Unpack
 from odradek.client.errors import from_reason
 from odradek.client.queue_options import duration_ms
 from odradek.client.records import ConsumerRecord, K, V
+from odradek.common.addresses import split_address
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.ignored import note_on_unknown
 from odradek.node.ports import NodePorts
@@ -124,9 +125,9 @@ class Broker:
         except ConfigError as error:
             raise ValueError(str(error)) from error
         self._server, self._interceptor = node, interceptor
-        self._port = int(node.addresses[0].rpartition(":")[2])
+        self._port = split_address(node.addresses[0])[1]
         if node.grpc_address is not None:
-            self._grpc_port = int(node.grpc_address.rpartition(":")[2])
+            self._grpc_port = split_address(node.grpc_address)[1]
 
     async def stop(self) -> None:
         """Stop the broker cleanly: all acknowledged records stay stored, and every connection is closed."""

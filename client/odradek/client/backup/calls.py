@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 
 from odradek.client.connection import ClusterConnection, rpc_of
 from odradek.client.errors import OdradekError, from_proto, from_reason
+from odradek.common.addresses import format_address
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import log_service_pb2 as log_pb
 
@@ -78,7 +79,7 @@ class Calls:
     async def _leader(self, topic: str, index: int) -> str:
         if (leaders := self._leaders.get(topic)) is None:
             metadata = await self.send(log_pb.MetadataRequest(topics=[topic]))
-            nodes = {one.node_id: _address(one) for one in metadata.nodes}
+            nodes = {one.node_id: format_address(one.host, one.port) for one in metadata.nodes}
             self._connection.learn(nodes.values())
             if (found := metadata.topics[0]).HasField("error"):
                 raise from_proto(found.error)
@@ -110,10 +111,6 @@ class Calls:
 
 def _passes(error: OdradekError) -> bool:
     return error.is_retriable or error.status in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
-
-
-def _address(node: log_pb.Node) -> str:
-    return f"[{node.host}]:{node.port}" if ":" in node.host else f"{node.host}:{node.port}"
 
 
 async def for_each(items: Iterable[T], do: Callable[[T], Awaitable[object]]) -> None:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
+from odradek.common.addresses import split_address
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -421,9 +422,8 @@ def _why_closed(server: str) -> str:
     """Return why a server accepts no TCP connection; empty if it accepts one."""
     import socket
 
-    host, _, port = server.rpartition(":")
     try:
-        socket.create_connection((host.strip("[]"), int(port)), CONNECT_TIMEOUT_S).close()
+        socket.create_connection(split_address(server), CONNECT_TIMEOUT_S).close()
     except (OSError, UnicodeError) as error:
         return str(getattr(error, "strerror", None) or error)
     return ""

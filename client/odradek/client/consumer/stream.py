@@ -20,6 +20,7 @@ from odradek.client.consumer.queue_state import QueueConsumerState
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.errors import OdradekError
 from odradek.client.event_loop import steady_ms
+from odradek.common.addresses import format_address
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_service_pb2 as pb
 
@@ -217,7 +218,7 @@ class ReconnectingStream(ABC):
         """Request the metadata of `topics`, learn the nodes' addresses, and return the topics that do not exist."""
         request = log_pb.MetadataRequest(topics=topics)
         found = await self._connection.call(METADATA, request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
-        self._connection.learn(f"{node.host}:{node.port}" for node in found.nodes)
+        self._connection.learn(format_address(node.host, node.port) for node in found.nodes)
         return [one.name for one in found.topics if one.error.reason == "UNKNOWN_TOPIC_OR_PARTITION"]
 
 

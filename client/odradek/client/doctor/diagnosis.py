@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity
 from odradek.client.quantities import format_duration_ms, format_size
 from odradek.client.wording import few, printable
+from odradek.common.addresses import format_address, is_loopback, is_wildcard, split_address
 from odradek.common.slices import Steps, finish
 
 if TYPE_CHECKING:
@@ -47,9 +48,6 @@ AFTER_LOSS: Final = (
     "If its data is lost for good, give up the records that only it had: with `odradek cluster elect-leaders --unclean`"
     " where another replica lives, else by starting it with an empty disk and `--lost-directory`."
 )
-
-_LOOPBACK: Final = ("localhost", "127.", "::1", "[::1]")
-_WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
 
 
 _Found = Iterator[DoctorFinding | None]
@@ -211,10 +209,6 @@ def outdated_settings(nodes: Collection[NodeStatus], voters: set[int]) -> Iterat
         )  # fmt: skip
 
 
-def _is_loopback(host: str) -> bool:
-    return any(host == one or (one.endswith(".") and host.startswith(one)) for one in _LOOPBACK)
-
-
 _WHY_NOT_DIALED: Final = {
     "unresolved": (
         "its name cannot be resolved from here",
@@ -234,14 +228,14 @@ _WHY_NOT_DIALED: Final = {
 
 def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
     dead = {node.node_id for node in facts.nodes if not node.alive}
-    is_local = _is_loopback(facts.server.rpartition(":")[0])
+    is_local = is_loopback(split_address(facts.server)[0])
     reached = {one.node_id for one in facts.listeners if one.failure is None and one.name != "GRPC"}
     users = Counter((one.host, one.port) for one in facts.listeners if one.node_id not in dead)
     for one in facts.listeners:
-        address = f"{one.host}:{one.port}"
+        address = format_address(one.host, one.port)
         subject = f"node {one.node_id} {one.name}"
         setting = "odradek.grpc.advertised.listener" if one.name == "GRPC" else "advertised.listeners"
-        if one.host in _WILDCARD:
+        if is_wildcard(one.host):
             yield DoctorFinding(
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}, which is not the address of a machine:"
@@ -270,7 +264,7 @@ def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
                 " their first connection, so they connect and then fail.",
                 f"{advice} The setting is {setting}.",
             )  # fmt: skip
-        elif _is_loopback(one.host) and not is_local:
+        elif is_loopback(one.host) and not is_local:
             yield DoctorFinding(
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}: on another machine this is the address of"

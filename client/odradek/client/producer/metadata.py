@@ -11,6 +11,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from odradek.client.errors import AccessDeniedError, OdradekError, from_proto
+from odradek.common.addresses import format_address
 
 if TYPE_CHECKING:
     from odradek.v1.log_service_pb2 import MetadataResponse, TopicMetadata
@@ -144,7 +145,7 @@ class ProducerMetadata:
         """Apply the Metadata response for the topics that `due` returned."""
         assert self._asked is not None, "nothing was asked"
         self._asked = self.last_error = None
-        self._addresses = {node.node_id: f"{node.host}:{node.port}" for node in response.nodes}
+        self._addresses = {node.node_id: format_address(node.host, node.port) for node in response.nodes}
         update = MetadataUpdate({}, {}, [])
         for topic in response.topics:
             self._learn(topic, update)

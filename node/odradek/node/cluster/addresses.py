@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from odradek.common.addresses import is_wildcard
 from odradek.node.config import ListenerConfig, listeners
-from odradek.node.config.bootstrap import EVERYWHERE
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
 
@@ -47,7 +47,7 @@ class BrokerAddresses:
         self._node_id = node_id
         self._advertised = advertised
         self._hosts = {
-            one.name: one.host for one in (*bound, *advertised.values()) if one.host not in EVERYWHERE
+            one.name: one.host for one in (*bound, *advertised.values()) if not is_wildcard(one.host)
         }
         self._image = image
 

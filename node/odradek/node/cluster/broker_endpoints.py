@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
+from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.metadata.image import BrokerImage
@@ -41,11 +42,10 @@ class BrokerEndpoints:
             self._refusals.warn(
                 str(node_id),
                 "node %d does not advertise a listener %s (inter.broker.listener.name): requests to it"
-                " go to %s at %s:%d",
+                " go to %s at %s",
                 node_id,
                 self._listener,
                 name,
-                endpoint.host,
-                endpoint.port,
+                format_address(endpoint.host, endpoint.port),
             )
         return endpoint.host, endpoint.port

@@ -6,12 +6,9 @@ controller address, or has the controller listener's port and either its host or
 from __future__ import annotations
 
 import socket
-from ipaddress import ip_address
-from typing import Final
 
+from odradek.common.addresses import is_loopback, is_wildcard
 from odradek.node.config.node_config import NodeConfig
-
-EVERYWHERE: Final = ("", "0.0.0.0", "::")
 
 
 def other_controllers(config: NodeConfig) -> list[tuple[str, int]]:
@@ -28,7 +25,7 @@ def _is_own(config: NodeConfig, host: str, port: int) -> bool:
         return bool(hosts)
     if host.partition(".")[0] == socket.gethostname().partition(".")[0]:
         return True
-    if not hosts.isdisjoint(EVERYWHERE):
+    if any(map(is_wildcard, hosts)):
         return any(map(_is_here, _resolve(host)))
     # Nodes on one machine may differ in their address alone.
     listening = {address for one in hosts for address in _resolve(one)}
@@ -38,7 +35,7 @@ def _is_own(config: NodeConfig, host: str, port: int) -> bool:
 
 
 def _are_loopback(addresses: set[str]) -> bool:
-    return any(ip_address(address).is_loopback for address in addresses)
+    return any(map(is_loopback, addresses))
 
 
 def _resolve(host: str) -> set[str]:

@@ -8,9 +8,9 @@ import errno
 import os
 import re
 from collections.abc import Mapping, Sequence
-from ipaddress import ip_address
 from typing import Final, NamedTuple
 
+from odradek.common.addresses import format_address
 from odradek.proto.kafka.config_types import ConfigError, InvalidValueError, split_list
 
 SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
@@ -56,11 +56,6 @@ class Voter(NamedTuple):
     port: int
 
 
-def format_address(host: str, port: int) -> str:
-    """Returns host:port, with an IPv6 address in brackets."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
 def cannot_listen(address: str, setting: str, error: OSError) -> ConfigError:
     """Builds the error for a listener whose address is taken, or does not belong to this machine."""
     code = error.errno or 0  # negative if the host name does not resolve
@@ -75,14 +70,6 @@ def parse_address(name: str, text: str) -> tuple[str, int]:
     if match is None or int(match[2]) > 65535:
         raise InvalidValueError(name, text, "expected host:port, with a port up to 65535")
     return match[1].strip("[]"), int(match[2])
-
-
-def is_loopback(host: str) -> bool:
-    """Whether only this machine can reach a listener at `host`."""
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host.lower() == "localhost"
 
 
 def host_and_port(text: str) -> tuple[str, int | None]:

@@ -12,17 +12,12 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from odradek.common import text_files
+from odradek.common.addresses import format_address
 from odradek.node.config import jvm
 from odradek.node.config.definitions import definition_of, is_password
 from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
 from odradek.node.config.ignored import StartupNote, notes_on_ignored
-from odradek.node.config.listeners import (
-    HTTP_LISTENER,
-    NON_KAFKA_LISTENERS,
-    ListenerConfig,
-    format_address,
-    parse_address,
-)
+from odradek.node.config.listeners import HTTP_LISTENER, NON_KAFKA_LISTENERS, ListenerConfig, parse_address
 from odradek.node.config.locations import GivenSetting, hints, with_locations
 from odradek.node.config.mistakes import super_user_warnings
 from odradek.node.config.node_config import NodeConfig

@@ -18,12 +18,12 @@ import socket
 from collections.abc import Collection, Iterable
 from typing import Final, cast
 
+from odradek.common.addresses import format_address
 from odradek.node.config.listeners import (
     PRIVATE_BROKER_LISTENER,
     PRIVATE_CONTROLLER_LISTENER,
     PRIVATE_LISTENERS,
     ListenerConfig,
-    format_address,
 )
 from odradek.node.config.node_config import NodeConfig, ProcessOfHost
 from odradek.node.config.providers import ProvidedSecret

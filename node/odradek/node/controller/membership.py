@@ -18,6 +18,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, finish, run
 from odradek.node.controller import brokers
 from odradek.node.controller.broker_watch import BrokerWatch
@@ -246,7 +247,7 @@ class BrokerMembership:
                     "brokers %d and %d both advertise %s: clients reach only one of them. Correct advertised.listeners",
                     other.broker_id,
                     broker.broker_id,
-                    ", ".join(f"{one.host}:{one.port}" for one in shared),
+                    ", ".join(format_address(one.host, one.port) for one in shared),
                 )
 
     async def unregister(self, broker_id: int) -> UnregisterOutcome:

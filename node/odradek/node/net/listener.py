@@ -16,6 +16,7 @@ from time import perf_counter, perf_counter_ns
 from typing import Any, Protocol, cast
 
 from odradek.common import slices
+from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.limits import ConnectionLimits, ConnectionRate
@@ -186,7 +187,7 @@ class SocketListener:
 
     @property
     def address(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        return format_address(self.host, self.port)
 
     def stop_accepting(self) -> None:
         if self._server is not None:

@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import socket
 from functools import cache
-from typing import Final
 
+from odradek.common.addresses import is_wildcard
 from odradek.node.config import NodeConfig, bootstrap
-
-EVERYWHERE: Final = bootstrap.EVERYWHERE
 
 
 def own_host(config: NodeConfig) -> str:
@@ -30,7 +28,7 @@ def controller_addresses(config: NodeConfig) -> dict[str, tuple[str, int]]:
     addresses = {}
     for listener in config.controller_listeners:
         advertised = config.advertised_listeners.get(listener.name, listener)
-        hosts = [host for host in (advertised.host, listener.host, *listed) if host not in EVERYWHERE]
+        hosts = [host for host in (advertised.host, listener.host, *listed) if not is_wildcard(host)]
         addresses[listener.name] = hosts[0] if hosts else own_host(config), advertised.port or listener.port
     return addresses
 

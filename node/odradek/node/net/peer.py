@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import cast
 
 from odradek.common import slices
+from odradek.common.addresses import format_address
 from odradek.common.slices import Steps
 from odradek.node.net.liveness import break_when_silent, is_established
 from odradek.node.runtime.memory_limit import MemoryClaim
@@ -299,7 +300,7 @@ class Peers:
         except OSError as error:  # includes TimeoutError
             reason = str(error) or f"no answer in {self._connect_timeout_ms} ms"
             raise PeerNotReachedError(
-                f"this node cannot reach node {node_id} at {address[0]}:{address[1]} (advertised.listeners and"
+                f"this node cannot reach node {node_id} at {format_address(*address)} (advertised.listeners and"
                 f" inter.broker.listener.name; for a controller, controller.quorum.voters): {reason}"
             ) from None
         connection.address = address

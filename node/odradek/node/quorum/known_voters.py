@@ -16,8 +16,9 @@ from functools import partial
 from typing import Final
 
 from odradek.common import text_files
+from odradek.common.addresses import format_address
 from odradek.node.config.bootstrap import other_controllers
-from odradek.node.config.listeners import Voter, format_address, parse_voters
+from odradek.node.config.listeners import Voter, parse_voters
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.properties import format_properties, parse_properties
 from odradek.node.log_dirs.identity import METADATA_FOLDER

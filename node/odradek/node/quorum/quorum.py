@@ -14,9 +14,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from odradek.common.addresses import format_address
 from odradek.common.durations import Durations
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.listeners import format_address
 from odradek.node.coordinator.loading import ShardLoading
 from odradek.node.coordinator.shard_count import check_shard_count, note_shard_count, stored_shard_count
 from odradek.node.log_dirs.identity import METADATA_FOLDER

@@ -14,6 +14,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final, cast
 
+from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import run
 from odradek.node.config import ConfigError, NodeConfig
@@ -134,7 +135,10 @@ class RemoteQuorum:
                 if failures > _SILENT_FAILURES:
                     reason = str(error) or "no answer in time"
                     self._failures.warn(
-                        str(node_id), "the controller at %s:%d does not serve this node: %s", *address, reason
+                        str(node_id),
+                        "the controller at %s does not serve this node: %s",
+                        format_address(*address),
+                        reason,
                     )
                 await asyncio.sleep(min(_PAUSE_S_MIN * failures, _PAUSE_S_MAX))
                 continue

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from typing import Any
 
+from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.net.peer import PeerConnection
@@ -54,7 +55,7 @@ class Dialer:
             if not isinstance(error, (LoginError, ConfigError)):
                 raise
             settings = f" (see {self._login.settings})" if self._login else ""
-            reason = f"this node cannot log in to {address[0]}:{address[1]}{settings}: {error}"
+            reason = f"this node cannot log in to {format_address(*address)}{settings}: {error}"
             self._refusals.warn(reason, "%s", reason)
             raise ConnectionError(reason) from None
 

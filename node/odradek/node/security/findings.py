@@ -11,15 +11,10 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from odradek.common.addresses import is_loopback
 from odradek.node.config import ListenerSecurity, NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
-from odradek.node.config.listeners import (
-    GRPC_LISTENER,
-    HTTP_LISTENER,
-    NON_KAFKA_LISTENERS,
-    PRIVATE_LISTENERS,
-    is_loopback,
-)
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, NON_KAFKA_LISTENERS, PRIVATE_LISTENERS
 from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:

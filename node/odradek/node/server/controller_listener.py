@@ -15,11 +15,12 @@ from functools import partial
 from typing import Final, cast
 
 from odradek.common import slices
+from odradek.common.addresses import format_address
 from odradek.common.durations import new_durations
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.api.kafka.handlers.cluster import is_served_by_controllers
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
-from odradek.node.config.listeners import cannot_listen, format_address
+from odradek.node.config.listeners import cannot_listen
 from odradek.node.net.listener import KafkaConnection, SocketListener
 from odradek.node.node import Node
 from odradek.node.quorum.controller_connections import ControllerConnections

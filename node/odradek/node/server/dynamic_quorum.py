@@ -16,11 +16,11 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
+from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.data_format import TABLES_LEVEL
 from odradek.node.config import ConfigError
 from odradek.node.config.bootstrap import other_controllers
-from odradek.node.config.listeners import format_address
 from odradek.node.controller.features import DATA_VERSION, KRAFT_VERSION
 from odradek.node.log_dirs.identity import NodeIdentity
 from odradek.node.metadata.delta import MetadataDelta

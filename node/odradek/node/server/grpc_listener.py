@@ -9,11 +9,12 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from odradek.common.addresses import format_address, is_wildcard
 from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.listeners import cannot_listen, format_address
+from odradek.node.config.listeners import cannot_listen
 from odradek.node.metadata.image import ListenerEndpoint
-from odradek.node.net.own_host import EVERYWHERE, own_host
+from odradek.node.net.own_host import own_host
 from odradek.node.node import Node
 
 if TYPE_CHECKING:
@@ -82,4 +83,4 @@ def _advertised(config: NodeConfig, server: GrpcServer) -> tuple[str, int]:
 
 def _reachable(config: NodeConfig, server: GrpcServer, host: str) -> str:
     """Return the host at which others reach gRPC. `host`, if not empty, replaces a wildcard address."""
-    return server.host if server.host not in EVERYWHERE else host or own_host(config)
+    return server.host if not is_wildcard(server.host) else host or own_host(config)

@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+from odradek.common.addresses import is_wildcard
 from odradek.node.cluster.lifecycle import BrokerHealth, BrokerLifecycle, RegistrationRefusedError
 from odradek.node.cluster.registration import registration_request
 from odradek.node.cluster.slow_disks import SlowDisks
@@ -31,7 +32,7 @@ from odradek.node.log_dirs.missing_logs import look_for_missing_logs
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, ListenerEndpoint, MetadataImage
 from odradek.node.net.listener import SocketListener
-from odradek.node.net.own_host import EVERYWHERE, own_host
+from odradek.node.net.own_host import own_host
 from odradek.node.node import Node
 from odradek.node.requests.router import after
 from odradek.node.server.shard_choice import settle_shards
@@ -74,7 +75,7 @@ def advertised_endpoints(
     for bound in listeners:
         advertised = config.advertised_listeners.get(bound.name)
         host = (advertised.host if advertised else "") or bound.host
-        if host in EVERYWHERE:
+        if is_wildcard(host):
             host = own_host(config)
         port = (advertised.port if advertised else 0) or bound.port
         endpoints[bound.name] = ListenerEndpoint(host, port, config.security_map.get(bound.name, "PLAINTEXT"))

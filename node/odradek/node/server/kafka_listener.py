@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
+from odradek.common.addresses import format_address
 from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import KafkaSession
-from odradek.node.config.listeners import GRPC_LISTENER, format_address
+from odradek.node.config.listeners import GRPC_LISTENER
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import FrameHandler, KafkaConnection, SocketListener
 from odradek.node.node import Node

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from odradek.common.addresses import format_address
 from odradek.raft.core.types import Random
 from odradek.raft.ports import Address
 
@@ -174,10 +175,10 @@ class Handshake:
 
     def _check_incarnation(self, caller: HandshakeRequest) -> HandshakeRefusal | None:
         peer = self._peers[caller.node_id]
-        host, port = peer.address
+        address = format_address(*peer.address)
         if caller.incarnation in peer.impostors:
             return HandshakeRefusal(
-                f"node.id={caller.node_id} is set on two nodes: another process answers at {host}:{port}, the"
+                f"node.id={caller.node_id} is set on two nodes: another process answers at {address}, the"
                 " address of that node in controller.quorum.voters"
             )
         if peer.linked is None or peer.linked == caller.incarnation:
@@ -185,8 +186,7 @@ class Handshake:
         redial = caller.incarnation not in peer.suspects
         _remember(peer.suspects, caller.incarnation)
         sentence = (
-            f"node {caller.node_id} may run twice: node {self._node_id} checks which one answers"
-            f" at {host}:{port}"
+            f"node {caller.node_id} may run twice: node {self._node_id} checks which one answers at {address}"
         )
         return HandshakeRefusal(sentence, is_passing=True, redial=redial)
 
@@ -196,9 +196,9 @@ class Handshake:
         peer = self._peers[caller.node_id]
         if cluster_id or not caller.cluster_id or peer.linked == caller.incarnation:
             return None
-        host, port = peer.address
+        address = format_address(*peer.address)
         sentence = (
-            f"node {self._node_id} has no data yet, and cannot reach node {caller.node_id} at {host}:{port}, its"
+            f"node {self._node_id} has no data yet, and cannot reach node {caller.node_id} at {address}, its"
             f" address in controller.quorum.voters of node {self._node_id}"
         )
         return HandshakeRefusal(sentence, is_passing=True)

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
+from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.raft.core.messages import Heartbeat, HeartbeatResponse, Message
 from odradek.raft.ports import Address, Batch, CannotBeAskedError, NotAskedError
@@ -170,13 +171,14 @@ class PeerLink:
 
     async def ask(self, frame: bytes, timeout_ms: int) -> bytes:
         """Send a Kafka request to the peer and return the response. Raises NotAskedError if it surely had no effect."""
-        (host, port), connection = self.address, self._connection
+        address = format_address(*self.address)
+        connection = self._connection
         if connection is None:
-            raise NotAskedError(f"node {self.peer} is not reachable at {host}:{port}: {self._last_failure}")
+            raise NotAskedError(f"node {self.peer} is not reachable at {address}: {self._last_failure}")
         if len(frame) > self._limits.message_bytes_max:
             raise NotAskedError(f"a request of {len(frame)} bytes is too large for node {self.peer}")
         if connection.unsent_bytes() > self._limits.queue_bytes_max:
-            raise NotAskedError(f"node {self.peer} at {host}:{port} has not read the earlier requests")
+            raise NotAskedError(f"node {self.peer} at {address} has not read the earlier requests")
         number = self._number = (self._number + 1) & 0xFFFFFFFF
         outcome: asyncio.Future[tuple[int, bytes]] = self._loop.create_future()
         self._asked[number] = outcome
@@ -190,7 +192,7 @@ class PeerLink:
             timer.cancel()
             del self._asked[number]
         if kind != ANSWER:
-            raise _ERRORS[kind](f"node {self.peer} at {host}:{port}: {payload.decode(errors='replace')}")
+            raise _ERRORS[kind](f"node {self.peer} at {address}: {payload.decode(errors='replace')}")
         return payload
 
     def dial_now(self) -> None:
@@ -250,26 +252,24 @@ class PeerLink:
             return
 
     def _log_failure(self, broken: ConnectionEnd, failures: int) -> None:
-        host, port = self.address
+        address = format_address(*self.address)
         if self.address != self.addresses.configured:
             return  # a fallback address, whose failure is not worth a log line
         if broken.is_refusal:
             if broken.reason != self._last_refusal:
                 logger.error(
-                    "node %d at %s:%d rejects the connection of this node: %s",
+                    "node %d at %s rejects the connection of this node: %s",
                     self.peer,
-                    host,
-                    port,
+                    address,
                     broken.reason,
                 )
             self._last_refusal = broken.reason
         elif failures >= UNREACHABLE_AFTER_FAILURES:
             self._refusals.warn(
                 "",
-                "node %d is not reachable at %s:%d, its address in the metadata or in controller.quorum.voters: %s",
+                "node %d is not reachable at %s, its address in the metadata or in controller.quorum.voters: %s",
                 self.peer,
-                host,
-                port,
+                address,
                 broken.reason,
             )
 
@@ -326,13 +326,13 @@ class PeerLink:
         self._last_refusal = ""
         self._queue.drop_older(self._now_ms() - self._limits.queue_age_ms_max)
         self._lost_before = self._queue.lost
-        logger.info("connected to node %d at %s:%d", self.peer, *self.address)
+        logger.info("connected to node %d at %s", self.peer, format_address(*self.address))
         if self.address != self.addresses.configured:
             logger.warning(
-                "node %d is not at %s:%d, its address in controller.quorum.voters, but at %s:%d: correct the setting",
+                "node %d is not at %s, its address in controller.quorum.voters, but at %s: correct the setting",
                 self.peer,
-                *self.addresses.configured,
-                *self.address,
+                format_address(*self.addresses.configured),
+                format_address(*self.address),
             )
         connection.on_writable = self._write_queued
         self._write_queued()

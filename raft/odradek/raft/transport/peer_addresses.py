@@ -5,8 +5,7 @@ answers is used. The handshake there shows whether it really is the peer. When t
 configured address is tried first, because the process there is the real node.
 """
 
-from ipaddress import ip_address
-
+from odradek.common.addresses import is_loopback, is_wildcard
 from odradek.raft.ports import Address
 
 
@@ -51,18 +50,4 @@ class PeerAddresses:
 
 def is_useless(host: str, configured: str) -> bool:
     """Whether the host that a peer announces is unusable: empty, a wildcard, or loopback for a remote peer."""
-    return not host or _is_unspecified(host) or (_is_loopback(host) and not _is_loopback(configured))
-
-
-def _is_unspecified(host: str) -> bool:
-    try:
-        return ip_address(host).is_unspecified
-    except ValueError:
-        return False
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host.lower() == "localhost"
+    return is_wildcard(host) or (is_loopback(host) and not is_loopback(configured))

@@ -2,10 +2,10 @@
 
 import pytest
 
+from odradek.common.addresses import format_address
 from odradek.node.config.listeners import (
     ListenerConfig,
     Voter,
-    format_address,
     parse_address,
     parse_ip_limits,
     parse_listeners,

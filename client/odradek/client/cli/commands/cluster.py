@@ -25,6 +25,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.tasks.arguments import add_cluster_verbs
+from odradek.common.addresses import format_address
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -146,7 +147,7 @@ async def _node_rows(admin: Admin, cluster: Cluster) -> tuple[list[dict[str, Any
             "rack": node.rack or None,
             "leaders": node.leader_count,
             "replicas": node.replica_count,
-            "listeners": [f"{one.name}://{one.host}:{one.port}" for one in node.listeners],
+            "listeners": [f"{one.name}://{format_address(one.host, one.port)}" for one in node.listeners],
             **_status(nodes.get(node.node_id)),
         }
         for node in cluster.nodes

@@ -22,6 +22,7 @@ from odradek.client.cli.main import (
 )
 from odradek.client.doctor.diagnosis import diagnose, tls_failure
 from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding, Facts
+from odradek.common.addresses import format_address
 from odradek.common.fsync import sync_descriptor
 
 if TYPE_CHECKING:
@@ -164,7 +165,7 @@ async def dial(host: str, port: int) -> str | None:
 
     try:
         async with asyncio.timeout(DIAL_TIMEOUT_S):
-            _, writer = await asyncio.open_connection(host.strip("[]"), port)
+            _, writer = await asyncio.open_connection(host, port)
     except TimeoutError:
         return "timeout"
     except socket.gaierror:
@@ -183,7 +184,9 @@ async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding])
 
     found = []
     for node in cluster.nodes:
-        address = next((f"{one.host}:{one.port}" for one in node.listeners if one.name == "GRPC"), None)
+        address = next(
+            (format_address(one.host, one.port) for one in node.listeners if one.name == "GRPC"), None
+        )
         if address is None or not node.alive:
             continue
         try:

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from odradek.common.addresses import format_address, split_address
+
 if TYPE_CHECKING:
     from odradek.client.security import Security
 
@@ -17,8 +19,8 @@ _TIMEOUT_MS: Final = 2_000
 
 
 def next_addresses(default: str) -> list[str]:
-    host, _, port = default.rpartition(":")
-    return [f"{host}:{int(port) + step}" for step in range(1, _NEXT_PORTS + 1)]
+    host, port = split_address(default)
+    return [format_address(host, port + step) for step in range(1, _NEXT_PORTS + 1)]
 
 
 def stands_in(address: str, default: str, security: Security | None) -> bool:
@@ -31,7 +33,7 @@ def stands_in(address: str, default: str, security: Security | None) -> bool:
             nodes = admin.get_cluster(address).nodes
     except OdradekError:
         return False
-    port = int(default.rpartition(":")[2])
+    _, port = split_address(default)
     return any(
         listener.name == "GRPC" and listener.host in _THIS_MACHINE and listener.port == port
         for node in nodes

@@ -39,6 +39,7 @@ from odradek.client.cli.tasks.voters import (
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import InvalidRequestError, OdradekError
 from odradek.client.wording import few
+from odradek.common.addresses import format_address
 
 _POLL_S = 0.5
 _REFUSAL_S = 3.0
@@ -91,7 +92,7 @@ async def decommission(options: argparse.Namespace) -> int:
             tell(options, f"node {node}: decommissioned")
         if asked in leaving:
             listeners = (one for node in (await patiently(admin.get_cluster)).nodes for one in node.listeners)
-            servers = ",".join(f"{one.host}:{one.port}" for one in listeners if one.name == "GRPC")
+            servers = ",".join(format_address(one.host, one.port) for one in listeners if one.name == "GRPC")
             complain(f"this command was given the address of node {asked}: from now on use -s {servers}")
     return exits.OK
 

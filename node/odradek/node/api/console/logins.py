@@ -9,12 +9,13 @@ from typing import Any
 from grpc import StatusCode
 from starlette.requests import Request
 
+from odradek.common.addresses import format_address
 from odradek.common.version import VERSION
 from odradek.node.api.console import policy
 from odradek.node.api.console.sessions import BrowserSessions
 from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.node.api.http.security import NotIdentifiedError, authorization_of, identify
-from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, format_address
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER
 from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext

@@ -9,9 +9,10 @@ from typing import Any, Final
 
 from grpc import StatusCode
 
+from odradek.common.addresses import is_loopback
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
-from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, PRIVATE_LISTENERS, is_loopback
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, PRIVATE_LISTENERS
 from odradek.node.node import Node
 from odradek.proto.kafka.errors import ErrorCode
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
+from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, collect, in_order, release, run
 from odradek.common.version import VERSION
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of
@@ -17,7 +18,7 @@ from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
 from odradek.node.api.grpc.topic_service import is_allowed
 from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
-from odradek.node.config.listeners import PRIVATE_BROKER_LISTENER, format_address
+from odradek.node.config.listeners import PRIVATE_BROKER_LISTENER
 from odradek.node.controller.features import (
     BOOTSTRAP_LEVELS,
     DATA_VERSION,

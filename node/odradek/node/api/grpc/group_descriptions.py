@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
+from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, in_order, run
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import check, refused
@@ -147,7 +148,7 @@ def _add_streams(
         member = _add_member(group, one)
         member.process_id = one.process_id
         if one.user_endpoint is not None:
-            member.endpoint = f"{one.user_endpoint.host}:{one.user_endpoint.port}"
+            member.endpoint = format_address(one.user_endpoint.host, one.user_endpoint.port)
         for tasks, partitions, assignment in (
             (member.tasks, member.partitions, one.assignment),
             (member.target_tasks, member.target_partitions, one.target_assignment),

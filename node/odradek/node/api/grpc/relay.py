@@ -14,8 +14,8 @@ import ssl
 from typing import Final, NamedTuple
 from weakref import WeakSet
 
-from odradek.node.config.listeners import GRPC_LISTENER, format_address
-from odradek.node.net.own_host import EVERYWHERE
+from odradek.common.addresses import format_address, is_wildcard
+from odradek.node.config.listeners import GRPC_LISTENER
 from odradek.node.net.relay_socket import RelaySocket
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.security.tls.transport import TlsTransport
@@ -54,7 +54,7 @@ class TlsRelay:
         The kernel ends a connection whose client takes no bytes for `stall_ms`, as it does for gRPC's own sockets.
         Raises OSError.
         """
-        is_dual = host in EVERYWHERE and socket.has_dualstack_ipv6()
+        is_dual = is_wildcard(host) and socket.has_dualstack_ipv6()
         found = socket.getaddrinfo("::" if is_dual else host or "0.0.0.0", port, type=socket.SOCK_STREAM)
         for family, address in dict.fromkeys((one[0], one[4]) for one in found):
             try:

@@ -16,6 +16,7 @@ from typing import Final
 
 from prometheus_client import Metric
 
+from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, release
 from odradek.node.api.http.partitions import is_under_replicated
 from odradek.node.api.http.text import Page, labels
@@ -72,7 +73,7 @@ def _write_brokers(page: Page, image: MetadataImage) -> None:
     info = page.family(Metric("kafka_broker", "A broker's node id and address", "info"))
     for node_id, broker in sorted(image.brokers.items()):
         endpoint = next(iter(broker.endpoints.values()), None)
-        address = "" if endpoint is None else f"{endpoint.host}:{endpoint.port}"
+        address = "" if endpoint is None else format_address(endpoint.host, endpoint.port)
         info.add(1, labels(address=address, id=node_id))
 
 

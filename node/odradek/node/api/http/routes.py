@@ -17,12 +17,13 @@ from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 
+from odradek.common.addresses import format_address
 from odradek.common.slices import run
 from odradek.node.api.http.connection import plain
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.security import refusal
 from odradek.node.api.http.sources import Sources
-from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, format_address
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER
 from odradek.node.node import Node
 
 

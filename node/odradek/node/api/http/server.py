@@ -12,8 +12,9 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final
 
+from odradek.common.addresses import format_address
 from odradek.node.api.http.sources import Sources
-from odradek.node.config.listeners import HTTP_LISTENER, cannot_listen, format_address
+from odradek.node.config.listeners import HTTP_LISTENER, cannot_listen
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp

@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from odradek.common.addresses import format_address
 from odradek.node.security.tls.certificates import Certificates
 
 if TYPE_CHECKING:
@@ -53,7 +54,9 @@ def serve(certificates: Certificates, listener: str, connection: KafkaConnection
             connection.principal = tls.principal(certificate)
 
     def on_failure(reason: str) -> None:
-        certificates.on_failed_handshake(listener, f"{connection.peer_host}:{connection.peer_port}", reason)
+        certificates.on_failed_handshake(
+            listener, format_address(connection.peer_host, connection.peer_port), reason
+        )
 
     return TlsTransport(tls, None, connection, on_handshake, on_failure)
 

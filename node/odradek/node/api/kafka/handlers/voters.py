@@ -10,8 +10,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.common.addresses import format_address
 from odradek.common.version import VERSION
-from odradek.node.config.listeners import format_address, parse_address
+from odradek.node.config.listeners import parse_address
 from odradek.node.controller.features import KRAFT_VERSION
 from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import MetadataImage

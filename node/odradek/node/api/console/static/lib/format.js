@@ -80,3 +80,7 @@ export function ranges(numbers) {
   }
   return runs.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(", ");
 }
+
+export function hostAndPort({ host, port }) {
+  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+}

@@ -1,7 +1,7 @@
 // One node: its listeners, its log directories and its settings.
 
 import { call } from "../lib/api.js";
-import { size, sum } from "../lib/format.js";
+import { hostAndPort, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { Loaded, Name, Page, Section } from "../ui/parts.js";
@@ -16,7 +16,7 @@ export function Node({ name }) {
     { title: "Name", show: (one) => html`<${Name} text=${one.name} />` },
     {
       title: "Advertised address",
-      show: ({ host, port }) => html`<span class="mono"><${Name} text="${host}:${port}" /></span>`,
+      show: (listener) => html`<span class="mono"><${Name} text=${hostAndPort(listener)} /></span>`,
     },
   ];
   const content = () => html`

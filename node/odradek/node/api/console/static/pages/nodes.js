@@ -1,7 +1,7 @@
 // The nodes and the quorum, as parts of the Overview.
 
 import { call, callEach } from "../lib/api.js";
-import { count, duration, size, sum } from "../lib/format.js";
+import { count, duration, hostAndPort, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { Badge, Loaded, Name, Notice, Section } from "../ui/parts.js";
@@ -31,7 +31,7 @@ export function useNodes(cluster) {
 export function Nodes({ cluster, nodes }) {
   const roles = (node) =>
     [(node.isBroker || node.listeners) && "broker", node.isController && "controller"].filter(Boolean).join(", ");
-  const address = (node) => node.listeners?.map(({ host, port }) => `${host}:${port}`)[0] ?? node.controllerAddress;
+  const address = (node) => node.listeners?.map(hostAndPort)[0] ?? node.controllerAddress;
   const columns = [
     { title: "Node", value: (node) => node.nodeId, show: NodeLink },
     { title: "State", show: (node) => html`<${State} node=${node} />` },

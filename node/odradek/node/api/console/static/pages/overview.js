@@ -1,7 +1,7 @@
 // The first page: whether the cluster is well, its traffic, its nodes and its quorum.
 
 import { call } from "../lib/api.js";
-import { duration, roughly, size, visible } from "../lib/format.js";
+import { duration, hostAndPort, roughly, size, visible } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html, useMemo } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
@@ -53,7 +53,7 @@ function Cluster({ cluster }) {
 
 function kafkaAddress({ nodes }) {
   const listener = nodes.flatMap((node) => node.listeners).find((one) => one.name !== "GRPC");
-  return listener ? html`<code>${visible(listener.host)}:${listener.port}</code>` : "a broker";
+  return listener ? html`<code>${visible(hostAndPort(listener))}</code>` : "a broker";
 }
 
 async function loadHistory({ signal, previous }) {

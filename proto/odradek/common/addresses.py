@@ -1,0 +1,31 @@
+"""Writes and reads `host:port`. An IPv6 host has brackets in an address, and none by itself."""
+
+from ipaddress import ip_address
+
+
+def format_address(host: str, port: int) -> str:
+    return f"[{host.strip('[]')}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def split_address(address: str) -> tuple[str, int]:
+    """Returns the host and the port. Raises ValueError if the address does not end in a port."""
+    host, colon, port = address.rpartition(":")
+    if not colon or not port.isdecimal() or int(port) > 65535:
+        raise ValueError(f"{address!r} is not an address of the form host:port")
+    return host.strip("[]"), int(port)
+
+
+def is_loopback(host: str) -> bool:
+    """Whether only this machine can reach a listener at `host`."""
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
+def is_wildcard(host: str) -> bool:
+    """Whether a listener at `host` has every address of the machine, so that nobody can dial it by that host."""
+    try:
+        return ip_address(host).is_unspecified
+    except ValueError:
+        return not host
