@@ -10,8 +10,8 @@ from typing import Any
 from tests.apis.api import Api
 from tests.apis.grpc_api import GrpcApi
 from tests.apis.kafka_api import KafkaApi
-from tests.apis.streams import eventually
 from tests.support.clients.grpc_carrier import GrpcCarrier
+from tests.support.waiting import until
 
 from odradek.node.config import load_config
 from odradek.node.node import Node
@@ -67,7 +67,7 @@ async def nothing_is_left(node: NodeInside) -> None:
     async def left() -> tuple[int, int]:
         return len(service), len(service._closing)
 
-    await eventually(left, lambda found: found == (0, 0))
+    await until(left, lambda found: found == (0, 0))
     names = [getattr(task.get_coro(), "__qualname__", "") for task in asyncio.all_tasks()]
     assert not [
         name

@@ -6,7 +6,7 @@ Nothing here waits for a clock: a reader waits for events, and a deadline far aw
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import grpc
@@ -14,6 +14,7 @@ import grpc.aio
 from tests.apis.api import Api, TopicPartition, batch_of, values
 from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 from tests.support.in_process.heartbeats import SESSION_MS
+from tests.support.waiting import until
 
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
@@ -241,19 +242,11 @@ def _partitions(keys: Sequence[TopicPartition]) -> list[record_pb2.TopicPartitio
     return [record_pb2.TopicPartition(topic=topic, partition=index) for topic, index in keys]
 
 
-async def eventually(ask: Callable[[], Awaitable[Any]], is_so: Callable[[Any], bool]) -> Any:
-    """Ask again until it is so: for what a node does in the background and tells nobody."""
-    async with asyncio.timeout(PATIENCE_S):
-        while not is_so(found := await ask()):  # noqa: ASYNC110  (nobody tells)
-            await asyncio.sleep(0.01)
-    return found
-
-
 async def send(api: Api, topic: str, count: int, partition: int = 0) -> None:
     assert (await api.produce(topic, partition, batch_of(values(*[b"v"] * count)))).error == "NONE"
 
 
 async def is_empty(api: Api, group: str) -> None:
     """Return when a group has no members any more."""
-    view = await eventually(lambda: api.describe(group), lambda view: view.state == "Empty")
+    view = await until(lambda: api.describe(group), lambda view: view.state == "Empty")
     assert view.members == ()

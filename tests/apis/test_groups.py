@@ -9,7 +9,8 @@ import pytest
 from tests.apis.api import Api, batch_of, values
 from tests.apis.confluent_reader import ConfluentReader
 from tests.apis.inside import NewTopic, NodeInside
-from tests.apis.streams import GrpcWire, StreamReader, eventually, subscribe
+from tests.apis.streams import GrpcWire, StreamReader, subscribe
+from tests.support.waiting import until
 
 OpenWire = Callable[..., GrpcWire]
 NewName = Callable[[], str]
@@ -146,10 +147,10 @@ async def test_kafka_consumers_and_streams_share_a_group(
     topic, group = await new_topic(4), new_name()
     keys = {(topic, index) for index in range(4)}
     confluent = ConfluentReader(node.kafka_address, group, topic, client_id="c")
-    await eventually(_holding(confluent), lambda held: held == keys)
+    await until(_holding(confluent), lambda held: held == keys)
     stream = await StreamReader.open(open_wire("s"), subscribe(topic, group=group))
     # Two of them: each has half, whoever divides, and everybody sees the same.
-    await eventually(_holding(confluent), lambda held: len(held) == 2)
+    await until(_holding(confluent), lambda held: len(held) == 2)
     assert len(stream.assigned) == 2 and set(stream.assigned) | confluent.assigned == keys
     for api in apis.values():
         owners = (await api.describe(group)).owners
@@ -157,13 +158,13 @@ async def test_kafka_consumers_and_streams_share_a_group(
     for index in range(4):
         await apis["grpc"].produce(topic, index, batch_of(values(b"%d" % index)))
     mine = await stream.records(2)
-    await eventually(_read(confluent), lambda got: len(got) >= 2)
+    await until(_read(confluent), lambda got: len(got) >= 2)
     assert {one[:2] for one in mine} == set(stream.assigned)
     assert {one[:2] for one in confluent.got} == confluent.assigned
     # What each commits the other goes on from, when it leaves.
     await stream.commit({(one.topic, one.partition): 1 for one in mine})
     await stream.leave()
-    await eventually(_holding(confluent), lambda held: held == keys)
+    await until(_holding(confluent), lambda held: held == keys)
     another = await StreamReader.open(open_wire("t"), subscribe(topic, group=group))
     for key in another.assigned:
         assert another.assigned[key] == (1 if key in {one[:2] for one in mine} else 0)

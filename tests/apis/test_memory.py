@@ -8,8 +8,9 @@ from collections.abc import Callable
 
 from tests.apis.api import Api, batch_of, values
 from tests.apis.inside import NewTopic, NodeInside
-from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset, eventually
+from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset
 from tests.support.garbage import left_in_cycles
+from tests.support.waiting import until
 
 SIZE = 500_000
 ROUNDS = 20
@@ -31,7 +32,7 @@ async def test_a_reader_at_the_end_of_a_log(
     with left_in_cycles() as left:
         for offset in range(ROUNDS):
             waiting = asyncio.ensure_future(api.fetch(topic, 0, offset, max_wait_ms=20_000))
-            await eventually(parked, lambda count: count > before)
+            await until(parked, lambda count: count > before)
             assert (await apis["grpc"].produce(topic, 0, batch())).offset == offset
             assert len((await waiting).batches) > SIZE
     assert left[0] < SIZE

@@ -10,8 +10,9 @@ from random import Random
 import pytest
 from tests.apis.api import NOW_MS, Api, batch_of, values
 from tests.apis.inside import NewTopic
-from tests.apis.streams import Got, GrpcWire, StreamReader, assign, at_offset, eventually, subscribe
+from tests.apis.streams import Got, GrpcWire, StreamReader, assign, at_offset, subscribe
 from tests.support.clients.grpc_carrier import Refused
+from tests.support.waiting import until
 
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
@@ -187,7 +188,7 @@ async def test_a_position_that_is_not_there(
     for reset, expected in ((pb.OFFSET_RESET_EARLIEST, 0), (pb.OFFSET_RESET_LATEST, 10)):
         reader = await StreamReader.open(open_wire(), assign(start, offset_reset=reset))
         # A write before the reset would make offset 11 exist, and move the end.
-        await eventually(partial(has_parked_fetch, node, topic), bool)
+        await until(partial(has_parked_fetch, node, topic), bool)
         await write(kafka, topic, 0, 10)
         assert (await reader.records(20 - expected))[0].offset == expected
         await kafka.delete_topic(topic)

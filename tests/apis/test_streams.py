@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterator
 import pytest
 from tests.apis.api import Api
 from tests.apis.inside import NewTopic, NodeInside
-from tests.apis.streams import GrpcWire, StreamReader, assign, eventually, is_empty, send, subscribe
+from tests.apis.streams import GrpcWire, StreamReader, assign, is_empty, send, subscribe
 from tests.support.places import ROOT
+from tests.support.waiting import until
 
 from odradek.node.gateway.consume import service
 from odradek.v1 import record_service_pb2 as pb
@@ -182,7 +183,7 @@ async def test_acknowledged_offsets_are_committed_before_long(
     for offset in (3, 8):
         await reader.acknowledge((topic, 0, offset))
         expected = {(topic, 0): (offset + 1, "")}
-        await eventually(lambda: kafka.committed(group), lambda found: found == expected)  # noqa: B023
+        await until(lambda: kafka.committed(group), lambda found: found == expected)  # noqa: B023
     await reader.leave()
 
 
@@ -327,7 +328,7 @@ async def test_a_cut_stream_of_an_instance_comes_back_without_a_rebalance(
         return len(node.services.consume._closing)
 
     grace.over.set()  # the streams that were cut give up their place now, which is no longer theirs
-    await eventually(waited_for, lambda found: found == 0)
+    await until(waited_for, lambda found: found == 0)
     view = await kafka.describe(group)
     assert view.state == "Stable" and [one.instance_id for one in view.members] == ["one", "two"]
 

@@ -6,10 +6,11 @@ import pytest
 import pytest_asyncio
 from tests.apis.api import batch_of, values
 from tests.apis.grpc_api import publish_stream
-from tests.apis.streams import StreamReader, at_offset, eventually, send, subscribe
+from tests.apis.streams import StreamReader, at_offset, send, subscribe
 from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 from tests.support.clients.kafka_messages import build
 from tests.support.clients.raw_producer import V1, RawProducer, read_committed
+from tests.support.waiting import until
 
 from odradek.node.requests.router import after
 from odradek.proto.kafka.api import ApiKey, request_class
@@ -76,11 +77,11 @@ async def refusal(work):
 
 
 async def commits(kafka, group, topic, offset):
-    await eventually(lambda: kafka.committed(group), lambda found: found == {(topic, 0): (offset, "")})
+    await until(lambda: kafka.committed(group), lambda found: found == {(topic, 0): (offset, "")})
 
 
 async def holds(ask, topic, *contents):
-    await eventually(lambda: read_committed(ask, topic), lambda found: not found[1])
+    await until(lambda: read_committed(ask, topic), lambda found: not found[1])
     assert await read_committed(ask, topic) == (list(contents), False)
 
 
@@ -250,7 +251,7 @@ async def test_a_stream_waits_for_the_offsets_of_an_open_transaction(
     transaction, offsets = await begin(call, group), [TopicPartitionOffset(topic=topic, offset=2)]
     await call("SendOffsets", transaction=transaction, group_id=group, offsets=offsets)
     opening = asyncio.create_task(StreamReader.open(open_wire(), subscribe(topic, group=group)))
-    await eventually(lambda: kafka.describe(group), lambda view: view.state == "Stable")
+    await until(lambda: kafka.describe(group), lambda view: view.state == "Stable")
     await end(call, "Commit", transaction)
     assert (await opening).assigned == {(topic, 0): 2}
     await (await opening).leave()

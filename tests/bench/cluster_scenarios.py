@@ -13,8 +13,8 @@ from tests.bench.kafka_load import kept_topic
 from tests.bench.scenarios import SETTLE_S, first_start
 from tests.bench.stage import PARTITIONS, PATIENCE_S
 from tests.support.clients import wire
-from tests.support.processes.clusters import until
 from tests.support.processes.roles import Isolated
+from tests.support.waiting import wait_until
 
 _IDLE_S = 3.0
 _BEFORE_A_KILL_S = 10.5
@@ -105,7 +105,11 @@ def _controller_kill(stage):
     killed = time.monotonic()
     cluster.kill(controller)
     with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda node: until(partial(has_created, node), PATIENCE_S, "a topic"), cluster.running))
+        list(
+            pool.map(
+                lambda node: wait_until(partial(has_created, node), PATIENCE_S, "a topic"), cluster.running
+            )
+        )
     _start_again(stage, controller)
     return [min(moments) - killed]
 

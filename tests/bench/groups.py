@@ -10,7 +10,7 @@ from tests.bench.definitions import KAFKA, Line, Load, Runs, Scenario
 from tests.bench.group_members import GroupConnection, HeartbeatingGroup
 from tests.bench.stage import PATIENCE_S
 from tests.support.clients import wire
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.consumer_group import ConsumerGroupDescribeRequest
@@ -47,7 +47,7 @@ def _await_coordinator(server, group_id):
             connection.call(wire.FIND_COORDINATOR, 0, wire.string(group_id))
         return asyncio.run(describe()).error_code == ErrorCode.GROUP_ID_NOT_FOUND
 
-    until(is_loaded, PATIENCE_S, f"the coordinator of {group_id}")
+    wait_until(is_loaded, PATIENCE_S, f"the coordinator of {group_id}")
 
 
 async def _rebalances(group, members):

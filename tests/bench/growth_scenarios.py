@@ -19,8 +19,8 @@ from tests.support.clients.large_requests import (
     list_offsets,
     produce,
 )
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST
+from tests.support.waiting import wait_until
 
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.cleaner_checkpoint import read_cleaner_checkpoint
@@ -60,7 +60,7 @@ class Run:
         return request.send(self.server).checked()
 
     def insist(self, request):
-        until(lambda: not request.send(self.server).errors(), PATIENCE_S, "a response without errors")
+        wait_until(lambda: not request.send(self.server).errors(), PATIENCE_S, "a response without errors")
 
     @contextlib.contextmanager
     def row(self, words):
@@ -147,7 +147,9 @@ def retention(run):
     assert len(list(run.server.folder.glob("data/t-0/*.log"))) == count
     with run.row(f"Retention of {count:,} segments"):
         run.configure("t", "retention.ms", "1")
-        until(lambda: len(list((run.server.folder / "data/t-0").iterdir())) < 20, PATIENCE_S, "retention")
+        wait_until(
+            lambda: len(list((run.server.folder / "data/t-0").iterdir())) < 20, PATIENCE_S, "retention"
+        )
 
 
 def compaction(run):
@@ -159,7 +161,7 @@ def compaction(run):
     end = max(int(path.stem) for path in folder.glob("*.log"))
     with run.row(f"Compaction of {run.scaled(100)} MB"):
         run.configure("t", "cleanup.policy", "compact")
-        until(
+        wait_until(
             lambda: read_cleaner_checkpoint(OsDisk(), str(folder)).first_dirty >= end,
             PATIENCE_S,
             "compaction",

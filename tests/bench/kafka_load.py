@@ -19,8 +19,8 @@ from random import Random
 from tests.bench.stage import PATIENCE_S, output_of
 from tests.support.clients import wire
 from tests.support.places import CACHE
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import java
+from tests.support.waiting import wait_until
 
 CONNECTIONS = 50
 LEAD_IN_S = 0.3
@@ -70,7 +70,7 @@ def small_requests(stage, partitions, *, idempotent=False, in_a_request=(1, 1)):
     ids = [-1] * CONNECTIONS
     if idempotent:
         with stage.server.connect() as connection:
-            ids = [until(lambda: _producer_id(connection), PATIENCE_S, "a producer id") for _ in ids]
+            ids = [wait_until(lambda: _producer_id(connection), PATIENCE_S, "a producer id") for _ in ids]
     rate, _, p99 = _generate(
         stage, "requests", kept_topic(stage, partitions), partitions, *in_a_request, *ids
     )
@@ -194,7 +194,7 @@ def offset_commits(stage):
         with (server or stage.server).connect(PATIENCE_S) as connection:
             return None if commit(connection) else server
 
-    with until(loaded_coordinator, PATIENCE_S, "a group coordinator").connect(PATIENCE_S) as connection:
+    with wait_until(loaded_coordinator, PATIENCE_S, "a group coordinator").connect(PATIENCE_S) as connection:
         end = time.monotonic() + MEASURED_S * stage.scale
         while (began := time.monotonic()) < end:
             error = commit(connection)

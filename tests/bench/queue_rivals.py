@@ -8,8 +8,9 @@ from pathlib import Path
 
 from tests.bench.stage import output_of
 from tests.support.places import CACHE
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 _SOURCES = Path(__file__).parent / "queue_load"
 
@@ -114,7 +115,7 @@ class Rival(Cluster):
             with socket.socket() as probe:
                 return probe.connect_ex((HOST, port)) == 0
 
-        until(is_open, timeout_s, f"{self.flavour.name} on port {port}")
+        wait_until(is_open, timeout_s, f"{self.flavour.name} on port {port}")
 
     def kill_all(self):
         super().kill_all()

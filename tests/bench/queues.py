@@ -10,7 +10,7 @@ from tests.bench.kafka_load import BULK_PROPERTIES
 from tests.bench.queue_rivals import load_generator
 from tests.bench.stage import output_of
 from tests.support.clients import kafka_messages, wire
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import decode
@@ -60,7 +60,7 @@ def _new_group(stage, group_id, topic):
         errors[:] = [one for one in (response, *parts) if one.error_code != ErrorCode.NONE]
         return not errors
 
-    until(is_made, _PATIENCE_S, lambda: f"the share group {group_id}: {errors}")
+    wait_until(is_made, _PATIENCE_S, lambda: f"the share group {group_id}: {errors}")
 
 
 def _new_queue(stage):
@@ -83,7 +83,7 @@ def _await_no_lag(stage, group_id):
     def lags():
         return [part.lag for part in _described(stage, group_id) or ()]
 
-    until(lambda: lags() == [0] * _PARTITIONS, 10, lambda: f"no lag in {group_id}, but {lags()}")
+    wait_until(lambda: lags() == [0] * _PARTITIONS, 10, lambda: f"no lag in {group_id}, but {lags()}")
 
 
 def _on_new_queue(stage, load, **flags):
@@ -119,7 +119,7 @@ def _counts(stage, group_id):
         parts = _described(stage, group_id, include_counts=True)
         return parts if parts and all(part.counts for part in parts) else None
 
-    parts = until(look, _PATIENCE_S, f"the counts of {group_id}")
+    parts = wait_until(look, _PATIENCE_S, f"the counts of {group_id}")
     counts = [decode(ShareCounts, 0, part.counts) for part in parts]
     return sum(one.ready for one in counts), sum(one.delayed for one in counts)
 

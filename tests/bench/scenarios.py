@@ -10,7 +10,7 @@ from tests.bench import grpc_load, kafka_load
 from tests.bench.definitions import KAFKA, Line, Load, Runs, Scenario
 from tests.bench.stage import PATIENCE_S, output_of
 from tests.support.clients import wire
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 SETTLE_S = 2.0
 _VALUE = b"x" * 100
@@ -86,7 +86,7 @@ def _end_offsets(stage):
         return set().union(*offsets.values())
 
     with stage.server.connect(PATIENCE_S) as connection:
-        return until(look, PATIENCE_S, "an end offset for each partition")
+        return wait_until(look, PATIENCE_S, "an end offset for each partition")
 
 
 def _write_to_each(stage):

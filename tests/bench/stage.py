@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.support.clients import wire
 from tests.support.clients.large_requests import Request
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 PARTITIONS = 6
 PATIENCE_S = 240
@@ -53,7 +53,9 @@ class Stage:
         """Returns when its logs are gone, so that they neither fill the page cache nor burden the next turn."""
         self.ask("DELETE_TOPICS", topic_names=[topic], timeout_ms=60_000)
         logs = f"*/data/{topic}-*/*.log"  # Path.glob would fail on a folder that vanishes
-        until(lambda: not glob.glob(logs, root_dir=self.cluster.folder), PATIENCE_S, f"deletion of {topic}")
+        wait_until(
+            lambda: not glob.glob(logs, root_dir=self.cluster.folder), PATIENCE_S, f"deletion of {topic}"
+        )
 
     def leader_of(self, topic):
         return self.cluster.nodes[self.cluster.leader_of(topic)]
@@ -73,7 +75,7 @@ class Stage:
                     found += wire.list_offsets(connection, {topic: partitions})
             return None if any(one.error for one in found) else sum(one.offset for one in found)
 
-        return until(look, PATIENCE_S, f"leaders that answer for {topic}")
+        return wait_until(look, PATIENCE_S, f"leaders that answer for {topic}")
 
     def expect_records(self, topic, count):
         found = self.records_in(topic)
@@ -117,7 +119,7 @@ class Stage:
             response = Request("DESCRIBE_CONFIGS", resources=[asked]).send(self.cluster.nodes[node]).checked()
             return response.results[0].configs[0].value
 
-        until(
+        wait_until(
             lambda: {*map(value_at, self.cluster.nodes)} == {value}, PATIENCE_S, f"{_FLUSH_SETTING}={value}"
         )
         self.is_flushing = is_flushing

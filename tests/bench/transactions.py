@@ -9,8 +9,8 @@ from confluent_kafka import Producer
 from tests.bench.definitions import KAFKA, Line, Load, Scenario
 from tests.bench.kafka_load import TOOL_HEAP, p50_and_p99
 from tests.bench.stage import PARTITIONS, PATIENCE_S, output_of
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import java
+from tests.support.waiting import wait_until
 
 SIZES = (10, 1000)
 PASS_S = 2.5
@@ -52,7 +52,7 @@ def _turn(stage, client):
     ):
         offsets += len(commits_ms) * (size + PARTITIONS)  # a marker in each partition
         values[size] = len(commits_ms) * size / seconds, *p50_and_p99(commits_ms)
-    until(lambda: stage.records_in(topic) == offsets, 30, f"{offsets} records and markers in {topic}")
+    wait_until(lambda: stage.records_in(topic) == offsets, 30, f"{offsets} records and markers in {topic}")
     return [value for size in SIZES for value in values[size]]
 
 

@@ -23,6 +23,7 @@ from tempfile import TemporaryDirectory
 
 from tests.browser.nodes import IDS, Nodes
 from tests.browser.shop_records import TOPICS, TRAFFIC, booking, email
+from tests.support.waiting import until
 
 from odradek.client import Admin, Consumer, OdradekError, Producer, QueueConsumer, TopicPartition
 from odradek.client.descriptions import QuotaEntity
@@ -216,8 +217,9 @@ class Shop:
                 await worker.reject(await worker.receive(), reason=reason)
             for _ in range(EMAILS["in_progress"]):
                 await worker.receive()
-            while len(await admin.peek_queue("emails", "dead")) < EMAILS["dead"]:  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+            await until(
+                lambda: admin.peek_queue("emails", "dead"), lambda found: len(found) >= EMAILS["dead"]
+            )
             ready.set()
             await asyncio.Future()
 

@@ -12,11 +12,11 @@ import socket
 import subprocess
 import sys
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.support.waiting import wait_until
 
 from odradek.jepsen.db import leftovers, network
 from odradek.jepsen.db.capabilities import probe
@@ -46,13 +46,6 @@ def _left_of(tag: str, folder: Path) -> list[str]:
         *leftovers.loop_devices_below(folder),
         *(str(image) for image in folder.glob("**/disk.img")),
     ]
-
-
-def _until(happened: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 60
-    while not happened():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.01)
 
 
 @pytest.fixture(scope="module")
@@ -118,7 +111,7 @@ def test_another_leads_when_the_leader_is_killed_and_it_comes_back(three: Server
     leader = three.leader_of("q/0")
     assert leader is not None and three.controller() in three.nodes
     three.nodes[leader].kill()
-    _until(lambda: three.leader_of("q/0") not in (None, leader), "another leader")
+    wait_until(lambda: three.leader_of("q/0") not in (None, leader), 60, "another leader")
     three.nodes[leader].spawn()
     three.await_serving()
     three.await_in_sync(TOPIC, 3)
@@ -129,7 +122,7 @@ def test_a_paused_leader_is_not_asked_and_goes_on_afterwards(three: ServerCluste
     assert leader is not None
     before = three.nodes[leader].pid
     three.nodes[leader].pause()
-    _until(lambda: three.leader_of("q/0") not in (None, leader), "another leader")
+    wait_until(lambda: three.leader_of("q/0") not in (None, leader), 60, "another leader")
     three.nodes[leader].resume()
     three.await_in_sync(TOPIC, 3)
     assert three.nodes[leader].pid == before
@@ -187,7 +180,7 @@ def test_what_a_killed_run_left_is_swept_and_a_living_one_is_not_hurt(tmp_path: 
     with _run(dead, _tag("c")) as (run, pids), _run(living, _tag("d")) as (_, others):
         run.kill()
         run.wait()
-        _until(lambda: _gone(pids), "the nodes die with the run")
+        wait_until(lambda: _gone(pids), 60, "the nodes die with the run")
         assert len(_left_of(_tag("c"), dead)) >= 5 + 1 + 2
         assert _tag("c") in leftovers.sweep()
         assert _left_of(_tag("c"), dead) == []

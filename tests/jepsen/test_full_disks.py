@@ -13,8 +13,9 @@ import pytest
 from confluent_kafka import KafkaException, TopicPartition
 from tests.support.clients import confluent
 from tests.support.places import ROOT
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(240)]
 
@@ -97,6 +98,8 @@ def test_a_full_cluster_restarts_serves_and_is_freed(tmp_path, nodes, remedy):
         if "trim-prefix" in remedy:
             cluster.await_in_sync({"events": 3}, nodes, 30)
             odradek(remedy)
-        until(lambda: min(shutil.disk_usage(disk).free for disk in disks) > 30 << 20, 30, cluster.log_tails)
-        until(lambda: takes_records(cluster), 30, cluster.log_tails)
+        wait_until(
+            lambda: min(shutil.disk_usage(disk).free for disk in disks) > 30 << 20, 30, cluster.log_tails
+        )
+        wait_until(lambda: takes_records(cluster), 30, cluster.log_tails)
         cluster.await_in_sync({"kept": 1}, nodes, 30)

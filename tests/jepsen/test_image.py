@@ -10,12 +10,12 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from random import Random
 
 import pytest
+from tests.support.waiting import wait_until
 
 from odradek.jepsen.db.image import LoopImage, quiet_writeback
 from odradek.jepsen.nemesis.power import Supply
@@ -56,8 +56,7 @@ class Writer:
 
     def pause(self) -> None:
         self.process.send_signal(signal.SIGSTOP)
-        while Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(") ")[2][0] != "T":
-            time.sleep(0.001)
+        wait_until(lambda: Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(") ")[2][0] == "T")
 
     def kill(self) -> None:
         self.process.kill()

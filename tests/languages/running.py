@@ -12,7 +12,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple, Self
 
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 
 class Seen(NamedTuple):
@@ -53,7 +53,7 @@ class Running:
             assert not self.process.poll(), self._shown()
             return self._output.read_bytes().count(b"\n") >= count
 
-        until(look, timeout_s, lambda: f"{count} lines: {self._shown()}")
+        wait_until(look, timeout_s, lambda: f"{count} lines: {self._shown()}")
 
     def await_end(self, timeout_s: float = 90.0) -> int:
         """The exit status."""

@@ -13,8 +13,9 @@ from tests.languages.programs import LANGUAGES, Language, Programs, built
 from tests.languages.running import Running, Seen, acknowledged, seen
 from tests.support.clients import confluent
 from tests.support.clients.audit import end_offset
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.grpc_cluster import NODES, PARTITIONS, Doors
+from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin, Producer
 
@@ -143,7 +144,7 @@ def test_workers_finish_a_queue_while_a_worker_and_a_node_are_killed(
             Running(programs.work, [addresses, queue], programs.folder, tmp_path / "first") as first,
             Running(programs.work, [addresses, queue], programs.folder, tmp_path / "second") as second,
         ):
-            until(lambda: len(admin.describe_queue(queue).workers) == 2, 90, second.complaints)
+            wait_until(lambda: len(admin.describe_queue(queue).workers) == 2, 90, second.complaints)
             for number in range(count):
                 producer.send(queue, b"%d" % number, partition=number % PARTITIONS)
             first.await_lines(1)
@@ -157,7 +158,7 @@ def test_workers_finish_a_queue_while_a_worker_and_a_node_are_killed(
                 found = admin.describe_queue(queue)
                 return found.counts[:5] == (0, 0, 0, 0, 1) and not any(one.error for one in found.partitions)
 
-            until(is_finished, 90, lambda: f"{admin.describe_queue(queue)}\n{second.complaints()}")
+            wait_until(is_finished, 90, lambda: f"{admin.describe_queue(queue)}\n{second.complaints()}")
         assert {int(line) for line in first.lines() + second.lines()} == set(range(count + 1))
         (letter,) = admin.peek_queue(queue, "dead")
         assert (letter.record.value, letter.reason) == (b"seven", "not a number")

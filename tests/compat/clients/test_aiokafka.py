@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
 from typing import Any
 
 import aiokafka
@@ -15,6 +14,7 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError, OffsetOutOfRangeError
 from tests.support.processes.presets import CreateTopic
 from tests.support.processes.servers import Server
+from tests.support.waiting import until
 
 
 async def send(node: Server, topic: str, values: list[bytes], **settings: object) -> list[Any]:
@@ -48,13 +48,6 @@ async def take(client: Any, count: int, timeout_s: float = 20.0) -> list[Any]:
         for batch in (await client.getmany(timeout_ms=100, max_records=count - len(records))).values():
             records += batch
     return records
-
-
-async def until(done: Callable[[], bool], timeout_s: float = 20.0) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not done():
-        assert time.monotonic() < deadline, "not done in time"
-        await asyncio.sleep(0.02)
 
 
 @pytest.mark.parametrize("codec", [None, "gzip", "snappy", "lz4", "zstd"])

@@ -12,6 +12,7 @@ from tests.support.clients import confluent
 from tests.support.clients.confluent import api
 from tests.support.processes.presets import CreateTopic
 from tests.support.processes.servers import Server
+from tests.support.waiting import wait_until
 
 
 def code(call: Callable[[], object]) -> int:
@@ -19,14 +20,6 @@ def code(call: Callable[[], object]) -> int:
     with pytest.raises(KafkaException) as caught:
         call()
     return int(caught.value.args[0].code())
-
-
-def eventually(check: Callable[[], bool]) -> None:
-    """Metadata is spread asynchronously: a change is acknowledged before each broker shows it."""
-    deadline = time.monotonic() + 10
-    while not check():
-        assert time.monotonic() < deadline, "not so in time"
-        time.sleep(0.01)
 
 
 def test_create_describe_delete_topic(node: Server) -> None:
@@ -37,17 +30,17 @@ def test_create_describe_delete_topic(node: Server) -> None:
     assert code(lambda: admin.create_topics([api.NewTopic(name, 3, 1)])[name].result(10)) == (
         KafkaError.TOPIC_ALREADY_EXISTS
     )
-    eventually(lambda: name in admin.list_topics(timeout=10).topics)
+    wait_until(lambda: name in admin.list_topics(timeout=10).topics)
     described = admin.describe_topics(TopicCollection([name]))[name].result(10)
     assert [part.id for part in described.partitions] == [0, 1, 2]
     assert all([broker.id for broker in part.isr] == [part.leader.id] for part in described.partitions)
     assert described.is_internal is False
     first_id = described.topic_id
     admin.delete_topics([name])[name].result(10)
-    eventually(lambda: name not in admin.list_topics(timeout=10).topics)
+    wait_until(lambda: name not in admin.list_topics(timeout=10).topics)
     assert code(lambda: admin.delete_topics([name])[name].result(10)) == KafkaError.UNKNOWN_TOPIC_OR_PART
     admin.create_topics([api.NewTopic(name, 1, 1)])[name].result(10)
-    eventually(lambda: name in admin.list_topics(timeout=10).topics)
+    wait_until(lambda: name in admin.list_topics(timeout=10).topics)
     described = admin.describe_topics(TopicCollection([name]))[name].result(10)
     assert isinstance(described.topic_id, Uuid)
     assert str(described.topic_id) != str(first_id)
@@ -58,10 +51,10 @@ def test_topic_made_again_is_empty(node: Server) -> None:
     name = f"again-{time.monotonic_ns()}"
     for _ in range(2):
         admin.create_topics([api.NewTopic(name, 1, 1)])[name].result(10)
-        eventually(lambda: name in admin.list_topics(timeout=10).topics)
+        wait_until(lambda: name in admin.list_topics(timeout=10).topics)
         assert confluent.send(node, name, [b"x", b"y"]) == [0, 1]
         admin.delete_topics([name])[name].result(10)
-        eventually(lambda: name not in admin.list_topics(timeout=10).topics)
+        wait_until(lambda: name not in admin.list_topics(timeout=10).topics)
 
 
 def test_refused_topics(node: Server) -> None:
@@ -89,7 +82,7 @@ def test_create_partitions(node: Server, topic: CreateTopic) -> None:
     admin = confluent.admin(node)
     name = topic(2)
     admin.create_partitions([api.NewPartitions(name, 5)])[name].result(10)
-    eventually(lambda: len(admin.list_topics(name, timeout=10).topics[name].partitions) == 5)
+    wait_until(lambda: len(admin.list_topics(name, timeout=10).topics[name].partitions) == 5)
     assert confluent.send(node, name, [b"in the new one"], partition=4) == [0]
     fewer = [api.NewPartitions(name, 3)]
     assert code(lambda: admin.create_partitions(fewer)[name].result(10)) == KafkaError.INVALID_PARTITIONS
@@ -111,7 +104,7 @@ def test_topic_configs(node: Server, topic: CreateTopic) -> None:
     put = api.ConfigEntry("max.message.bytes", "2000", incremental_operation=api.AlterConfigOpType.SET)
     change = api.ConfigResource(api.ResourceType.TOPIC, name, incremental_configs=[put])
     admin.incremental_alter_configs([change])[change].result(10)
-    eventually(lambda: value("max.message.bytes").value == "2000")
+    wait_until(lambda: value("max.message.bytes").value == "2000")
     assert value("max.message.bytes").source == api.ConfigSource.DYNAMIC_TOPIC_CONFIG.value
     with pytest.raises(KafkaException) as caught:
         confluent.send(node, name, [b"x" * 5000])
@@ -119,14 +112,14 @@ def test_topic_configs(node: Server, topic: CreateTopic) -> None:
     undo = api.ConfigEntry("max.message.bytes", None, incremental_operation=api.AlterConfigOpType.DELETE)
     change = api.ConfigResource(api.ResourceType.TOPIC, name, incremental_configs=[undo])
     admin.incremental_alter_configs([change])[change].result(10)
-    eventually(lambda: value("max.message.bytes").value == "1048588")
+    wait_until(lambda: value("max.message.bytes").value == "1048588")
     wrong = api.ConfigEntry("retention.ms", "-2", incremental_operation=api.AlterConfigOpType.SET)
     change = api.ConfigResource(api.ResourceType.TOPIC, name, incremental_configs=[wrong])
     refused = lambda: admin.incremental_alter_configs([change])[change].result(10)  # noqa: E731
     assert code(refused) == KafkaError.INVALID_CONFIG
     resource.set_config("retention.ms", "1234567")
     admin.alter_configs([resource])[resource].result(10)
-    eventually(lambda: value("retention.ms").value == "1234567")
+    wait_until(lambda: value("retention.ms").value == "1234567")
 
 
 def test_append_and_subtract_a_list_config(node: Server, topic: CreateTopic) -> None:
@@ -143,9 +136,9 @@ def test_append_and_subtract_a_list_config(node: Server, topic: CreateTopic) -> 
         return set(str(admin.describe_configs([asked])[asked].result(10)["cleanup.policy"].value).split(","))
 
     policy(api.AlterConfigOpType.APPEND, "compact")
-    eventually(lambda: shown() == {"delete", "compact"})
+    wait_until(lambda: shown() == {"delete", "compact"})
     policy(api.AlterConfigOpType.SUBTRACT, "delete")
-    eventually(lambda: shown() == {"compact"})
+    wait_until(lambda: shown() == {"compact"})
 
 
 def test_broker_configs_are_described(node: Server) -> None:

@@ -4,6 +4,7 @@ than for the work in progress."""
 import asyncio
 
 import pytest
+from tests.support.waiting import until
 
 from odradek.client.patterns import Cluster, RetryPolicy, Saga, SagaRunner, Step, WorkQueue, running
 from odradek.testing import Broker
@@ -23,11 +24,6 @@ async def broker(monkeypatch):
 def member(broker, name):
     """The member whose name sorts first gets partition 0."""
     return Cluster(broker.grpc_servers, consumer={**SETTINGS, "instance_id": name})
-
-
-async def until(is_true):
-    while not is_true():  # noqa: ASYNC110
-        await asyncio.sleep(0.01)
 
 
 async def test_a_worker_finishes_its_first_record_and_leaves_the_rest(broker):

@@ -11,8 +11,8 @@ from tests.compat.cluster.with_acls import results
 from tests.support.clients import confluent
 from tests.support.clients.kafka_messages import ask
 from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import on_kafka
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.api import ApiKey
 
@@ -46,7 +46,7 @@ class Queue:
         return group.topics[0].partitions[0].lag
 
     def await_lag(self, lag):
-        until(lambda: self.lag() == lag, 20, lambda: f"the lag {lag}, not {self.lag()}")
+        wait_until(lambda: self.lag() == lag, 20, lambda: f"the lag {lag}, not {self.lag()}")
 
 
 @pytest.fixture

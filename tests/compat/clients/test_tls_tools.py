@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 from tests.support.clients.toolchains import kafka_tool, needed, run
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import cluster_flavour
 from tests.support.processes.tls_cluster import TlsCluster
 from tests.support.security.pki import PASSWORD, Authority
+from tests.support.waiting import wait_until
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls.contexts import load
@@ -118,4 +118,4 @@ def test_kafka_configs_replaces_a_key_store(tmp_path):
             *("--command-config", str(tmp_path / "client"), "--alter", "--broker", "1"),
             *("--add-config", f"listener.name.ssl.ssl.keystore.location={new.pem_file()}"),
         )
-        until(lambda: cluster.certificate_of(1) == new.der, 20, "the new certificate")
+        wait_until(lambda: cluster.certificate_of(1) == new.der, 20, "the new certificate")

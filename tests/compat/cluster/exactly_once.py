@@ -10,8 +10,9 @@ from typing import NamedTuple, Self
 
 from confluent_kafka import OFFSET_BEGINNING, IsolationLevel, KafkaError, KafkaException, TopicPartition
 from tests.support.clients import confluent
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import OF_THREE, QUICK_GROUPS, cluster_flavour
+from tests.support.waiting import wait_until
 
 PROPERTIES = (
     OF_THREE
@@ -46,7 +47,7 @@ class Reader:
     """Follows all partitions of a topic from their start."""
 
     def __init__(self, cluster: Cluster, topic: str, isolation: str = "read_committed") -> None:
-        self._partitions = len(until(lambda: cluster.view([topic]).topics[topic] or None, 60, topic))
+        self._partitions = len(wait_until(lambda: cluster.view([topic]).topics[topic] or None, 60, topic))
         self._client = confluent.consumer(
             cluster,
             "readers",
@@ -118,4 +119,4 @@ def await_compaction(cluster: Cluster, topic: str) -> None:
         left = {(record.partition, record.offset) for record in read(cluster, topic)}
         return {partition for partition, _ in seen - left} == {partition for partition, _ in seen}
 
-    until(is_compacted, 90, f"compaction of {topic}")
+    wait_until(is_compacted, 90, f"compaction of {topic}")

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 
 import pytest
 from tests.support.clients.toolchains import run
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 
 class Postgres(NamedTuple):
@@ -51,7 +51,7 @@ def running_postgres(log: Path) -> Iterator[Postgres]:
         options = ["-D", data, "-h", HOST, "-p", str(server.port), "-k", "", "-F", "-c", "wal_level=logical"]
         with subprocess.Popen([server.programs / "postgres", *options], **how) as process:
             try:
-                until(lambda: "ready to accept connections" in log.read_text(), 60, log.read_text)
+                wait_until(lambda: "ready to accept connections" in log.read_text(), 60, log.read_text)
                 yield server
             finally:
                 process.send_signal(signal.SIGQUIT)

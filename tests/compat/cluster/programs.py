@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Self
 
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 PATIENCE_S = 180.0
 
@@ -75,14 +75,14 @@ class Program:
 
 
 def wait_for(is_so: Callable[[], bool], what: str, *programs: Program) -> None:
-    """As `until`, but it fails at once if one of the programs ends, and shows their logs."""
+    """As `wait_until`, but it fails at once if one of the programs ends, and shows their logs."""
 
     def look() -> bool:
         for program in programs:
             program.check()
         return is_so()
 
-    until(look, PATIENCE_S, lambda: "\n".join([what, *(program.log_tail() for program in programs)]))
+    wait_until(look, PATIENCE_S, lambda: "\n".join([what, *(program.log_tail() for program in programs)]))
 
 
 @contextlib.contextmanager

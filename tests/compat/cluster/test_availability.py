@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 from tests.support.clients import wire
-from tests.support.processes.clusters import Cluster, make_topic, until
+from tests.support.processes.clusters import Cluster, make_topic
 from tests.support.processes.presets import replicated_topic
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(180)
 NOT_LEADER, TIMED_OUT, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_AFTER_APPEND = 6, 7, 19, 20
@@ -33,7 +34,7 @@ def write_to_leader(
         told.append(error)
         return None if error in passing else (leader, error)
 
-    return until(look, 30, lambda: f"another answer than {told}")
+    return wait_until(look, 30, lambda: f"another answer than {told}")
 
 
 def read(cluster: Cluster, node: int, topic: str) -> bytes:
@@ -57,7 +58,7 @@ def test_too_few_in_sync_replicas_refuse_to_write_and_let_read(cluster: Cluster)
         (partition,) = view.topics[topic]
         return gone not in partition.isr
 
-    until(is_gone, 60, "the killed node out of the ISR")
+    wait_until(is_gone, 60, "the killed node out of the ISR")
     leader, error = write_to_leader(cluster, topic, b"refused")
     assert error == NOT_ENOUGH_REPLICAS
     assert b"first" in read(cluster, leader, topic)
@@ -105,4 +106,4 @@ def test_topics_made_through_any_node_are_known_to_all(cluster: Cluster) -> None
             assert all(len(set(part.replicas)) == 3 for part in parts)
             return {part.leader for part in parts} == set(cluster.nodes)
 
-        until(all_lead, 60, f"leaders at all nodes, as node {node} sees it")
+        wait_until(all_lead, 60, f"leaders at all nodes, as node {node} sees it")

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from tests.support.clients.toolchains import needed
-from tests.support.processes.clusters import until
 from tests.support.processes.grpc_cluster import Doors
 from tests.support.processes.presets import PROPERTIES
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.waiting import wait_until
 
 from odradek.client import Security, sync
 from odradek.client.cli import exits
@@ -131,11 +131,11 @@ def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
             writer.start()
         for victim in None, None, 1, None, 2, None, 3, None:
             least = max(len(one.committed) for one in writers) // 4 + 10
-            until(lambda: all(len(one.committed) > least for one in writers), 100, "transactions")  # noqa: B023
+            wait_until(lambda: all(len(one.committed) > least for one in writers), 100, "transactions")  # noqa: B023
             acknowledged = {one.name: one.committed.copy() for one in writers}
             creating = start("backup", "create", folder, "-s", servers, "-o", "json")
             if victim:
-                until(
+                wait_until(
                     lambda: len(list(folder.glob("backups/*.backup"))) > len(backups),
                     60,
                     "the backup's start",
@@ -163,7 +163,7 @@ def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
     with cluster:
         cluster.start()
         restoring = start("backup", "restore", folder, "-s", servers)
-        log = until(
+        log = wait_until(
             lambda: next((tmp_path / "new").glob(f"node*/data/{topic}-0/*.log"), None), 60, "the first record"
         )
         cluster.kill(victim := int(log.parents[2].name.removeprefix("node")))
@@ -290,7 +290,7 @@ def s3_server(folder):
         command, env=keys | {"HOME": str(folder.parent)}, stdout=subprocess.DEVNULL
     ) as server:
         try:
-            until(is_ready, 60, "MinIO")
+            wait_until(is_ready, 60, "MinIO")
             yield {
                 "AWS_ENDPOINT_URL": f"http://{HOST}:{port}",
                 "AWS_ACCESS_KEY_ID": "odradek",

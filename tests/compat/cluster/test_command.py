@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.processes.terminal import at_terminal
+from tests.support.waiting import wait_until
 
 from odradek.client.cli import exits
 
@@ -86,7 +87,9 @@ class CommandLine:
         return Diagnosis(code, findings[0]["severity"] if findings else "ok", problems)
 
     def await_health(self, timeout_s: float) -> None:
-        until(lambda: self.doctor().worst == "ok", timeout_s, lambda: f"a healthy cluster: {self.doctor()}")
+        wait_until(
+            lambda: self.doctor().worst == "ok", timeout_s, lambda: f"a healthy cluster: {self.doctor()}"
+        )
 
     def stable_members(self, group: str) -> set[str]:
         """The members of a group that is there, and that has been divided between them."""
@@ -117,9 +120,11 @@ def test_a_topic_moves_to_another_node_and_back(odradek: CommandLine) -> None:
     def told(what: str) -> list[Any]:
         return [row[what] for row in odradek.json("cluster", "partitions", "moves")]
 
-    until(lambda: told("replicas") == [[3, 1], [3, 1]], 60, lambda: f"other replicas: {told('replicas')}")
+    wait_until(
+        lambda: told("replicas") == [[3, 1], [3, 1]], 60, lambda: f"other replicas: {told('replicas')}"
+    )
     assert odradek.run("cluster", "elect-leaders", "moves")[0] == exits.OK
-    until(lambda: told("leader") == [3, 3], 60, lambda: f"leader 3: {told('leader')}")
+    wait_until(lambda: told("leader") == [3, 3], 60, lambda: f"leader 3: {told('leader')}")
     code, text = odradek.run("consume", "moves", "-e")
     assert code == exits.OK and sorted(map(int, text.split())) == list(range(1000))
     assert {one["node"] for one in odradek.json("cluster", "logdirs")} == set(NODES)
@@ -133,14 +138,16 @@ def test_a_move_to_fewer_replicas_says_so_and_asks(odradek: CommandLine) -> None
     assert odradek.json("cluster", "partitions", "thin")[0]["replicas"] == [1, 2, 3]
     code, _, errors = odradek.ended("cluster", "reassign", "thin/0:1", "--wait")
     assert code == exits.OK and "thin/0 will have fewer replicas than min.insync.replicas" in errors
-    until(lambda: "thin has" in str(odradek.doctor().problems.get("replication")), 60, "a finding")
+    wait_until(lambda: "thin has" in str(odradek.doctor().problems.get("replication")), 60, "a finding")
     assert odradek.run("topic", "delete", "thin")[0] == exits.OK
 
 
 @pytest.mark.long
 def test_a_node_that_stops_is_named(odradek: CommandLine) -> None:
     assert odradek.run("topic", "create", "held", "-a", "1")[0] == exits.OK
-    until(lambda: odradek.run("cluster", "health", "--without", "2")[0] == exits.OK, 60, "node 2 to be spare")
+    wait_until(
+        lambda: odradek.run("cluster", "health", "--without", "2")[0] == exits.OK, 60, "node 2 to be spare"
+    )
     odradek.cluster.kill(3)
     try:
         code, out, _ = odradek.ended("cluster", "health", "--without", "2", "-o", "json")
@@ -165,10 +172,10 @@ def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
     )
     assert code == exits.OK, said
     odradek.await_health(60)
-    until(lambda: odradek.run("cluster", "health")[0] == exits.OK, 60, "health to be good")
+    wait_until(lambda: odradek.run("cluster", "health")[0] == exits.OK, 60, "health to be good")
     odradek.cluster.kill(3)
     try:
-        until(lambda: odradek.run("cluster", "health")[0] == exits.FAILED, 60, "health to fail")
+        wait_until(lambda: odradek.run("cluster", "health")[0] == exits.FAILED, 60, "health to fail")
 
         def is_all_told() -> bool:
             """By whichever node is asked: it, too, hears of it some time."""
@@ -182,7 +189,7 @@ def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
                 and code in (exits.PARTLY, exits.FAILED)
             )
 
-        until(is_all_told, 60, lambda: f"the lost node to be told of: {odradek.doctor()}")
+        wait_until(is_all_told, 60, lambda: f"the lost node to be told of: {odradek.doctor()}")
         # What is written and read goes on.
         assert odradek.run("produce", "lost", "-k", "k", text="still\n") == (exits.OK, "")
         assert odradek.run("consume", "lost", "-e") == (exits.OK, "still\n")
@@ -221,7 +228,7 @@ def test_the_doctor_sees_a_group_whose_members_flap(odradek: CommandLine) -> Non
         flapping = threading.Thread(target=come_and_go)
         flapping.start()
         try:
-            assert until(look, 120, lambda: f"the doctor to see it: {seen}") == exits.PARTLY
+            assert wait_until(look, 120, lambda: f"the doctor to see it: {seen}") == exits.PARTLY
         finally:
             over.set()
             flapping.join()

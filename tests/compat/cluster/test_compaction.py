@@ -5,8 +5,9 @@ from __future__ import annotations
 import shutil
 
 from tests.support.clients.compacted import put, read_table
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import OF_THREE
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.record_batch import iter_headers, iter_records
 
@@ -32,7 +33,7 @@ def test_no_replica_keeps_a_deleted_key(tmp_path):
 
         def await_stored(nodes, wanted):
             for node in nodes:
-                until(lambda node=node: _stored(cluster, node) == wanted, 30, cluster.log_tails)
+                wait_until(lambda node=node: _stored(cluster, node) == wanted, 30, cluster.log_tails)
 
         cluster.start()
         cluster.create_topic(TOPIC, 1, 3, SETTINGS)

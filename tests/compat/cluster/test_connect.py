@@ -18,8 +18,8 @@ from tests.compat.cluster.exactly_once import (
 from tests.compat.cluster.postgres import running_postgres
 from tests.compat.cluster.programs import Program, repeating, wait_for
 from tests.support.clients import toolchains, wire
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
@@ -153,13 +153,13 @@ def hurt(cluster, workers, changes):
     wait_for(
         lambda: len(set(workers[0].runners("source") + workers[0].runners("sink"))) == 2, "two busy workers"
     )
-    (address,) = until(lambda: workers[0].runners("source") or None, 60, "a source task")
+    (address,) = wait_until(lambda: workers[0].runners("source") or None, 60, "a source task")
     first, second = sorted(workers, key=lambda worker: worker.address != address)
     first.kill()
     wait_for(lambda: second.runners("source") == [second.address], "the source on the other worker", second)
     await_progress(changes, second)
 
-    node = until(lambda: transaction_coordinator(cluster, "connect-source-0"), 60, "a coordinator")
+    node = wait_until(lambda: transaction_coordinator(cluster, "connect-source-0"), 60, "a coordinator")
     cluster.kill(node)
     await_progress(changes, second)
     cluster.start([node])

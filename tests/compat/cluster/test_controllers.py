@@ -10,9 +10,10 @@ import pytest
 from tests.compat.cluster.quorum_tool import TOOLS, directory_id, members
 from tests.support.clients import confluent
 from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.security.pki import Authority
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(1200)  # the jars may have to be fetched first
 AUTHORIZER = {
@@ -82,7 +83,7 @@ def test_one_voter_becomes_three_and_one_again(tmp_path: Path) -> None:
 
         cluster.start([2])
         cluster.nodes[3].spawn()
-        until(lambda: members(cluster) == ([1, 2], [3]), 60, cluster.log_tails)
+        wait_until(lambda: members(cluster) == ([1, 2], [3]), 60, cluster.log_tails)
         config = ["--command-config", str(tmp_path / "node3" / "server.properties")]
         assert "Added controller 3" in tool(cluster, 3, "MetadataQuorumCommand", *config, "add-controller")
         assert members(cluster) == ([1, 2, 3], [])
@@ -92,7 +93,7 @@ def test_one_voter_becomes_three_and_one_again(tmp_path: Path) -> None:
         cluster.kill_all()
         for node in cluster.nodes.values():
             node.spawn()
-        until(lambda: cluster.maybe_view(["t"], 1), 60, cluster.log_tails)
+        wait_until(lambda: cluster.maybe_view(["t"], 1), 60, cluster.log_tails)
         assert confluent.send(cluster, "t", [b"of three"], enable_idempotence=True) == [1]
 
         for node in (3, 2):

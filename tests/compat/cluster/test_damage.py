@@ -8,8 +8,9 @@ import pytest
 from confluent_kafka.admin import NewTopic
 from tests.support.clients import confluent
 from tests.support.clients.compacted import put, read_table
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import OF_THREE, PROPERTIES
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log.checkpoints import encode_partition_metadata
@@ -47,7 +48,7 @@ def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
             file.seek(position)
             file.write(bytes([whole[position] ^ 128]))
         cluster.start([new])
-        until(are_whole, 60, cluster.log_tails)
+        wait_until(are_whole, 60, cluster.log_tails)
         cluster.await_in_sync({TOPIC: 1}, 3)
         assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
 
@@ -67,7 +68,7 @@ def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_rec
         folder = cluster.nodes[leader].folder / "data" / f"{TOPIC}-0"
         (folder / "partition.metadata").write_bytes(encode_partition_metadata(b"?" * 16))
         cluster.start([outdated, leader])
-        until(lambda: any(folder.parent.glob("*-stray")), 60, cluster.log_tails)
+        wait_until(lambda: any(folder.parent.glob("*-stray")), 60, cluster.log_tails)
         cluster.start([eligible])
         cluster.await_in_sync({TOPIC: 1}, 3)
         assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
@@ -149,5 +150,5 @@ def test_another_topic_id_beside_an_offline_directory_ends_the_leadership(tmp_pa
         def leader():
             return {one.partition: one.leader for one in cluster.view([TOPIC], 2).topics[TOPIC]}[partition]
 
-        until(lambda: leader() == 3, 35, "node 3, which has all records, leads")
+        wait_until(lambda: leader() == 3, 35, "node 3, which has all records, leads")
         assert len(read_table(cluster, TOPIC, partition)) == len(PAIRS)

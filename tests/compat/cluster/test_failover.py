@@ -12,8 +12,9 @@ from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from tests.support.clients import confluent, wire
 from tests.support.clients.audit import assert_exactly_once_in_order, end_offset, read_all
 from tests.support.clients.load import PARTITIONS, Load
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import on_kafka, replicated_topic
+from tests.support.waiting import wait_until
 
 from odradek.node.cluster.lost_brokers import HOLD_S
 
@@ -101,7 +102,7 @@ def taken_at(connection: wire.Connection, topic: str, value: bytes) -> int:
         assert result.error in (0, NOT_LEADER)
         return result.offset if result.error == 0 else None
 
-    return until(look, 20, f"{value!r} acknowledged")
+    return wait_until(look, 20, f"{value!r} acknowledged")
 
 
 @pytest.mark.parametrize("acks", [1, -1])

@@ -6,8 +6,8 @@ from tests.compat.cluster.programs import Program
 from tests.support.clients import confluent, toolchains
 from tests.support.clients.compacted import configure, put
 from tests.support.clients.members import described
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import replicated_topic
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(900)]
 VALUES = [b"value %02d" % number for number in range(50)]
@@ -51,7 +51,7 @@ def source(cluster):
             each.value for each in read(cluster, topic, "read_uncommitted") if each.key != b"end"
         ] == VALUES
 
-    until(is_compacted, 90, "compaction")
+    wait_until(is_compacted, 90, "compaction")
     return topic
 
 
@@ -78,6 +78,6 @@ def test_through_an_abort_a_kill_and_a_zombie(program, cluster, source, tmp_path
         steps(two, "open", "commit", "open", "commit")
         kind = described(admin, f"{client}-{source}").type
         assert kind.name == ("CONSUMER" if client == "franz-go-848" else "CLASSIC")
-    until(lambda: is_settled(cluster, target), 30, "no open transaction")
+    wait_until(lambda: is_settled(cluster, target), 30, "no open transaction")
     assert written() == VALUES
     assert written("read_uncommitted") == sorted(VALUES + VALUES[10:40])

@@ -11,8 +11,9 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from tests.support.clients import confluent, wire
 from tests.support.clients.members import NEW, Member, classic, read_by, send, serve, settle
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import on_kafka, replicated_topic
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(180)
 PARTITIONS = 6
@@ -30,7 +31,7 @@ def coordinator_of(cluster: Cluster, group: str, besides: int = -1) -> int:
                     return found
         return None
 
-    return until(look, 60, f"a coordinator of {group}")
+    return wait_until(look, 60, f"a coordinator of {group}")
 
 
 def committed(client: Consumer, topic: str, partitions: Sequence[int] = range(PARTITIONS)) -> list[int]:
@@ -48,7 +49,7 @@ def committed(client: Consumer, topic: str, partitions: Sequence[int] = range(PA
             return None
         return [part.offset for part in found]
 
-    return until(ask, 20, "committed offsets")
+    return wait_until(ask, 20, "committed offsets")
 
 
 @pytest.mark.parametrize("protocol", [classic(), NEW], ids=["classic", "consumer"])
@@ -126,4 +127,4 @@ def test_coordinators_are_spread_and_every_node_names_the_same(cluster: Cluster)
         first, *others = named
         return all(other == first for other in others) and set(first) == set(cluster.nodes)
 
-    until(agreed, 60, lambda: f"one spread of coordinators over the nodes: {named}")
+    wait_until(agreed, 60, lambda: f"one spread of coordinators over the nodes: {named}")

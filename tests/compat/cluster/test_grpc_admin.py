@@ -12,9 +12,10 @@ import pytest
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
 from tests.support.clients import confluent
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
 from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.waiting import wait_until
 
 from odradek.v1 import cluster_service_pb2, config_service_pb2, group_service_pb2, topic_service_pb2
 
@@ -60,7 +61,7 @@ class Doors:
             }
             return named.pop() if len(named) == 1 and -1 not in named else None
 
-        return until(look, 60, "one active controller")
+        return wait_until(look, 60, "one active controller")
 
     def close(self) -> None:
         for channel in self._channels.values():
@@ -122,7 +123,7 @@ def test_every_node_says_the_same_of_the_cluster(doors: Doors) -> None:
             and all(voter.last_heard_ms >= 0 and voter.current for one in quorums for voter in one.voters)
         )
 
-    until(all_say_the_same, 60, lambda: f"one answer of all nodes: {clusters} {quorums}")
+    wait_until(all_say_the_same, 60, lambda: f"one answer of all nodes: {clusters} {quorums}")
 
 
 def cluster_as_told_by(doors: Doors, node: int) -> Any:
@@ -184,7 +185,7 @@ def seen_when_done(change: Callable[[], T], is_seen: Callable[[T], bool]) -> T:
     if time.monotonic() - began < CATCH_UP_S:
         assert is_seen(done), f"it was done, and is not seen: {done}"
     else:
-        until(lambda: is_seen(done), 20, f"it was done, and is not seen: {done}")
+        wait_until(lambda: is_seen(done), 20, f"it was done, and is not seen: {done}")
     return done
 
 
@@ -240,7 +241,7 @@ def test_what_one_node_has_is_told_through_every_node(doors: Doors) -> None:
             ("77777777", config_service_pb2.CONFIG_SOURCE_NODE)
         ]
 
-    until(seen, 20, "the setting at the node that it is for")
+    wait_until(seen, 20, "the setting at the node that it is for")
 
 
 def test_a_group_is_described_and_set_through_a_node_that_does_not_coordinate_it(doors: Doors) -> None:
@@ -252,9 +253,11 @@ def test_a_group_is_described_and_set_through_a_node_that_does_not_coordinate_it
     assert producer.flush(30) == 0
     client = confluent.consumer(doors.cluster, "reading")
     client.subscribe([name])
-    until(lambda: client.poll(0.02) is not None and client.assignment(), 60, "an assignment")
+    wait_until(lambda: client.poll(0.02) is not None and client.assignment(), 60, "an assignment")
 
-    coordinator, member_id = until(lambda: _as_all_nodes_tell(doors, name), 60, "one answer of all nodes")
+    coordinator, member_id = wait_until(
+        lambda: _as_all_nodes_tell(doors, name), 60, "one answer of all nodes"
+    )
     through = others(coordinator)[0]
     position = {"topic": name, "partition": 0, "position": {"offset": 1}}
     busy = lambda: doors.ask(  # noqa: E731
@@ -266,10 +269,10 @@ def test_a_group_is_described_and_set_through_a_node_that_does_not_coordinate_it
 
     kinds = [{"offset": 4}, {"timestamp_ms": 1_003}, {"timestamp_ms": 9_999}, {"edge": 1}, {"edge": 2}]
     positions = [{"topic": name, "partition": i, "position": kind} for i, kind in enumerate(kinds)]
-    answer = until(lambda: _set_when_empty(doors, through, positions), 30, "a group without members")
+    answer = wait_until(lambda: _set_when_empty(doors, through, positions), 30, "a group without members")
     assert [one.offset for one in answer.offsets] == [4, 3, 10, 0, 10]
     for node in NODES:
-        until(functools.partial(_ends_are_told, doors, node), 30, "the end of every partition")
+        wait_until(functools.partial(_ends_are_told, doors, node), 30, "the end of every partition")
     doors.ask(through, "GroupService", "DeleteGroup", group_id="reading")
     gone = lambda: doors.ask(through, "GroupService", "GetGroup", group_id="reading")  # noqa: E731
     assert refused(gone) == (grpc.StatusCode.NOT_FOUND, "GROUP_ID_NOT_FOUND")
@@ -321,7 +324,9 @@ def test_groups_of_all_coordinators_are_listed_by_every_node_page_by_page(
 ) -> None:
     coordinators: set[int] = set()
     for node in NODES:
-        groups = until(functools.partial(_groups_by_pages, doors, node), 60, "pages from all coordinators")
+        groups = wait_until(
+            functools.partial(_groups_by_pages, doors, node), 60, "pages from all coordinators"
+        )
         coordinators |= {group.coordinator_id for group in groups}
         found = [group.group_id for group in groups]
         assert [group_id for group_id in found if group_id.startswith("listed-")] == listed_groups
@@ -361,7 +366,7 @@ def test_a_dead_controller_is_replaced_under_the_calls_and_its_node_is_named_as_
         nodes = doors.ask(one, "ClusterService", "GetCluster").nodes
         return [node.node_id for node in nodes if not node.alive] == [dead]
 
-    until(dead_is_known, 60, "the dead node being counted out")
+    wait_until(dead_is_known, 60, "the dead node being counted out")
 
     def all_coordinators_answer() -> bool:
         answers = [doors.ask(node, "GroupService", "ListGroups", page_size=1000) for node in (one, other)]
@@ -370,12 +375,12 @@ def test_a_dead_controller_is_replaced_under_the_calls_and_its_node_is_named_as_
             assert answer.errors or len(listed) == 12, f"groups are missing, which is not said: {answer}"
         return not any(answer.errors for answer in answers)
 
-    until(all_coordinators_answer, 60, "coordinators among the living")
+    wait_until(all_coordinators_answer, 60, "coordinators among the living")
 
     def its_partitions_are_unhealthy() -> bool:
         answer = doors.ask(one, "TopicService", "ListPartitions", only_unhealthy=True, page_size=1000)
         found = answer.partitions
         return bool(found) and all(dead in partition.offline_replicas for partition in found)
 
-    until(its_partitions_are_unhealthy, 60, "the partitions of the dead node being counted")
+    wait_until(its_partitions_are_unhealthy, 60, "the partitions of the dead node being counted")
     doors.cluster.start([dead])

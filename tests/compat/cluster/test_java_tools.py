@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 from tests.support.clients import confluent
 from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import replicated_topic
+from tests.support.waiting import wait_until
 
 # The jars may have to be fetched first.
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
@@ -51,23 +52,25 @@ def test_topics(cluster: Cluster) -> None:
     assert {part["leader"][0] for part in found.values()} == {1, 2, 3}
     assert all(sorted(part["isr"]) == [1, 2, 3] for part in found.values())
     describe = ["--describe", "--topic", name]
-    until(
+    wait_until(
         lambda: topics(cluster, "--describe", "--under-replicated-partitions").strip() == "", 60, "all well"
     )
     cluster.kill(3)
-    until(
+    wait_until(
         lambda: all(len(part["isr"]) == 2 for part in described(cluster, name).values()), 60, "an ISR of two"
     )
-    until(
+    wait_until(
         lambda: topics(cluster, *describe, "--under-replicated-partitions").count("Partition: ") == 6,
         60,
         "six partitions with too few replicas",
     )
-    until(lambda: not topics(cluster, *describe, "--unavailable-partitions").strip(), 60, "leaders for all")
+    wait_until(
+        lambda: not topics(cluster, *describe, "--unavailable-partitions").strip(), 60, "leaders for all"
+    )
     topics(cluster, "--alter", "--topic", name, "--partitions", "8")
-    until(lambda: len(described(cluster, name)) == 8, 60, "eight partitions")
+    wait_until(lambda: len(described(cluster, name)) == 8, 60, "eight partitions")
     topics(cluster, "--delete", "--topic", name)
-    until(lambda: name not in topics(cluster, "--list").splitlines(), 30, f"{name} gone")
+    wait_until(lambda: name not in topics(cluster, "--list").splitlines(), 30, f"{name} gone")
 
 
 def test_configs_of_topics_and_brokers(cluster: Cluster) -> None:
@@ -78,7 +81,7 @@ def test_configs_of_topics_and_brokers(cluster: Cluster) -> None:
     def await_shown(*texts: str, of: list[str]) -> None:
         """At the node that is asked, which may hear of a change later than the one that passed it on."""
         ask = [command, *of, "--describe"]
-        until(lambda: all(text in tool(cluster, *ask) for text in texts), 60, f"{texts} of {of}")
+        wait_until(lambda: all(text in tool(cluster, *ask) for text in texts), 60, f"{texts} of {of}")
 
     tool(cluster, command, *of_topic, "--alter", "--add-config", "retention.ms=60000,min.insync.replicas=2")
     await_shown("retention.ms=60000", "min.insync.replicas=2", of=of_topic)
@@ -93,7 +96,9 @@ def test_configs_of_topics_and_brokers(cluster: Cluster) -> None:
         )
     tool(cluster, command, *of_all, "--alter", "--delete-config", "message.max.bytes")
     tool(cluster, command, *of_broker, "--alter", "--delete-config", "log.cleaner.backoff.ms")
-    until(lambda: "14000" not in tool(cluster, command, *of_broker, "--describe"), 60, "the default again")
+    wait_until(
+        lambda: "14000" not in tool(cluster, command, *of_broker, "--describe"), 60, "the default again"
+    )
 
 
 def test_partitions_are_reassigned(cluster: Cluster, tmp_path: Path) -> None:
@@ -108,7 +113,7 @@ def test_partitions_are_reassigned(cluster: Cluster, tmp_path: Path) -> None:
     done = tool(cluster, REASSIGN, "--reassignment-json-file", str(plan), "--execute")
     assert "Successfully started partition reassignments" in done
     verify = ["--reassignment-json-file", str(plan), "--verify"]
-    until(
+    wait_until(
         lambda: tool(cluster, REASSIGN, *verify).count("is completed") == 3,
         60,
         "the reassignment to complete",
@@ -120,7 +125,7 @@ def test_partitions_are_reassigned(cluster: Cluster, tmp_path: Path) -> None:
             sorted(part["isr"]) == [2, 3] and part["replicas"] == [3, 2] for part in parts
         )
 
-    until(is_moved, 60, lambda: f"other replicas: {described(cluster, topic)}")
+    wait_until(is_moved, 60, lambda: f"other replicas: {described(cluster, topic)}")
     assert "No partition reassignments found" in tool(cluster, REASSIGN, "--list")
     reader = confluent.consumer(cluster, f"group-{topic}")
     reader.subscribe([topic])
@@ -171,7 +176,7 @@ def test_leaders_are_elected(cluster: Cluster) -> None:
     options = ["--election-type", "preferred", "--topic", topic, "--partition", "0"]
     output = tool(cluster, election, *options)
     assert "Successfully completed leader election" in output or "Valid replica already elected" in output
-    until(lambda: described(cluster, topic)[0]["leader"] == [victim], 30, "the preferred leader")
+    wait_until(lambda: described(cluster, topic)[0]["leader"] == [victim], 30, "the preferred leader")
     again = tool(cluster, election, *options)
     assert "Valid replica already elected" in again
 

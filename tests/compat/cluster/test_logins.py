@@ -15,7 +15,7 @@ from typing import NamedTuple
 import confluent_kafka
 import pytest
 from tests.support.clients import toolchains
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import PROPERTIES
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.security.logins import (
@@ -28,6 +28,7 @@ from tests.support.security.logins import (
     every_mechanism,
 )
 from tests.support.security.pki import Authority
+from tests.support.waiting import wait_until
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
@@ -200,7 +201,7 @@ def through_librdkafka(login):
     producer = confluent_kafka.Producer(settings)
     for pause in login.pause, 0:
         producer.produce(login.topic, b"hello", on_delivery=lambda error, _: error and errors.append(error))
-        until(lambda: not producer.flush(0.1) or bool(errors), 60, "the outcome of the record")
+        wait_until(lambda: not producer.flush(0.1) or bool(errors), 60, "the outcome of the record")
         if errors:
             return errors[0].name()
         time.sleep(pause)

@@ -7,8 +7,9 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from tests.support import loop_syncs
 from tests.support.clients import wire
-from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topic, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topic
 from tests.support.processes.presets import OF_THREE
+from tests.support.waiting import wait_until
 
 WATCHED = f"""
 import os, runpy, sys
@@ -30,7 +31,7 @@ def write(cluster):
         with cluster.nodes[cluster.leader_of("t")].connect() as connection:
             return not wire.produce(connection, {"t": [0]}, wire.record_batch([b"v"]))[0].error
 
-    until(is_written, 60, cluster.log_tails)
+    wait_until(is_written, 60, cluster.log_tails)
 
 
 def create(cluster):

@@ -13,10 +13,11 @@ from tests.support import waiting
 from tests.support.in_process.controllers import ScramControllers
 from tests.support.markdown import blocks
 from tests.support.places import ROOT
-from tests.support.processes.clusters import OdradekFromFile, until
+from tests.support.processes.clusters import OdradekFromFile
 from tests.support.processes.servers import HOST, Server, quiet_ports
 from tests.support.security.logins import SCRAM
 from tests.support.security.sasl_client import upsertion
+from tests.support.waiting import wait_until
 
 BOTH = "broker,controller"
 LAYOUTS = {
@@ -86,16 +87,16 @@ def test_one_controller_brings_the_super_user_back(tmp_path, layout):
     try:
         for node in nodes:
             node.spawn()
-        until(lambda: works("odradek user list", "first"), 90, nodes[-1].log_tail)
+        wait_until(lambda: works("odradek user list", "first"), 90, nodes[-1].log_tail)
         assert works("odradek user delete admin --yes", "first")
-        until(lambda: not works("odradek user list", "first"), 30, "the lockout")
+        wait_until(lambda: not works("odradek user list", "first"), 30, "the lockout")
         assert start.startswith("odradek start --config server.properties ")
         restart(*shlex.split(start)[4:])
-        until(lambda: "remove this setting now" in nodes[0].log.read_text(), 90, nodes[0].log_tail)
+        wait_until(lambda: "remove this setting now" in nodes[0].log.read_text(), 90, nodes[0].log_tail)
         (tmp_path / "admin.password").write_text("second\n")
-        until(lambda: works(set_password), 30, "a new password")
+        wait_until(lambda: works(set_password), 30, "a new password")
         restart()
-        until(lambda: works("odradek user list", "second"), 90, nodes[0].log_tail)
+        wait_until(lambda: works("odradek user list", "second"), 90, nodes[0].log_tail)
         assert not works("odradek user list", "for-a-moment") and not works("odradek user list", "first")
         assert "for-a-moment" not in nodes[0].log.read_text()
     finally:

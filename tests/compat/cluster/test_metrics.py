@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import QUICK_FAILOVER
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import HOST, Odradek, Server, free_port, quiet_ports
+from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin
 
@@ -129,7 +130,7 @@ def test_each_series_of_the_cluster_comes_from_one_node(cluster: Cluster, ports:
         wrong[:] = differences([samples(port) for port in ports.values()])
         return not wrong
 
-    until(is_all_told_once, 30, lambda: "each series once, with its number:\n" + "\n".join(wrong))
+    wait_until(is_all_told_once, 30, lambda: "each series once, with its number:\n" + "\n".join(wrong))
     for port in ports.values():
         assert in_each().items() <= samples(port, "/metrics/cluster").items()
         assert not [name for name in samples(port, "/metrics/node") if name.startswith(ONCE)]
@@ -174,7 +175,7 @@ def await_lags(ports: Collection[int], topics: list[str]) -> None:
         seen.extend(filter(None, (lags(port, "/metrics") for port in ports)))
         return seen == [expected] * (len(ports) + 1)
 
-    until(look, 60, lambda: f"{expected}\n{seen}")
+    wait_until(look, 60, lambda: f"{expected}\n{seen}")
 
 
 @pytest.mark.long
@@ -233,7 +234,7 @@ def test_a_queue_is_reported_once_with_separate_roles_and_after_failures(tmp_pat
             ]
             return found[0][0] if [one for _, one in found] == expected else None
 
-        return until(look, 45, lambda: f"{expected}\n{cluster.log_tails()}")
+        return wait_until(look, 45, lambda: f"{expected}\n{cluster.log_tails()}")
 
     with cluster, Admin(f"{HOST}:{door}") as admin:
         cluster.start()
@@ -254,7 +255,7 @@ def test_a_queue_is_reported_once_with_separate_roles_and_after_failures(tmp_pat
 
 def await_ready(port: int) -> None:
     ready = (200, "ok\n")
-    until(lambda: get(port, "/healthz/ready") == ready, 30, lambda: f"{get(port, '/healthz/ready')}")
+    wait_until(lambda: get(port, "/healthz/ready") == ready, 30, lambda: f"{get(port, '/healthz/ready')}")
 
 
 def test_a_node_without_its_cluster_is_alive_and_not_ready(cluster: Cluster, ports: dict[int, int]) -> None:
@@ -266,7 +267,7 @@ def test_a_node_without_its_cluster_is_alive_and_not_ready(cluster: Cluster, por
         status, reason = get(ports[1], "/healthz/ready")
         return reason if status == 503 else None
 
-    assert len(until(why_not_ready, 30, "not ready").splitlines()) == 1
+    assert len(wait_until(why_not_ready, 30, "not ready").splitlines()) == 1
     assert get(ports[1], "/healthz/live") == (200, "ok\n")
     assert samples(ports[1])["odradek_node_ready"] == 0
     assert not [name for name in samples(ports[1]) if name.startswith(ONCE)]
@@ -282,4 +283,4 @@ def test_the_series_of_the_cluster_come_from_a_broker_that_has_the_listener(tmp_
     cluster.nodes[2].configure({"odradek.http.listener": f"{HOST}:{port}"})
     with cluster:
         cluster.start()
-        until(lambda: samples(port).get("kafka_brokers") == 2, 30, "kafka_brokers")
+        wait_until(lambda: samples(port).get("kafka_brokers") == 2, 30, "kafka_brokers")

@@ -6,9 +6,10 @@ from urllib.request import Request, urlopen
 
 import pytest
 from tests.support.clients import confluent
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import OF_THREE, replicated_topic
 from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.long
 
@@ -40,14 +41,14 @@ def test_the_past_survives_a_restart(cluster, http):
         return sum(5 * one["recordsInRate"] for one in samples(node))
 
     topic = replicated_topic(cluster)
-    until(lambda: all(map(samples, http)), 30, "a sample on each node")
+    wait_until(lambda: all(map(samples, http)), 30, "a sample on each node")
     confluent.send(cluster, topic, [b"v"] * 1000)
-    until(lambda: all(records(node) > 800 for node in http), 30, "the records in each history")
+    wait_until(lambda: all(records(node) > 800 for node in http), 30, "the records in each history")
     assert any("produceP99Ms" in one for one in samples(1))
     cluster.kill(1)
     cluster.start([1])
     count = len(samples(2))
-    until(lambda: len(samples(2)) > count + 1, 30, "two more samples")
+    wait_until(lambda: len(samples(2)) > count + 1, 30, "two more samples")
     for node in http:
         assert records(node) == pytest.approx(1000, rel=0.2)
         assert all(one["recordsInRate"] >= 0 == one["bytesOutRate"] for one in samples(node))
@@ -65,6 +66,6 @@ def test_a_frozen_controller_is_found_without_a_long_wait(cluster, http):
     assert not alerts()
     cluster.pause(frozen)
     expected = {"OdradekBrokerDown", "OdradekVoterDown", "OdradekPartitionsUnderReplicated"}
-    until(lambda: alerts() == expected, 30, lambda: str(alerts()))
+    wait_until(lambda: alerts() == expected, 30, lambda: str(alerts()))
     cluster.resume(frozen)
-    until(lambda: not alerts(), 60, lambda: str(alerts()))
+    wait_until(lambda: not alerts(), 60, lambda: str(alerts()))

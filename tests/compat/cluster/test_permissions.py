@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from confluent_kafka.admin import AclBindingFilter, AdminClient, NewTopic
 from tests.compat.cluster.with_acls import FORMS, Secured, allow, results
 from tests.support.clients import confluent
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 
 def error_of(producer, topic):
@@ -78,7 +78,7 @@ def test_acls_outlive_kill_9_and_decide_for_producers_consumers_and_nodes(form, 
         plain = Producer(alice)
         assert error_of(plain, "t") is None
         results(secured.admin.delete_acls([allow(*may_write, AclBindingFilter)]))
-        until(lambda: error_of(plain, "t") == KafkaError.TOPIC_AUTHORIZATION_FAILED, 60, "a denial")
+        wait_until(lambda: error_of(plain, "t") == KafkaError.TOPIC_AUTHORIZATION_FAILED, 60, "a denial")
     events = [json.loads(line) for line in (tmp_path / "audit.log").read_text().splitlines()]
     assert {one["principal"] for one in events if one["event"] == "denied"} == {"User:alice"}
     assert {one["principal"] for one in events if one.get("api") == "DELETE_ACLS"} == {"User:admin"}

@@ -15,10 +15,11 @@ import pytest
 from confluent_kafka import KafkaException, TopicPartition
 from tests.support.clients import confluent
 from tests.support.clients.load import PARTITIONS, Load
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import OF_THREE, on_kafka
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import HOST, Server, free_port
+from tests.support.waiting import wait_until
 
 from odradek.client.cli import exits
 from odradek.common.version import VERSION
@@ -70,7 +71,7 @@ class Operator:
     def begin_slowly(self, command):
         """Start a command under a low throttle, and return when its moves have begun."""
         process = self.begin(f"{command} --yes --throttle 100KiB")
-        until(lambda: self.get("cluster reassign") or None, 60, lambda: str(self.finish(process)))
+        wait_until(lambda: self.get("cluster reassign") or None, 60, lambda: str(self.finish(process)))
         return process
 
     def join(self, node, roles="broker,controller", **more):
@@ -94,7 +95,7 @@ class Operator:
         }
         self.cluster.nodes[node] = Server(OdradekFromFile(), folder, settings | more, port)
         self.cluster.nodes[node].spawn()
-        until(lambda: node in self.nodes(alive=True), 60, self.cluster.log_tails)
+        wait_until(lambda: node in self.nodes(alive=True), 60, self.cluster.log_tails)
 
     def nodes(self, *, alive=False):
         info = self.get("cluster")
@@ -108,7 +109,7 @@ class Operator:
 
     def check(self, brokers, factors):
         """The cluster is healthy with exactly these brokers and numbers of replicas, and has no throttle left."""
-        until(lambda: self.get("cluster health")["healthy"], 60, lambda: self.run("cluster health"))
+        wait_until(lambda: self.get("cluster health")["healthy"], 60, lambda: self.run("cluster health"))
         assert [one["node"] for one in self.get("cluster brokers")] == brokers
         partitions = self.get("cluster partitions")
         assert {(one["topic"], len(one["replicas"])) for one in partitions} == set(factors.items())
@@ -227,7 +228,7 @@ def test_three_nodes_grow_to_five_and_shrink_again(operator):
         with suppress(KafkaException):  # the client may still ask the coordinator from before the restart
             return group.committed([TopicPartition("bulk", 0)], 30)[0].offset
 
-    assert until(committed, 60, "the committed offset") == 17
+    assert wait_until(committed, 60, "the committed offset") == 17
     group.close()
 
 
@@ -266,7 +267,7 @@ def test_nodes_are_replaced(operator):
         operator.run("cluster features upgrade --dry-run")
         operator.cluster.kill(1)  # the new voters are the majority
         operator.asked = 4
-        until(lambda: operator.get("cluster")["controller"] in (4, 5), 60, "a new controller")
+        wait_until(lambda: operator.get("cluster")["controller"] in (4, 5), 60, "a new controller")
     assert len(operator.read("bulk", 2, 2 * 40)) == 2 * 40
 
 
@@ -317,7 +318,7 @@ def test_separate_roles_replace_a_controller_and_a_host_of_two_processes(tmp_pat
             assert operator.voters() == [102, 103, 104]
 
             operator.join(3, "broker", **{"odradek.processes": "2", "odradek.processes.port.step": "1"})
-            until(lambda: 1003 in operator.nodes(alive=True), 60, cluster.log_tails)
+            wait_until(lambda: 1003 in operator.nodes(alive=True), 60, cluster.log_tails)
             operator.run("cluster rebalance --yes")
             assert operator.nodes()[1003]["replicas"]
             operator.run("cluster decommission 1003 --yes", exits.FAILED)
@@ -345,7 +346,7 @@ def test_one_node_grows_to_three_and_gets_another_disk(tmp_path, setting):
         operator.join(3)
         assert "second cluster" in operator.run("cluster voters add 2 3")
         assert "second cluster" in operator.run("doctor --watch 0", exits.PARTLY)
-        until(lambda: "second cluster" in first.log_tail(100_000), 30, first.log_tail)
+        wait_until(lambda: "second cluster" in first.log_tail(100_000), 30, first.log_tail)
         name(",".join(one["address"] for one in operator.get("cluster voters list")))
         cluster.stop(1)
         cluster.start([1])
@@ -360,10 +361,10 @@ def test_one_node_grows_to_three_and_gets_another_disk(tmp_path, setting):
 def test_a_lost_node_returns_and_its_id_is_used_again(operator):
     operator.run("topic set-replicas orders 2 --yes")
     operator.cluster.kill(3)
-    until(lambda: 3 not in operator.nodes(alive=True), 60, "node 3 is down")
+    wait_until(lambda: 3 not in operator.nodes(alive=True), 60, "node 3 is down")
     operator.run("cluster decommission 3 --yes")
     operator.cluster.nodes[3].spawn()
-    until(lambda: len(operator.get("cluster voters list")) == 3, 60, operator.cluster.log_tails)
+    wait_until(lambda: len(operator.get("cluster voters list")) == 3, 60, operator.cluster.log_tails)
     began_s, again = time.monotonic(), operator.begin("cluster decommission 3 --yes")
     while "stop it by hand" not in (line := again.stderr.readline()):
         assert line

@@ -15,10 +15,11 @@ from pathlib import Path
 import pytest
 from confluent_kafka import KafkaException
 from tests.support.clients import confluent, wire
-from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topic, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topic
 from tests.support.processes.presets import on_kafka
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.security.pki import Authority
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.skipif(on_kafka(), reason="it starts Odradek")]
 
@@ -31,7 +32,9 @@ def start(server, *options):
     """Start a node, and wait for its start line."""
     server.log.write_text("")
     server.spawn(*options)
-    until(lambda: "Try it" in server.log_tail() or server.process.poll() is not None, 90, server.log_tail)
+    wait_until(
+        lambda: "Try it" in server.log_tail() or server.process.poll() is not None, 90, server.log_tail
+    )
     assert server.process.poll() is None, server.log_tail()
 
 
@@ -127,7 +130,7 @@ def test_a_folder_goes_from_one_process_to_two_and_back(tmp_path):
         for port in (http, http + STEP):
             assert get(port, "/healthz/ready") == "ok\n" and "# TYPE" in get(port, "/metrics")
         kill(server, 1001, signal.SIGSTOP)
-        until(lambda: "does not serve: node 1001" in get(http, "/healthz/ready"), 30, server.log_tail)
+        wait_until(lambda: "does not serve: node 1001" in get(http, "/healthz/ready"), 30, server.log_tail)
         kill(server, 1001, signal.SIGCONT)
         values = write_through(lambda: kill(server, 1001), server, 4)
         values += write_through(lambda: kill(server, 1), server, 4)
@@ -202,7 +205,7 @@ def test_one_host_replicates_and_never_dials_the_private_ports_of_its_last_start
         (port,) = re.findall(r"ODRADEK_BROKERS://127.0.0.1:(\d+)", listeners)
         server.kill()
         # The metadata still has this port. The first process must not send its new password to a program there.
-        with until(lambda: bound(int(port)), 30, server.log_tail) as other:
+        with wait_until(lambda: bound(int(port)), 30, server.log_tail) as other:
             start(server)
             assert read(server, len(values)) == values
             assert not select.select([other], [], [], 0)[0]
@@ -214,7 +217,7 @@ def test_three_hosts_in_two_zones_survive_the_loss_of_one(tmp_path):
     zones = {node: {"broker.rack": zone} for node, zone in enumerate("aab", start=1)}
     with Cluster(OdradekFromFile(), tmp_path, properties=settings, own=zones) as cluster:
         cluster.start()
-        until(lambda: len(cluster.view().brokers) == 6, 60, cluster.log_tails)
+        wait_until(lambda: len(cluster.view().brokers) == 6, 60, cluster.log_tails)
         admin = confluent.admin(cluster)
         admin.create_topics([confluent.api.NewTopic("t", 6)])["t"].result()
         admin.create_partitions([confluent.api.NewPartitions("t", 12)])["t"].result()

@@ -13,6 +13,7 @@ import pytest
 from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
 from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.waiting import until
 
 from odradek.client import Consumer, ConsumerRecord, Producer, RecordMetadata
 
@@ -124,9 +125,7 @@ async def test_every_node_is_killed_once(doors: Doors) -> None:
     listener = Listener(bootstrap, "numbers")
     pair = [Listener(bootstrap, "numbers", group_id="pair", group_protocol="consumer") for _ in range(2)]
     # A kill while partitions move would rightly deliver their uncommitted records to both members.
-    async with asyncio.timeout(30):
-        while not all(one.heard for one in pair):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await until(lambda: all(one.heard for one in pair))
     for node in NODES:
         await load.reaches(300)
         cluster.kill(node)
@@ -149,9 +148,9 @@ async def test_every_node_is_killed_once(doors: Doors) -> None:
 
     await listener.stop_after(count)
     assert Counter(record.value for record in listener.heard) == values, "a group reads every record once"
-    async with asyncio.timeout(20):  # well below the session timeout
-        while sum(len(one.heard) for one in pair) < count:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await until(
+        lambda: sum(len(one.heard) for one in pair) >= count, timeout_s=20
+    )  # well below the session timeout
     for one in pair:
         await one.stop_after(1)
     assert Counter(record.value for one in pair for record in one.heard) == values, (

@@ -57,9 +57,7 @@ async def test_no_job_is_lost_when_a_worker_and_each_node_are_killed(tmp_path):
     command = [sys.executable, "-c", "import sys; from odradek.node.cli import main; sys.exit(main())"]
 
     async def have_done(count):
-        async with asyncio.timeout(90):
-            while len(set(done.read_bytes().split())) < count:  # noqa: ASYNC110
-                await asyncio.sleep(0.02)
+        await until(lambda: len(set(done.read_bytes().split())) >= count, timeout_s=90)
 
     with doors.cluster as cluster:
         cluster.start()

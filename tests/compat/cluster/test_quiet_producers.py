@@ -2,8 +2,9 @@
 
 from tests.support.clients import confluent
 from tests.support.clients.kafka_messages import ask
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import OF_THREE, cluster_flavour, replicated_topic
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.api import ApiKey
 
@@ -34,7 +35,7 @@ def test_an_idempotent_and_a_transactional_producer_write_after_their_ids_have_e
             return not described.topics[0].partitions[0].active_producers or None
 
         for _ in range(2):
-            until(are_forgotten, 30, "the expiry of both producers")
+            wait_until(are_forgotten, 30, "the expiry of both producers")
             transactional.begin_transaction()
             for producer in idempotent, transactional:
                 for _ in range(5):

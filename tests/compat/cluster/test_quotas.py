@@ -5,8 +5,8 @@ import struct
 import pytest
 from tests.support.clients import wire
 from tests.support.clients.quotas import administer_quotas, set_quota, throttles_of_a_producer
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import replicated_topic
+from tests.support.waiting import wait_until
 
 
 def test_the_controller_throttles_mutations_that_another_node_forwards(cluster):
@@ -34,7 +34,7 @@ def test_replication_is_exempt_from_default_quotas(cluster):
     set_quota(leader, {"user": None}, "consumer_byte_rate", 1)
     with leader.connect() as connection:
         assert [wire.produce(connection, {topic: [0]}, batch)[0].error for _ in range(5)] == [0] * 5
-        until(
+        wait_until(
             lambda: connection.call(wire.FETCH, 4, wire.fetch_body(topic, 0, 0)).int32() or None,
             30,
             "a throttle",

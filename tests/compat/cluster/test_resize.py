@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 from tests.support.clients import confluent
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
 from tests.support.processes.servers import quiet_ports
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.timeout(180),
@@ -26,7 +27,7 @@ def test_one_node_becomes_three_and_three_become_one(tmp_path: Path) -> None:
         alone = {VOTERS: all_voters.partition(",")[0]}
 
         def await_carried_out(times: int) -> None:
-            until(
+            wait_until(
                 lambda: first.log.read_text().count("controller.quorum.voters is complete") == times,
                 60,
                 first.log_tail,
@@ -108,6 +109,8 @@ def test_a_node_goes_on_alone_and_those_that_it_gave_up_come_back(tmp_path: Path
             shutil.rmtree(lost.properties["log.dirs"])
         first.configure({VOTERS: all_voters})
         cluster.start()
-        until(lambda: "controller.quorum.voters is complete" in first.log.read_text(), 60, first.log_tail)
+        wait_until(
+            lambda: "controller.quorum.voters is complete" in first.log.read_text(), 60, first.log_tail
+        )
         cluster.await_in_sync({"kept": 1}, 3)
         assert confluent.send(first, "kept", [b"of three again"]) == [2]

@@ -16,9 +16,10 @@ from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.kafka_messages import build
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.clients.raw_producer import over
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import HOST, Server, quiet_ports
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
@@ -58,7 +59,7 @@ def test_groups_and_transactions_outlive_the_active_controller_and_a_broker(tmp_
         cluster.kill(1)
         # If librdkafka is told a coordinator that then leaves the metadata, send_offsets_to_transaction can wait for
         # many minutes, whatever its timeout: https://github.com/confluentinc/librdkafka/issues/5511
-        until(lambda: len(cluster.view().brokers) == 1, 60, "broker 1 fenced")
+        wait_until(lambda: len(cluster.view().brokers) == 1, 60, "broker 1 fenced")
         copy_in_a_transaction(cluster, member, 10)
         assert [int(one.value) for one in read(cluster, "out")] == [*range(10), *range(20, 30)]
         assert member.committed([TopicPartition("in", 0)], 60)[0].offset == 30
@@ -159,7 +160,7 @@ def test_one_controller_and_one_broker_become_three_of_each_under_load(tmp_path)
             for node in (2, 3):
                 cluster.add_broker(node)
             cluster.start([101, 102, 103, 2, 3])
-            until(lambda: "is complete" in cluster.nodes[101].log_tail() or None, 60, cluster.log_tails)
+            wait_until(lambda: "is complete" in cluster.nodes[101].log_tail() or None, 60, cluster.log_tails)
             cluster.kill(101)  # broker 1 knows the others only from the controllers
             cluster.create_topic("later", 1, 3)
             load.reach(len(load.acknowledged) + 500)

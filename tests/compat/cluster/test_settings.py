@@ -7,9 +7,9 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from tests.support.clients import confluent
 from tests.support.clients.kafka_messages import ask
 from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import until
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import HOST, Odradek, Server, free_port, quiet_ports
+from tests.support.waiting import wait_until
 
 from odradek.client import sync
 from odradek.client.descriptions import ConfigChange
@@ -42,7 +42,7 @@ def test_separate_roles_have_group_settings_and_log_levels_of_each_node(tmp_path
         entry = ConfigEntry(SESSION, "6000", incremental_operation=AlterConfigOpType.SET)
         group, kafka = ConfigResource("group", "g", incremental_configs=[entry]), confluent.admin(cluster)
         kafka.incremental_alter_configs([group])[group].result(30)
-        until(
+        wait_until(
             lambda: admin.list_configs(Resource.group("g"), [SESSION])[0].value == "6000",
             10,
             "the setting",

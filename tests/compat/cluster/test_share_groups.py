@@ -11,8 +11,8 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AclBinding, NewTopic
 from tests.compat.cluster.share_workers import CLIENTS, ShareWorkers, configure_group, value_of
 from tests.compat.cluster.with_acls import FORMS, Secured, allow, results
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import QUICK_GROUPS
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.long]
 PARTITIONS = 4
@@ -111,6 +111,6 @@ def test_kafka_share_groups_shows_the_lag_that_the_leaders_know(secured, workers
     assert rows("--describe --state")[0][-2:] == ["Stable", "1"]
     worker.do("close")
     send(secured, name, range(4))
-    until(
+    wait_until(
         lambda: rows("--describe") == [[str(index), "2", "1"] for index in range(PARTITIONS)], 30, "the lag"
     )

@@ -9,9 +9,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka, replicated_topic
 from tests.support.processes.servers import HOST, Server, quiet_ports
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(180)
 APART_S = 0.7
@@ -78,7 +79,7 @@ def check_a_node_of_another_cluster(cluster: Cluster) -> None:
     shutil.rmtree(stranger.properties["log.dirs"])
     stranger.configure({"odradek.cluster.id": foreign})
     stranger.spawn()
-    until(lambda: lines_with(stranger, foreign, cluster_id) or None, 30, stranger.log_tail)
+    wait_until(lambda: lines_with(stranger, foreign, cluster_id) or None, 30, stranger.log_tail)
     assert [broker.node_id for broker in cluster.view([], 1).brokers] == [1, 2]
     cluster.create_topic("goes-on", 3, 2)
     assert_told_once(stranger, foreign, cluster_id)
@@ -94,7 +95,7 @@ def check_a_node_id_that_is_used_twice(cluster: Cluster) -> None:
     properties = original | mine | {"log.dirs": str(folder / "data")}
     with Server(cluster.flavour, folder, properties, port) as double:
         double.spawn()
-        until(lambda: lines_with(double, "node.id=2 is set on two nodes") or None, 30, double.log_tail)
+        wait_until(lambda: lines_with(double, "node.id=2 is set on two nodes") or None, 30, double.log_tail)
         cluster.await_in_sync({topic: 1}, 3)
         brokers = {broker.node_id: broker.port for broker in cluster.view([], 1).brokers}
         assert brokers[2] == cluster.nodes[2].port, "the double took the place of the node"

@@ -6,10 +6,10 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
 from tests.support.clients import confluent
 from tests.support.clients.confluent import api
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import OF_THREE, PROPERTIES, cluster_flavour, on_kafka, replicated_topic
 from tests.support.processes.tls_cluster import TlsCluster
 from tests.support.security.pki import PASSWORD
+from tests.support.waiting import wait_until
 
 VALUES = [b"%02d" % number * 100_000 for number in range(30)]
 MUTUAL = {"inter.broker.listener.name": "SSL", "ssl.client.auth": "required"}
@@ -41,11 +41,13 @@ def first_error(bootstrap, settings):
         producer.poll(0.05)
         return errors[0].str() if errors else None
 
-    return until(look, 20, "an error")
+    return wait_until(look, 20, "an error")
 
 
 def await_certificate(cluster, node, identity):
-    until(lambda: cluster.certificate_of(node) == identity.der, 20, f"the new certificate of node {node}")
+    wait_until(
+        lambda: cluster.certificate_of(node) == identity.der, 20, f"the new certificate of node {node}"
+    )
 
 
 def test_one_node_with_tls_12_says_why_it_refuses_a_client(tmp_path):

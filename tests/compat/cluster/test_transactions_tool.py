@@ -5,8 +5,8 @@ from confluent_kafka import KafkaException
 from tests.compat.cluster.exactly_once import is_settled, read
 from tests.support.clients import confluent
 from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import replicated_topic
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
 
@@ -33,7 +33,7 @@ def open_transaction(cluster):
 
 
 def await_aborted(cluster, topic):
-    until(lambda: is_settled(cluster, topic), 30, "the end of the transaction")
+    wait_until(lambda: is_settled(cluster, topic), 30, "the end of the transaction")
     assert [record.value for record in read(cluster, topic)] == [b"plain"]
 
 

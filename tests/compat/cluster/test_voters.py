@@ -10,8 +10,9 @@ import pytest
 from tests.compat.cluster.quorum_tool import TOOLS, directory_id, members, quorum
 from tests.support.clients import confluent
 from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.presets import cluster_flavour, on_kafka, replicated_topic
+from tests.support.waiting import wait_until
 
 # The jars may have to be fetched first.
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
@@ -29,7 +30,7 @@ def own_cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 def await_all_voting(cluster: Cluster) -> None:
-    until(lambda: members(cluster) == ([1, 2, 3], []), 60, lambda: f"three voters: {members(cluster)}")
+    wait_until(lambda: members(cluster) == ([1, 2, 3], []), 60, lambda: f"three voters: {members(cluster)}")
 
 
 def take_out(cluster: Cluster, node: int) -> None:
@@ -53,8 +54,8 @@ def test_controllers_go_and_come_back(own_cluster: Cluster) -> None:
     leader = cluster.controller()
     rest = [node for node in (1, 2, 3) if node != leader]
     take_out(cluster, leader)
-    until(lambda: members(cluster) == (rest, [leader]), 60, lambda: f"a voter less: {members(cluster)}")
-    until(lambda: cluster.controller() in rest, 60, "a controller that still votes")
+    wait_until(lambda: members(cluster) == (rest, [leader]), 60, lambda: f"a voter less: {members(cluster)}")
+    wait_until(lambda: cluster.controller() in rest, 60, "a controller that still votes")
     # Leaders may have moved: a producer that sends a record again must not find it there twice.
     assert confluent.send(cluster, topic, [b"without"], enable_idempotence=True) == [0]
     replicated_topic(cluster)  # on all three: who votes no more is still a broker
@@ -72,5 +73,5 @@ def test_controllers_go_and_come_back(own_cluster: Cluster) -> None:
 
     other = next(node for node in (1, 2, 3) if node not in (lost, cluster.controller()))
     cluster.kill(other)  # so that a quorum needs the one that came back
-    until(lambda: cluster.controller(besides=[other]), 30, "a controller")
+    wait_until(lambda: cluster.controller(besides=[other]), 30, "a controller")
     assert confluent.send(cluster, topic, [b"after"], enable_idempotence=True) == [1]

@@ -16,7 +16,7 @@ import pytest
 import yaml
 from tests.compat.deploy.compose import Compose
 from tests.support.places import ROOT
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 from odradek.node.cli import main
 
@@ -146,7 +146,7 @@ class Pods(Compose):
 
     def await_ready(self, names) -> None:
         for name in names:
-            until(lambda name=name: self.is_ready(name), 90, f"{name} is ready")
+            wait_until(lambda name=name: self.is_ready(name), 90, f"{name} is ready")
 
     def odradek(self, *arguments: str) -> str:
         """`kubectl exec odradek-0 -- odradek ARGUMENTS`."""
@@ -168,7 +168,7 @@ class Pods(Compose):
             }
         self.services["writer"] = {"entrypoint": ["python", "-c", _WRITER, json.dumps(settings)]}
         self.start("writer")
-        until(lambda: self.odradek("consume", "orders", "-e") != "", 60, "the first record")
+        wait_until(lambda: self.odradek("consume", "orders", "-e") != "", 60, "the first record")
 
     def assert_nothing_is_lost(self) -> None:
         self.stop("writer")

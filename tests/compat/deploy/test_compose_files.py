@@ -9,9 +9,9 @@ import pytest
 import yaml
 from tests.compat.deploy.compose import Compose, why_not
 from tests.support.places import ROOT
-from tests.support.processes.clusters import until
 from tests.support.security.logins import basic
 from tests.support.security.pki import PASSWORD, Authority
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
@@ -64,7 +64,7 @@ def doctor(cluster: Compose, *options: str) -> list[tuple[str, str]]:
         health = cluster.on_host("odradek", "cluster", "health", "-o", "json", *options)
         return health.returncode == 0 and json.loads(health.stdout)["any_node_may_stop"]
 
-    until(is_safe, 60, "a cluster that may lose a node")
+    wait_until(is_safe, 60, "a cluster that may lose a node")
     done = cluster.on_host("odradek", "doctor", "--watch", "0", "-o", "json", *options)
     assert done.stdout, done.stderr
     found = json.loads(done.stdout)["findings"]

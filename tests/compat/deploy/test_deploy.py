@@ -29,6 +29,7 @@ from tests.support.clients import wire
 from tests.support.clients.confluent import api
 from tests.support.places import ROOT
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1500)]
 
@@ -90,13 +91,6 @@ def one(docker: Engine) -> Iterator[Callable[..., Container]]:
     yield start
     for container in started:
         docker.run("rm", "-f", "-v", container.name, check=False)
-
-
-def until(what: str, look: Callable[[], object], timeout_s: float = WAIT_S) -> None:
-    deadline = time.monotonic() + timeout_s
-    while not look():
-        assert time.monotonic() < deadline, f"not within {timeout_s} s: {what}"
-        time.sleep(0.1)
 
 
 def get(port: int, path: str) -> tuple[int, str]:
@@ -168,13 +162,13 @@ ADVERTISED = ("-e", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:{port}")
 
 def test_one_node_serves_the_host_and_ends_cleanly(one: Callable[..., Container], docker: Engine) -> None:
     node = one(*ADVERTISED, "--health-interval", "1s")
-    until("ready", lambda: is_ready(node.http_port))
+    wait_until(lambda: is_ready(node.http_port), WAIT_S, "ready")
     send(node.bootstrap, "t", range(100))
     assert read(node.bootstrap, "t", 100) == list(range(100))
     assert docker.run("exec", node.name, "id", "-u").strip() == "1000"
     assert "(compiled core)" in node.logs()
     assert get(node.http_port, "/")[0] == get(node.http_port, "/console/vendor/preact.js")[0] == 200
-    until("healthy", lambda: node.state()["Health"]["Status"] == "healthy")
+    wait_until(lambda: node.state()["Health"]["Status"] == "healthy", WAIT_S, "healthy")
     found = series(get(node.http_port, "/metrics")[1])
     assert found['kafka_topic_partition_current_offset{partition="0",topic="t"}'] == "100"
     docker.run("stop", node.name)
@@ -183,11 +177,11 @@ def test_one_node_serves_the_host_and_ends_cleanly(one: Callable[..., Container]
 
 def test_what_was_acknowledged_is_there_after_a_kill(one: Callable[..., Container], docker: Engine) -> None:
     node = one(*ADVERTISED)
-    until("ready", lambda: is_ready(node.http_port))
+    wait_until(lambda: is_ready(node.http_port), WAIT_S, "ready")
     send(node.bootstrap, "t", range(50))
     docker.run("kill", "--signal", "KILL", node.name)
     docker.run("start", node.name)
-    until("ready again", lambda: is_ready(node.http_port))
+    wait_until(lambda: is_ready(node.http_port), WAIT_S, "ready again")
     send(node.bootstrap, "t", range(50, 60))
     assert read(node.bootstrap, "t", 60) == list(range(60))
 
@@ -205,7 +199,7 @@ def test_a_mounted_file_is_read_and_variables_win_over_it(
     listeners = "KAFKA_LISTENERS=PLAINTEXT://:{port},CONTROLLER://:9093"
     mounted = ("-v", f"{tmp_path}:/mnt/shared/config:ro")
     node = one(*mounted, "-e", listeners, *ADVERTISED, "-e", "KAFKA_NUM_PARTITIONS=5")
-    until("ready", lambda: is_ready(node.http_port))
+    wait_until(lambda: is_ready(node.http_port), WAIT_S, "ready")
     send(node.bootstrap, "t", range(3))
     with wire.Connection(HOST, node.port) as connection:
         brokers, topics = wire.metadata(connection, ["t"])
@@ -266,7 +260,7 @@ def three(docker: Engine) -> Iterator[Three]:
     nodes = Three(docker)
     try:
         nodes.compose("up", "-d", "--no-build")
-        until("three nodes ready", lambda: all(is_ready(port) for port in HTTP.values()))
+        wait_until(lambda: all(is_ready(port) for port in HTTP.values()), WAIT_S, "three nodes ready")
         yield nodes
     finally:
         sys.stdout.write(nodes.compose("logs", "--no-color", "--tail", "60"))  # shown where the test failed
@@ -299,8 +293,8 @@ def test_three_nodes_survive_a_kill(three: Three, docker: Engine) -> None:
         found = three.partition(survivor)
         return found is not None and sorted(found.isr) == sorted(NODES)
 
-    until("the killed node is in sync again", is_whole)
-    until("and ready", lambda: is_ready(HTTP[killed]))
+    wait_until(is_whole, WAIT_S, "the killed node is in sync again")
+    wait_until(lambda: is_ready(HTTP[killed]), WAIT_S, "and ready")
     assert read(bootstrap, "t", 200) == list(range(200))
 
 
@@ -352,12 +346,12 @@ def assert_nothing_is_lost(compose: Callable[..., str], killed: list[str], *logi
     must("topic", "create", "t", "--partitions", "6")
     lines = [f"{number}\n" for number in range(200)]
     must("produce", "t", text="".join(lines[:100]))
-    until("healthy", lambda: odradek("cluster", "health", *login).returncode == 0)
+    wait_until(lambda: odradek("cluster", "health", *login).returncode == 0, WAIT_S, "healthy")
     compose("kill", *killed)
     must("produce", "t", text="".join(lines[100:]))
     compose("down")
     compose("up", "-d", "--no-build", "--wait")
-    until("healthy again", lambda: odradek("cluster", "health", *login).returncode == 0)
+    wait_until(lambda: odradek("cluster", "health", *login).returncode == 0, WAIT_S, "healthy again")
     assert sorted(must("consume", "t", "-e").splitlines(keepends=True)) == sorted(lines)
 
 
@@ -380,7 +374,7 @@ def test_the_secured_cluster_and_a_new_certificate(docker: Engine, tmp_path: Pat
         before = certificate()
         compose("run", "--rm", "secrets", "/bin/rm", "/etc/kafka/secrets/odradek-1.pem")
         compose("run", "--rm", "secrets")
-        until("a new certificate", lambda: certificate() != before)
+        wait_until(lambda: certificate() != before, WAIT_S, "a new certificate")
         login = ("--username", "admin", "--password-file", f"{tmp_path}/admin.password")
         assert_nothing_is_lost(compose, ["odradek-1"], *trust, *login)
 
@@ -414,10 +408,10 @@ def test_prometheus_scrapes_the_cluster_while_a_node_is_down(docker: Engine, tmp
         return sorted(one["value"][1] for one in json.loads(body)["data"]["result"]) if status == 200 else []
 
     with up(docker, *files, PROMETHEUS_IMAGE="prometheus:test") as compose:
-        until("four targets", lambda: values("up") == ["1"] * 4)
+        wait_until(lambda: values("up") == ["1"] * 4, WAIT_S, "four targets")
         assert "OdradekBrokerDown" in get(9090, "/api/v1/rules")[1]
         compose("kill", "odradek-1")
-        until("the cluster's series from another node", lambda: values("kafka_brokers") == ["2"])
+        wait_until(lambda: values("kafka_brokers") == ["2"], WAIT_S, "the cluster's series from another node")
 
 
 def test_the_pods_of_the_chart_run_in_the_image_without_privileges(docker: Engine, tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from tests.compat.deploy.chart import (
     rendered,
 )
 from tests.compat.deploy.compose import why_not
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 from odradek.node.config.properties import parse_properties
 
@@ -112,7 +112,7 @@ def test_a_cluster_starts_grows_to_five_brokers_and_shrinks(values, tmp_path):
             return {node for row in rows for node in row["replicas"]}
 
         run(first[:1])  # without a quorum it lives, and is not ready
-        until(lambda: pods.passes(first[0], "livenessProbe"), 60, "the first pod lives")
+        wait_until(lambda: pods.passes(first[0], "livenessProbe"), 60, "the first pod lives")
         assert not pods.passes(first[0], "readinessProbe")
         run(first[1:])
         pods.await_ready(first)
@@ -145,7 +145,7 @@ def assert_monitors_get_series(pods, objects, names):
         arguments = (url, f"prometheus:{password}", "/etc/odradek/tls/ca.pem")
         return series in pods.inside("odradek-0", "python", "-c", SCRAPE, *arguments).stdout
 
-    until(lambda: has("odradek-cluster", SERVICE, "kafka_brokers 5"), 30, "the cluster's series")
+    wait_until(lambda: has("odradek-cluster", SERVICE, "kafka_brokers 5"), 30, "the cluster's series")
     for name in names:
         assert has("odradek-node", f"{name}.{DOMAIN}", "odradek_node_ready 1"), name
         assert not has("odradek-node", f"{name}.{DOMAIN}", "odradek_node_ready", password="wrong"), name
@@ -169,7 +169,7 @@ def test_a_replaced_pod_is_not_ready_before_its_replicas_are_in_sync(tmp_path):
         )
         assert pods.inside("odradek-0", "sh", "-ec", write).returncode == 0
         pods.run("odradek-2", templates["odradek-2"], settings)
-        until(lambda: pods.passes("odradek-2", "readinessProbe"), 60, "the node serves")
+        wait_until(lambda: pods.passes("odradek-2", "readinessProbe"), 60, "the node serves")
         assert not pods.is_ready("odradek-2")
         pods.odradek("config", "delete", "node:2", "follower.replication.throttled.rate")
         pods.await_ready(["odradek-2"])

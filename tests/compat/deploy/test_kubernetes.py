@@ -12,8 +12,8 @@ import urllib.request
 import pytest
 from tests.compat.deploy.chart import CHART, SECURED, Pods, helm
 from tests.compat.deploy.compose import why_not
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 from odradek.node.cli import main
 
@@ -81,7 +81,7 @@ def api(tmp_path):
             --token-auth-file=tokens
             --tls-cert-file=server.pem --tls-private-key-file=server.pem --service-account-issuer={found.url}
             --service-account-key-file=server.pem --service-account-signing-key-file=server.pem""")
-        until(found.answers, 60, lambda: (folder / "kube-apiserver.log").read_text()[-2000:])
+        wait_until(found.answers, 60, lambda: (folder / "kube-apiserver.log").read_text()[-2000:])
         start(f"""kube-controller-manager --kubeconfig={found.kubeconfig} --secure-port=0 --leader-elect=false
             --controllers=statefulset,serviceaccount,disruption""")
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
@@ -108,7 +108,7 @@ class Kubelet:
             return is_seen and status.get("readyReplicas") == status.get("updatedReplicas") == count
 
         self.started.clear()
-        until(is_settled, 300, f"{count} pods")
+        wait_until(is_settled, 300, f"{count} pods")
 
     def _step(self):
         for pod in self._api.ask(PODS)["items"]:
@@ -161,7 +161,7 @@ def test_separate_roles_are_admitted_and_changes_that_break_a_cluster_are_refuse
     values = {"separateRoles": True, "antiAffinity": {"mode": "preferred"}, "storage": {"className": "fast"}}
     done = api.upgrade(values)
     assert (done.returncode, done.stderr) == (0, "")
-    until(lambda: len(api.ask(PODS)["items"]) == 6, 60, "six pods")
+    wait_until(lambda: len(api.ask(PODS)["items"]) == 6, 60, "six pods")
     for change, said in (
         ({"separateRoles": False}, "separateRoles cannot be changed"),
         ({"voters": 1}, "voters cannot be lowered from 3"),

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 from tests.support.places import ROOT
-from tests.support.processes.clusters import Cluster, make_topic, until
+from tests.support.processes.clusters import Cluster, make_topic
 from tests.support.processes.presets import cluster_flavour, on_kafka
+from tests.support.waiting import wait_until
 
 from odradek.client.cli.connecting.local_cluster import next_addresses
 from odradek.client.cli.connecting.profiles import DEFAULT_SERVER
@@ -62,13 +63,13 @@ def test_three_nodes_live_and_end_together(tmp_path: Path) -> None:
         command = [sys.executable, str(ROOT / "deploy" / "cluster.py"), *files]
         program = subprocess.Popen(command, stdout=file, stderr=file, stdin=subprocess.DEVNULL)
     try:
-        until(lambda: "Try it" in output.read_text(), 60, output.read_text)
+        wait_until(lambda: "Try it" in output.read_text(), 60, output.read_text)
         assert "3 nodes are one cluster" in output.read_text()
         assert re.search(r"^Console:( +http://127.0.0.1:[1-9]\d+/){3}$", output.read_text(), re.M)
         pids = [int(pid) for pid in re.findall(r"pid (\d+)", output.read_text())]
         assert len(pids) == 3
         os.kill(pids[2], signal.SIGKILL)
-        until(lambda: "ended with status -9" in output.read_text(), 30, output.read_text)
+        wait_until(lambda: "ended with status -9" in output.read_text(), 30, output.read_text)
         with cluster.nodes[1].connect(60) as connection:
             make_topic(connection, "goes-on", replication=2)
         program.terminate()

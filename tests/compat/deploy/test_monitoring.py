@@ -15,9 +15,10 @@ import yaml
 from confluent_kafka import Consumer, Producer
 from tests.support.clients.toolchains import needed, run
 from tests.support.places import ROOT
-from tests.support.processes.clusters import OdradekFromFile, until
+from tests.support.processes.clusters import OdradekFromFile
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.processes.tls_cluster import TlsCluster
+from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin
 
@@ -75,7 +76,7 @@ def prometheus(folder, ports):
         subprocess.Popen(command, cwd=folder, stderr=log) as process,
     ):
         try:
-            until(has_started, 60, (folder / "prometheus.log").read_text)
+            wait_until(has_started, 60, (folder / "prometheus.log").read_text)
             yield ask
         finally:
             process.kill()
@@ -165,11 +166,11 @@ def test_every_query_has_data_and_doctor_agrees_with_the_alerts(tmp_path):
                 alerts, findings = both()
                 return alerts == findings and alerts - of_the_machine == expected
 
-            until(agree, 60, lambda: f"{expected}: {both()}")
+            wait_until(agree, 60, lambda: f"{expected}: {both()}")
 
         of_the_machine = {"OdradekDiskSpaceLow"}
         with load(cluster.bootstrap):
-            until(lambda: not empty(), 90, lambda: "data for\n" + "\n".join(empty()))
+            wait_until(lambda: not empty(), 90, lambda: "data for\n" + "\n".join(empty()))
             assert {rule["health"] for group in ask("rules")["groups"] for rule in group["rules"]} == {"ok"}
             await_agreement(set())
             cluster.kill(3)

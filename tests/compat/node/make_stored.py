@@ -17,8 +17,8 @@ from tests.support.clients import confluent
 from tests.support.clients.compacted import put, read_table
 from tests.support.clients.kafka_messages import ask
 from tests.support.places import ROOT
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
+from tests.support.waiting import wait_until
 
 from odradek.client import sync
 from odradek.client.descriptions import ConfigChange, ConfigResource
@@ -139,10 +139,10 @@ def add_queue(node):
         worker = workers.start("librdkafka", {"bootstrap.servers": node.bootstrap}, "q", "t")
         assert worker.take() == ["accepted:1", "released:1", "rejected:1"]
         worker.do("accept accepted", "release released", "reject rejected", "commit")
-    until(lambda: read_table(node, "dlq.t") or None, 10, "the dead letter")
+    wait_until(lambda: read_table(node, "dlq.t") or None, 10, "the dead letter")
     publish("urgent", odradek_priority="7")
     joining = {"group_id": "q", "member_id": "worker", "subscribed_topic_names": ["t"]}
-    until(
+    wait_until(
         lambda: bool(ask(node, ApiKey.SHARE_GROUP_HEARTBEAT, 1, **joining).assignment.topic_partitions),
         10,
         "a member",

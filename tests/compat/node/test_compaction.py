@@ -16,9 +16,10 @@ from aiokafka import TopicPartition as AioPartition
 from kafka import KafkaConsumer, TopicPartition
 from tests.support.clients import confluent, toolchains
 from tests.support.clients.compacted import configure, put, read_table
-from tests.support.processes.clusters import make_topic, until
+from tests.support.processes.clusters import make_topic
 from tests.support.processes.presets import PROPERTIES, flavour
 from tests.support.processes.servers import Odradek, Server, free_port
+from tests.support.waiting import wait_until
 
 from odradek.client import Consumer
 from odradek.testing import BrokerThread
@@ -52,7 +53,7 @@ def compacted(tmp_path_factory):
             TOPIC,
             {"cleanup.policy": "compact", "max.compaction.lag.ms": "50", "delete.retention.ms": "50"},
         )
-        until(lambda: read_table(node, TOPIC) == WANTED, 30, node.log_tail)
+        wait_until(lambda: read_table(node, TOPIC) == WANTED, 30, node.log_tail)
         yield node
 
 
@@ -137,7 +138,9 @@ def test_go_clients_pass_the_emptied_batches_of_many_producers(compacted, value_
         {"cleanup.policy": "compact", "max.compaction.lag.ms": "50", "delete.retention.ms": "50"},
     )
     wanted = list(range(500, 500 + 12 * 61, 61))
-    until(lambda: [offset for offset, _, _ in read_table(compacted, topic)] == wanted, 30, compacted.log_tail)
+    wait_until(
+        lambda: [offset for offset, _, _ in read_table(compacted, topic)] == wanted, 30, compacted.log_tail
+    )
     shown = toolchains.run([str(toolchains.go_program("table", "./table")), compacted.bootstrap, topic, "12"])
     assert shown.splitlines() == [f"[{' '.join(map(str, wanted))}]"] * 3
 
@@ -163,7 +166,7 @@ def test_kafkajs_passes_a_gap_before_a_large_batch_at_once(compacted):
     put(compacted, "sparse", [(b"hot", b"old")] * 1000)
     put(compacted, "sparse", [(b"hot", b"v" * 3900)])  # with other records, its batch would exceed a segment
     configure(compacted, "sparse", {"max.compaction.lag.ms": "50"})
-    until(lambda: len(read_table(compacted, "sparse")) == 1, 30, compacted.log_tail)
+    wait_until(lambda: len(read_table(compacted, "sparse")) == 1, 30, compacted.log_tail)
     shown = toolchains.run(["node", "-e", KAFKAJS, compacted.bootstrap], cwd=toolchains.kafkajs())
     offset, fetches = map(int, shown.split())
     assert offset == 1000 and fetches < 5
@@ -185,17 +188,17 @@ def test_an_aborted_transaction_goes_and_an_open_one_holds_compaction_back(compa
         if end:
             getattr(producer, f"{end}_transaction")(30)
         if end == "abort":
-            until(lambda: everything() == [b"new"], 30, compacted.log_tail)
+            wait_until(lambda: everything() == [b"new"], 30, compacted.log_tail)
     assert [value for _, _, value in read_table(compacted, "txn")] == [b"new"]
     producer.commit_transaction(30)
-    until(lambda: everything() == [b"open"], 30, compacted.log_tail)
+    wait_until(lambda: everything() == [b"open"], 30, compacted.log_tail)
 
 
 def test_the_test_broker_compacts():
     with BrokerThread(settings={"log.cleaner.backoff.ms": 10}) as broker:
         broker.create_topic(TOPIC, configs={"cleanup.policy": "compact", "max.compaction.lag.ms": "1"})
         put(SimpleNamespace(bootstrap=broker.bootstrap_servers), TOPIC, [(b"key", b"1"), (b"key", b"2")])
-        until(lambda: [record.value for record in broker.records(TOPIC)] == [b"2"], 30, "one record")
+        wait_until(lambda: [record.value for record in broker.records(TOPIC)] == [b"2"], 30, "one record")
 
 
 @pytest.mark.long
@@ -221,10 +224,10 @@ def test_the_settings_of_the_cleaner_count_and_its_metrics_show_it(tmp_path):
         node.configure({"log.cleaner.enable": "true", "log.cleaner.io.max.bytes.per.second": "1"})
         node.start()
         assert len(read_table(node, TOPIC)) == 3000
-        until(lambda: metric("read_bytes_total") > 0, 30, node.log_tail)
+        wait_until(lambda: metric("read_bytes_total") > 0, 30, node.log_tail)
         assert metric("max_dirty_ratio") == 1 and len(read_table(node, TOPIC)) == 3000
         assert node.stop() == 0
         node.configure({"log.cleaner.io.max.bytes.per.second": "1e9"})
         node.start()
-        until(lambda: metric("runs_total") == 1, 30, node.log_tail)  # although no client uses the log
+        wait_until(lambda: metric("runs_total") == 1, 30, node.log_tail)  # although no client uses the log
         assert len(read_table(node, TOPIC)) == 1

@@ -10,8 +10,8 @@ from pathlib import Path
 from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST, free_port
+from tests.support.waiting import wait_until
 
 LAZY = ("starlette", "uvicorn", "odradek.node.api.console")
 get = build_opener(ProxyHandler({})).open
@@ -30,7 +30,7 @@ def started(folder, *options):
     ):
         try:
             printed = lambda: re.search(r"Console: (http://127\.0\.0\.1:\d+/)", output.read_text())  # noqa: E731
-            yield until(printed, 60, lambda: output.read_text()[-3000:])[1], output.read_text
+            yield wait_until(printed, 60, lambda: output.read_text()[-3000:])[1], output.read_text
         finally:
             node.terminate()
 

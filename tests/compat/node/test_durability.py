@@ -15,14 +15,16 @@ from tests.support.clients import confluent, wire
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.processes.presets import create_topic, on_kafka
 from tests.support.processes.servers import Odradek, Server
+from tests.support.waiting import wait_until
 
 
 def await_leaders(server: Server, topic: str, partitions: int = PARTITIONS) -> None:
-    deadline = time.monotonic() + 20
     with server.connect() as connection:
-        while any(found.error for found in wire.list_offsets(connection, {topic: range(partitions)})):
-            assert time.monotonic() < deadline, f"{topic} has no leader after the restart"
-            time.sleep(0.01)
+        wait_until(
+            lambda: (
+                not any(found.error for found in wire.list_offsets(connection, {topic: range(partitions)}))
+            )
+        )
 
 
 def crash_under_load(server: Server, load: Load, times: int) -> None:

@@ -6,8 +6,8 @@ import re
 import signal
 
 import pytest
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import Odradek, Server
+from tests.support.waiting import wait_until
 
 JSON = {"odradek.log.format": "json"}
 
@@ -21,11 +21,11 @@ def test_the_supervisor_and_its_processes(tmp_path):
     settings = {"odradek.processes": "2", "odradek.processes.port.step": "101", "no.such.setting": "1"}
     with Server(Odradek(), tmp_path, JSON | settings) as server:
         server.start()
-        until(lambda: "is listening on" in server.log.read_text(), 30, server.log_tail)
+        wait_until(lambda: "is listening on" in server.log.read_text(), 30, server.log_tail)
         os.kill(
             int(re.search(r"node 1001 serves as process (\d+)", server.log.read_text())[1]), signal.SIGKILL
         )
-        until(lambda: "starts again" in server.log.read_text(), 30, server.log_tail)
+        wait_until(lambda: "starts again" in server.log.read_text(), 30, server.log_tail)
         server.stop()
     assert {one.get("process") for one in events(server)} == {None, "node 1", "node 1001"}
     assert any("no.such.setting" in one["message"] for one in events(server))

@@ -13,9 +13,9 @@ from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from tests.support.clients import confluent, wire
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.clients.toolchains import kafka_tool
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import PROPERTIES, create_topic, flavour, on_kafka
 from tests.support.processes.servers import Odradek, Server
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.messages.log_dirs import (
@@ -70,7 +70,7 @@ def places(node: Server, topic: str) -> dict[int, str]:
 
 
 def await_places(node: Server, topic: str, wanted: dict[int, str]) -> None:
-    until(lambda: places(node, topic) == wanted, 60, lambda: str(places(node, topic)))
+    wait_until(lambda: places(node, topic) == wanted, 60, lambda: str(places(node, topic)))
 
 
 def move(node: Server, topic: str, path: str) -> None:
@@ -130,7 +130,7 @@ def test_kills_while_replicas_move_leave_one_whole_log_of_each(node: Server) -> 
     load.finish()
     node.kill()
     node.start()
-    until(lambda: len(places(node, topic)) == PARTITIONS, 30, lambda: str(places(node, topic)))
+    wait_until(lambda: len(places(node, topic)) == PARTITIONS, 30, lambda: str(places(node, topic)))
     audit(node, topic, load)
     for index in range(PARTITIONS):
         paths = [path for path in "ab" if (node.folder / path / f"{topic}-{index}").exists()]

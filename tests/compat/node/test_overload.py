@@ -6,9 +6,9 @@ from contextlib import ExitStack, suppress
 
 import pytest
 from tests.support.clients import confluent, wire
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import create_topic
 from tests.support.processes.servers import Odradek, Server
+from tests.support.waiting import wait_until
 
 from odradek.storage.disk.descriptors import raise_limit
 
@@ -46,7 +46,9 @@ def assert_served(server):
 
 
 def assert_cut_at_the_limit(server):
-    until(lambda: "odradek.connections.max.stall.ms=300" in server.log_tail() or None, 30, server.log_tail)
+    wait_until(
+        lambda: "odradek.connections.max.stall.ms=300" in server.log_tail() or None, 30, server.log_tail
+    )
 
 
 def test_5000_idle_connections(server, connect):

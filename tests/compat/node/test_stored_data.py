@@ -28,11 +28,11 @@ from tests.support.clients.kafka_messages import ask
 from tests.support.clients.large_requests import Request
 from tests.support.in_process.handlers import CONTEXT, Kafka
 from tests.support.in_process.share_members import ShareMember, counts, manage, peek
-from tests.support.processes.clusters import until
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant, revoke
 from tests.support.security.logins import SCRAM
 from tests.support.security.sasl_client import Client
+from tests.support.waiting import wait_until
 
 from odradek.common.slices import finish
 from odradek.node.cli import main
@@ -92,7 +92,7 @@ def test_a_topic_of_an_earlier_release_is_compacted(archive: Path, tmp_path: Pat
         wanted = sorted(
             {key: (offset, key, value) for offset, key, value in [*old, (35, old[0][1], b"new")]}.values()
         )
-        until(lambda: read_table(node, "orders", 1) == wanted, 30, node.log_tail)
+        wait_until(lambda: read_table(node, "orders", 1) == wanted, 30, node.log_tail)
         assert len(old) == 35 and 1 < len(wanted) < 36
 
 

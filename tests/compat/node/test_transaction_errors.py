@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.raw_producer import V1, V2, RawProducer, over, read_committed
-from tests.support.processes.clusters import until
 from tests.support.processes.presets import PROPERTIES, create_topic, flavour, on_kafka
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import Server
+from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -242,7 +242,7 @@ def test_while_the_controller_is_silent_every_request_gets_an_error_that_clients
     with Isolated(tmp_path, 1, 1) as cluster, ThreadPoolExecutor(len(requests)) as pool:
         cluster.start()
         fetch = "OFFSET_FETCH", 8, {"groups": [group]}
-        until(lambda: not errors_of(fetch)[1], 30, "the broker knowing the coordinators")
+        wait_until(lambda: not errors_of(fetch)[1], 30, "the broker knowing the coordinators")
         cluster.pause(101)
         expected = [(api, {ErrorCode.COORDINATOR_NOT_AVAILABLE}) for api, *_ in requests]
         assert list(pool.map(errors_of, requests)) == expected

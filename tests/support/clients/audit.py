@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from tests.support.clients import confluent, wire
 from tests.support.clients.load import PARTITIONS, Load
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
+from tests.support.waiting import wait_until
 
 _readers = itertools.count(1)
 
@@ -22,7 +23,7 @@ def end_offset(cluster: Cluster, topic: str, partition: int) -> int:
             (end,) = wire.list_offsets(connection, {topic: [partition]})
         return end.offset if end.error == 0 else None
 
-    return until(look, 30, f"an end offset of {topic}-{partition}")
+    return wait_until(look, 30, f"an end offset of {topic}-{partition}")
 
 
 def read_all(cluster: Cluster, topic: str, partition: int) -> dict[int, bytes]:

@@ -9,8 +9,9 @@ from typing import Any
 
 from confluent_kafka import KafkaException, Message, Producer
 from tests.support.clients import confluent
-from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.clusters import Cluster
 from tests.support.processes.servers import Server
+from tests.support.waiting import wait_until
 
 PARTITIONS = 3
 #: A load with a rate sends in bursts. A request for every few records would keep two processors busy.
@@ -77,7 +78,7 @@ class Load:
             assert not self.fatal, self.fatal
             return len(self.acknowledged) >= acknowledged
 
-        until(
+        wait_until(
             look,
             timeout_s,
             lambda: (

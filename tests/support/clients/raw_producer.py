@@ -7,6 +7,7 @@ import asyncio
 import itertools
 
 from tests.support.clients.kafka_messages import build
+from tests.support.waiting import until
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
@@ -166,9 +167,7 @@ class RawProducer:
         return self.described.transaction_state or ErrorCode(self.described.error_code).name
 
     async def reach(self, *states):
-        async with asyncio.timeout(20):
-            while await self.state() not in states:  # noqa: ASYNC110
-                await asyncio.sleep(0.005)
+        await until(lambda: self.state(), lambda found: found in states, timeout_s=20)
 
 
 async def read_committed(ask, topic="t", index=0):

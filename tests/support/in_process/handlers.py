@@ -1,10 +1,10 @@
 """Calls the Kafka handlers of a node in memory. Requests and responses are encoded and decoded on the way."""
 
-import asyncio
 from dataclasses import replace
 
 from tests.support.clients.kafka_errors import over_the_wire
 from tests.support.clients.kafka_messages import build
+from tests.support.waiting import until
 
 from odradek.node.controller.topics import NewTopic
 from odradek.node.metadata.image import BrokerImage, ListenerEndpoint
@@ -60,6 +60,4 @@ class Kafka:
         assert not response.responses[0].partition_responses[0].error_code
 
     async def until(self, condition):
-        async with asyncio.timeout(10):
-            while not condition():  # noqa: ASYNC110
-                await asyncio.sleep(0)
+        await until(condition, pause_s=0)

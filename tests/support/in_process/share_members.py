@@ -1,6 +1,6 @@
 """A member of a share group that sends ShareFetch and ShareAcknowledge to the handlers of a node in memory."""
 
-import asyncio
+from tests.support.waiting import until
 
 from odradek.node.net.liveness import ClientLiveness
 from odradek.proto.kafka.errors import ErrorCode
@@ -135,10 +135,8 @@ def _batches(acks):
     ]
 
 
-async def eventually(kafka, names, expected):
-    async with asyncio.timeout(10):
-        while await counts(kafka, names) != expected:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+async def until_counts(kafka, names, expected):
+    await until(lambda: counts(kafka, names), lambda found: found == expected)
 
 
 async def trim(kafka, offset, topic="t"):

@@ -10,38 +10,21 @@ import contextlib
 import signal
 import sys
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from tests.support.clients import wire
 from tests.support.processes.servers import HOST, Flavour, Server, ServerFailed, quiet_ports
+from tests.support.waiting import wait_until
 
-T = TypeVar("T")
 _POLL_S = 0.005
 _ANSWER_S = 5.0
 _TOPIC_EXISTS = 36
 _MAY_BE_DONE = (7, 41)  # REQUEST_TIMED_OUT, NOT_CONTROLLER
 _PASSING = (*_MAY_BE_DONE, 38)  # INVALID_REPLICATION_FACTOR: a node is not counted as alive at this moment
 _PASSES_S = 60.0
-
-
-def until(look: Callable[[], T | None], timeout_s: float, what: Callable[[], str] | str) -> T:
-    """Ask until there is an answer other than None or False; fails with `what` when the time is up.
-
-    The pause grows to a fiftieth of the wait: a long wait leaves the processors to the nodes, and a benchmark that
-    times it is off by 2% at most.
-    """
-    began = time.monotonic()
-    deadline = began + timeout_s
-    while True:
-        found = look()
-        if found is not None and found is not False:
-            return found
-        if time.monotonic() >= deadline:
-            raise AssertionError(f"not within {timeout_s} s: {what if isinstance(what, str) else what()}")
-        time.sleep(max(_POLL_S, (time.monotonic() - began) / 50))
 
 
 def make_topic(
@@ -179,7 +162,7 @@ class Cluster:
             (leader,) = named if len(named) == 1 else {-1}
             return None if leader == -1 or leader in besides else leader
 
-        return until(look, timeout_s, lambda: f"a leader of {topic}-{partition}\n{self.log_tails()}")
+        return wait_until(look, timeout_s, lambda: f"a leader of {topic}-{partition}\n{self.log_tails()}")
 
     def controller(self, besides: Collection[int] = (), timeout_s: float = 60.0) -> int:
         """The leader of the metadata quorum, as a running node besides those says; waits for one."""
@@ -197,7 +180,7 @@ class Cluster:
                         return leader
             return None
 
-        return until(look, timeout_s, lambda: f"an active controller\n{self.log_tails()}")
+        return wait_until(look, timeout_s, lambda: f"an active controller\n{self.log_tails()}")
 
     def await_serving(self, timeout_s: float = 120.0) -> None:
         """Every running node answers, and names all running nodes as live brokers (registered, unfenced)."""
@@ -213,7 +196,7 @@ class Cluster:
             left.difference_update([node for node in left if serves(node)])
             return not left
 
-        until(look, timeout_s, lambda: f"nodes {sorted(left)} serving\n{self.log_tails()}")
+        wait_until(look, timeout_s, lambda: f"nodes {sorted(left)} serving\n{self.log_tails()}")
 
     def _refuse_ended(self) -> None:
         for node in self.running:
@@ -235,7 +218,7 @@ class Cluster:
                         return False
             return True
 
-        until(look, timeout_s, lambda: f"{topics} with an ISR of {size}: {self._shown(topics)}")
+        wait_until(look, timeout_s, lambda: f"{topics} with an ISR of {size}: {self._shown(topics)}")
 
     def _shown(self, topics: Iterable[str]) -> str:
         view = self.maybe_view(list(topics), self.running[0])
@@ -275,7 +258,7 @@ class Cluster:
             stats = [task.joinpath("stat").read_text() for task in tasks.iterdir()]
             return all(stat.rpartition(") ")[2].startswith("T") for stat in stats)
 
-        until(stands, 10, f"node {node} standing still")
+        wait_until(stands, 10, f"node {node} standing still")
 
     def resume(self, node: int) -> None:
         self._signal(node, signal.SIGCONT)

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import itertools
 import os
-import time
 from collections.abc import Callable
 
 from tests.support.clients import wire
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import ApacheKafka, Flavour, Odradek, Server
+from tests.support.waiting import wait_until
 
 PROPERTIES = {
     "group.initial.rebalance.delay.ms": "0",
@@ -67,10 +67,9 @@ def create_topic(server: Server, partitions: int = 1, prefix: str = "topic") -> 
     with server.connect() as connection:
         outcome = wire.create_topics(connection, {name: partitions})
         assert outcome[name] == (0, None), outcome
-        deadline = time.monotonic() + 20
-        while any(found.error for found in wire.list_offsets(connection, {name: range(partitions)})):
-            assert time.monotonic() < deadline, f"{name} has no leader"
-            time.sleep(0.005)
+        wait_until(
+            lambda: not any(found.error for found in wire.list_offsets(connection, {name: range(partitions)}))
+        )
     return name
 
 

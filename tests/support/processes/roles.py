@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.servers import HOST, Server, quiet_ports
+from tests.support.waiting import wait_until
 
 
 class Isolated(Cluster):
@@ -59,6 +60,6 @@ class Isolated(Cluster):
 
     def await_end(self, node):
         """The log of a node that must stop by itself."""
-        until(self.nodes[node].process.poll, 30, self.log_tails)
+        wait_until(self.nodes[node].process.poll, 30, self.log_tails)
         self.kill(node)
         return self.nodes[node].log_tail()

@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 from tests.support.in_process.heartbeats import SESSION_MS, frequent_heartbeats  # noqa: F401
+from tests.support.waiting import until
 
 from odradek.client import (
     CommitUnknownError,
@@ -33,12 +34,6 @@ async def broker():
         yield broker
 
 
-async def until(ask, expected):
-    async with asyncio.timeout(10):
-        while await ask() != expected:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
 async def committed(broker, topic="out"):
     """What a reader of committed records gets, when no transaction is open any more."""
     tp, found = TopicPartition(topic, 0), []
@@ -49,7 +44,7 @@ async def committed(broker, topic="out"):
             end = (await admin.list_offsets({tp: Position.latest()}))[tp]
             return bool(consumer.assignment) and consumer.position(tp) == end
 
-        await until(is_read, True)
+        await until(is_read)
     return found
 
 
@@ -59,7 +54,7 @@ async def lag_ends(broker, group="g"):
         async def lags():
             return [one.lag async for one in admin.list_group_offsets(group)]
 
-        await until(lags, [0])
+        await until(lags, lambda found: found == [0])
 
 
 async def commit(producer, *values, topic="out", consumer=None):
@@ -154,7 +149,7 @@ async def test_a_timeout_is_told_from_fencing(broker, is_fenced, writes_again):
                 await producer.publish("out", b"lost")
                 if is_fenced:
                     await admin.terminate_transaction("t")
-                await until(is_open, False)
+                await until(is_open, lambda found: not found)
                 if writes_again:
                     await producer.publish("out", b"late")
         if is_fenced:
@@ -184,7 +179,7 @@ async def test_a_commit_whose_outcome_is_unknown_is_never_aborted(broker, ending
     async with broker.producer(transactional_id="t", delivery_timeout_ms=1000) as producer:
         committing = asyncio.create_task(commit(producer, b"a"))
         if ending == "cancelled":
-            await until(lambda: asyncio.sleep(0, COMMIT in broker.faults.fired), True)
+            await until(lambda: COMMIT in broker.faults.fired)
             committing.cancel()
         with pytest.raises(asyncio.CancelledError if ending == "cancelled" else CommitUnknownError):
             await committing
@@ -214,7 +209,7 @@ async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker
         assert await read(slow) == [b"a", b"b"]
         async with reader(broker, instance_id="a") as other:
             assert await other.transact(OutputRecord("out", value) for value in await read(other))
-        await until(lambda: asyncio.sleep(0, slow.assignment), {IN})
+        await until(lambda: slow.assignment == {IN})
         if by_node:
             assert not await slow.transact([OutputRecord("out", b"twice")])
         else:
@@ -285,7 +280,7 @@ async def test_every_way_to_commit_reaches_the_end_behind_markers(broker, way):
     async with broker.producer(transactional_id="filler") as producer:
         await abort(producer, "in")
     async with broker.consumer("in", **settings) as consumer:
-        await until(lambda: asyncio.sleep(0, consumer.assignment and consumer.position(IN)), 7)
+        await until(lambda: consumer.assignment and consumer.position(IN) == 7)
         if way != "auto_commit":
             await consumer.commit()
     await lag_ends(broker)

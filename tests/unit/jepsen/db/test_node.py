@@ -8,11 +8,11 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 from tests.support.places import ROOT
+from tests.support.waiting import wait_until
 from tests.unit.jepsen.db.scripted_node import HEARS, WAITS, Disk, Script, start_and_wait
 
 from odradek.jepsen.db import node as node_module
@@ -67,10 +67,7 @@ def test_a_kill_reaches_what_the_server_started(make):
     start_and_wait(node)
     pid = int(node.log_tail().partition("child ")[2].split()[0])
     node.kill()
-    deadline = time.monotonic() + 20
-    while _state(pid) not in "ZX":
-        assert time.monotonic() < deadline, f"process {pid} lives on"
-        time.sleep(0.001)
+    wait_until(lambda: _state(pid) in "ZX")
 
 
 def _state(pid):
@@ -200,10 +197,7 @@ def test_it_survives_the_thread_that_asked_for_it_and_not_the_run(tmp_path):
     assert _state(pid) not in "ZX"
     run.kill()
     run.wait()
-    deadline = time.monotonic() + 20
-    while _state(pid) not in "ZX":
-        assert time.monotonic() < deadline, f"process {pid} outlives the run"
-        time.sleep(0.001)
+    wait_until(lambda: _state(pid) in "ZX")
     run.stdin.close(), run.stdout.close()
 
 

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 import uvloop
+from tests.support.waiting import until
 from tests.unit.jepsen.proxy.loopback import Target
 from tests.unit.jepsen.proxy.requests_made import answer, produce, request
 
@@ -32,16 +33,6 @@ async def _through(behaviour):
 
 async def _dial(port):
     return await asyncio.open_connection("127.0.0.1", port)
-
-
-async def _until(link, name, count):
-    while link.counts().get(name, 0) < count:  # noqa: ASYNC110 - the proxy has no use for an event
-        await asyncio.sleep(0)
-
-
-async def _until_none_is_open(link):
-    while link.counts()["open"]:  # noqa: ASYNC110 - as above
-        await asyncio.sleep(0)
 
 
 @pytest.mark.parametrize(
@@ -76,7 +67,7 @@ async def test_a_target_that_is_not_there_is_a_reset():
     reader, _ = await _dial(await link.open("127.0.0.1"))
     with pytest.raises(ConnectionResetError):
         await reader.readexactly(1)
-    await _until_none_is_open(link)
+    await until(lambda: not link.counts()["open"])
     assert (await link.close(deliver=False))["not_connected"] == 1
 
 
@@ -91,14 +82,14 @@ async def _send_at_once():
                 client.sendall(request(FETCH, number))
             assert await target.heard.get() == request(FETCH, number)
             await target.ends.get()
-        await _until_none_is_open(link)
+        await until(lambda: not link.counts()["open"])
 
 
 async def test_a_late_request_arrives_though_its_client_has_gone():
     async with _through(Behaviour(holds=(Hold(END_TXN, LATER, LATER),))) as (target, link, port):
         _, writer = await _dial(port)
         writer.write(request(END_TXN, 1))
-        await _until(link, "held", 1)
+        await until(lambda: link.counts().get("held", 0) >= 1)
         writer.close()
         reader, writer = await _dial(port)
         writer.write(request(END_TXN, 2))
@@ -106,7 +97,9 @@ async def test_a_late_request_arrives_though_its_client_has_gone():
         assert await target.heard.get() == request(END_TXN, 2), "the later one passes"
         link.reset(deliver=True)
         assert await target.heard.get() == request(END_TXN, 1)
-        await _until_none_is_open(link)  # the connection without a client ends when its answer has come
+        await until(
+            lambda: not link.counts()["open"]
+        )  # the connection without a client ends when its answer has come
         assert link.counts()["delivered_after_close"] == 1
 
 
@@ -115,14 +108,14 @@ async def test_a_late_request_keeps_its_connection_until_it_is_answered():
         target.answers.clear()
         _, writer = await _dial(port)
         writer.write(request(END_TXN, 1))
-        await _until(link, "held", 1)
+        await until(lambda: link.counts().get("held", 0) >= 1)
         link.reset(deliver=True)
         assert await target.heard.get() == request(END_TXN, 1)
         for _ in range(100):
             await asyncio.sleep(0)
         assert link.counts()["open"] == 1 and target.ends.empty()
         target.answers.set()
-        await _until_none_is_open(link)
+        await until(lambda: not link.counts()["open"])
 
 
 async def test_a_client_that_is_cut_off_tries_again_before_its_first_request_arrives():
@@ -165,7 +158,7 @@ async def test_silence_ends_with_a_reset_when_the_link_changes():
         reader, writer = await _dial(port)
         other, other_writer = await _dial(port)
         writer.write(request(FETCH, 1))
-        await _until(link, "swallowed_bytes", len(request(FETCH, 1)))
+        await until(lambda: link.counts().get("swallowed_bytes", 0) >= len(request(FETCH, 1)))
         writer.write_eof()
         link.change(Behaviour())
         with pytest.raises(ConnectionResetError):
@@ -181,7 +174,7 @@ async def test_a_link_that_goes_delivers_what_it_holds():
         reader, writer = await _dial(port)
         writer.write(produce(1, producer_id=7) + request(END_TXN, 2) + request(FETCH, 3))
         assert await target.heard.get() == produce(1, producer_id=7)
-        await _until(link, "held", 1)
+        await until(lambda: link.counts().get("held", 0) >= 1)
         counts = await link.close(deliver=True)
         heard = {await target.heard.get(), await target.heard.get()}
         assert heard == {request(END_TXN, 2), produce(1, producer_id=7)}
@@ -196,7 +189,7 @@ async def test_a_link_that_goes_may_forget_what_it_holds():
     async with _through(Behaviour(holds=(Hold(END_TXN, LATER, LATER),))) as (target, link, port):
         _, writer = await _dial(port)
         writer.write(request(END_TXN, 2))
-        await _until(link, "held", 1)
+        await until(lambda: link.counts().get("held", 0) >= 1)
         assert (await link.close(deliver=False))["open"] == 0
         await target.ends.get()
         assert target.heard.empty()
@@ -206,7 +199,7 @@ async def test_a_source_is_not_read_while_too_much_is_under_way():
     async with _through(Behaviour(up=Pace(delay_ms=LATER))) as (_, link, port):
         _, writer = await _dial(port)
         writer.write(bytes(3 * PENDING_BYTES_MAX))
-        await _until(link, "bytes_up", PENDING_BYTES_MAX + 1)
+        await until(lambda: link.counts().get("bytes_up", 0) >= PENDING_BYTES_MAX + 1)
         for _ in range(100):
             await asyncio.sleep(0)
         assert link.counts()["bytes_up"] < 2 * PENDING_BYTES_MAX

@@ -4,6 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
+from tests.support.waiting import until
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.handlers import feed as handlers
@@ -91,13 +92,8 @@ class World:
         self.snapshots += bool(response.snapshot)
         return response
 
-    async def until(self, condition):
-        async with asyncio.timeout(5):
-            while not condition():  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
-
     async def has_applied(self, index):
-        await self.until(lambda: self.broker.image.next_producer_id == index)
+        await until(lambda: self.broker.image.next_producer_id == index)
         assert self.broker.image.applied_index == index
 
     def close(self):
@@ -121,7 +117,7 @@ async def test_a_broker_gets_entries_as_they_are_committed(world):
     world.commit(9)
     await world.has_applied(9)
     assert (world.snapshots, world.broker.reported_leader_id, world.broker.reported_leaders) == (0, 1, [1])
-    await world.until(lambda: world.nodes[1].feed.observers() == {7: (9, 0)})
+    await until(lambda: world.nodes[1].feed.observers() == {7: (9, 0)})
 
 
 async def test_a_broker_that_is_behind_the_entries_in_memory_gets_a_snapshot(world, monkeypatch):
@@ -143,7 +139,7 @@ async def test_a_frozen_controller_is_replaced_when_its_successor_answers(world)
     assert (world.broker.reported_leader_id, world.broker.reported_leaders) == (2, [2])
     world.nodes[2].is_down = True
     world.nodes[2].feed.wake()
-    await world.until(lambda: world.broker.reported_leader_id != 2)
+    await until(lambda: world.broker.reported_leader_id != 2)
     assert world.broker.reported_leader_id is None, "the leader of an older term does not count again"
 
 
@@ -151,7 +147,7 @@ async def test_a_broker_stops_when_the_controllers_have_less_than_it_has_applied
     world.commit(5, on=[1])
     await world.has_applied(5)
     world.lead(2, term=2)
-    await world.until(lambda: world.failures)
+    await until(lambda: world.failures)
     assert isinstance(world.failures[0], ConfigError) and "lost metadata" in str(world.failures[0])
 
 
@@ -175,7 +171,7 @@ async def test_a_controller_that_is_not_behind_must_know_the_broker_or_a_topic(
 
 async def test_a_relayed_request_is_answered_or_reported_as_lost(world):
     feed = world.nodes[2].feed
-    await world.until(lambda: feed.is_observed_by(7))
+    await until(lambda: feed.is_observed_by(7))
     assert await asyncio.gather(feed.ask(7, b"a", 5_000), feed.ask(7, b"b", 5_000)) == [b"A", b"B"]
     world.loses_answers = True
     with pytest.raises(PeerUnavailableError, match="lost the request"):

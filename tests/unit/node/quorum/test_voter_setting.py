@@ -7,6 +7,7 @@ from inspect import Signature, signature
 from random import Random
 
 import pytest
+from tests.support.waiting import until
 from tests.unit.node.quorum.machine import Machine
 from tests.unit.raft.raft_cluster import run
 
@@ -16,14 +17,6 @@ from odradek.node.quorum.known_voters import read_known_voters
 from odradek.node.quorum.quorum import LocalQuorum
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while True:
-            if condition():
-                return
-            await asyncio.sleep(0.01)
 
 
 class Link:

@@ -8,6 +8,7 @@ from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.kafka_messages import build
 from tests.support.in_process.stream_node import Client, on_node, settle
 from tests.support.security.kafka_permissions import AUTHORIZER, grant
+from tests.support.waiting import until
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE
@@ -156,8 +157,7 @@ async def test_a_commit_that_waits_in_a_closed_connection_is_carried_out_unless_
         fetch = build(request_class(ApiKey.FETCH), {"topics": topics, "min_bytes": 1, "max_wait_ms": 60_000})
         for request in (commit_of(10), fetch, commit_of(11)):
             writer.writelines(encode_request_frame(RequestHeader(request.INFO.key, 8, 0, ""), request))
-        while not len(node.fetch.watchers):  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await until(lambda: len(node.fetch.watchers))
         if is_closed:
             writer.write_eof()
         if has_later:
@@ -196,13 +196,11 @@ async def test_a_large_request_that_is_cancelled_does_not_follow_a_later_one(mon
         router, shard = broker._server._node.router, broker._server._node.coordinators.shard("g")
         await router.send(CLIENT, commit_of(1), after(5))
         sending = asyncio.create_task(router.send(CLIENT, large, after(60)))
-        while not shard._due:  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await until(lambda: shard._due, pause_s=0)
         sending.cancel()
         await asyncio.wait([sending])
         await router.send(CLIENT, commit_of(20), after(60))
-        while shard._due:  # noqa: ASYNC110
-            await asyncio.sleep(0)
+        await until(lambda: not shard._due, pause_s=0)
         assert await committed(router) == 20
 
 

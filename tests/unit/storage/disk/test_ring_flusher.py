@@ -5,6 +5,7 @@ import errno
 import os
 
 import pytest
+from tests.support.waiting import until
 from tests.unit.storage.disk.flush_targets import Log, Target
 
 from odradek.common.durations import SUM
@@ -53,14 +54,6 @@ def files(folder, count):
     for file in made:
         file.append([b"data"])
     return made
-
-
-async def until(condition):
-    for _ in range(5000):
-        if condition():
-            return
-        await asyncio.sleep(0.001)
-    raise AssertionError("never happened")
 
 
 def flusher(failures):

@@ -6,7 +6,7 @@ import time
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from tests.support.processes.clusters import until
+from tests.support.waiting import wait_until
 
 from odradek.client.backup import create
 from odradek.client.backup.calls import Calls
@@ -156,7 +156,7 @@ def test_records_settings_and_offsets_come_back(source, target, backups, alone):
     send(by, "stamped", b"e")
     for number in range(6):
         send(by, "table", b"%d" % number, key=b"%d" % (number % 2))
-    until(lambda: len(source.records("table")) == 3, 10, "compaction")
+    wait_until(lambda: len(source.records("table")) == 3, 10, "compaction")
     commit(source, "g", TopicPartition("orders", 0, 1, metadata="note"))
     for line in (
         "topic trim-prefix orders -p 0 -o 2",
@@ -285,7 +285,7 @@ def test_transactions_are_whole_or_aborted(source, target, backups, monkeypatch)
     again.begin_transaction()
     send(again, "t", b"new")
     again.commit_transaction()
-    until(lambda: values(target, "t") == [b"yes", b"new", b"yes"], 5, lambda: str(values(target, "t")))
+    wait_until(lambda: values(target, "t") == [b"yes", b"new", b"yes"], 5, lambda: str(values(target, "t")))
 
 
 def test_a_transaction_that_ends_during_the_snapshot_counts_if_its_offsets_do(
@@ -326,7 +326,7 @@ def test_a_transaction_leaves_no_marker_in_a_topic_that_is_being_restored(target
     by.begin_transaction()
     by.produce("t", b"refused")
     with target.admin() as admin:
-        until(lambda: by.poll(0) or admin.get_transaction("x").state == "ongoing", 5, "the transaction")
+        wait_until(lambda: by.poll(0) or admin.get_transaction("x").state == "ongoing", 5, "the transaction")
     producer(target, transactional_id="x")  # aborts it
     assert call(target, pb.RestoreRecordsRequest(topic="t", restore_id="x")).log_end_offset == 0
 
@@ -359,7 +359,7 @@ def test_a_queue_continues_where_it_was(source, target, backups):
             found = queue.counts
             return found.ready, found.backing_off, found.delayed, found.dead, queue.max_deliveries
 
-    until(lambda: counts(source)[:4] == (1, 1, 1, 1), 5, lambda: str(counts(source)))
+    wait_until(lambda: counts(source)[:4] == (1, 1, 1, 1), 5, lambda: str(counts(source)))
     backups.create(source)
     backups.restore(target)
     assert counts(target) == counts(source)
@@ -404,7 +404,7 @@ def test_a_restore_stops_at_a_time(source, target, backups, order):
             worker.reject(message)
     source.wait_for_records("dlq.q", 3)
     with source.admin() as admin:
-        until(lambda: admin.describe_queue("q").counts.dead == 3, 5, "dead letters")
+        wait_until(lambda: admin.describe_queue("q").counts.dead == 3, 5, "dead letters")
     backups.create(source)
 
     backups.restore(target, "--until", stop)
@@ -517,7 +517,7 @@ def test_a_key_whose_tombstone_came_and_went_between_two_backups_stays_deleted(s
         put(source, "t", b"x", key=b"other")
         return b"k" not in [one.key for one in source.records("t")]
 
-    until(is_gone, 10, "the tombstone's removal")
+    wait_until(is_gone, 10, "the tombstone's removal")
     backups.create(source)
     backups.restore(target)
     assert {one.key for one in target.records("t")} == {b"other"}
@@ -534,7 +534,7 @@ def test_a_key_that_compaction_removes_during_the_backup_is_not_lost(
     def overwrite():
         put(source, "t", b"new", key=b"k")
         put(source, "t", b"rolls the segment", key=b"other")
-        until(lambda: b"old k" not in values(source, "t"), 10, "compaction")
+        wait_until(lambda: b"old k" not in values(source, "t"), 10, "compaction")
 
     after_first_snapshot(monkeypatch, overwrite)
     backups.create(source)
@@ -677,7 +677,7 @@ def test_retention_deletes_the_old_records_of_a_quiet_topic(source, backups):
     backups.create(source)
     with BrokerThread(grpc=True, settings={"log.retention.check.interval.ms": 20}) as target:
         backups.restore(target, "-c", "retention.ms=1d")
-        until(lambda: values(target, "t") == [b"0"], 5, "retention")
+        wait_until(lambda: values(target, "t") == [b"0"], 5, "retention")
 
 
 def test_a_group_with_any_id_is_restored(source, target, backups):

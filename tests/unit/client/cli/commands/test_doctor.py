@@ -3,8 +3,8 @@ import json
 import re
 
 import pytest
-from tests.support.processes.clusters import until
 from tests.support.security.pki import Authority
+from tests.support.waiting import wait_until
 from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
@@ -131,9 +131,9 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, tmp_path,
         with QueueConsumer(address, "mails", credit=1) as consumer:
             consumer.reject(next(consumer), "no")
         expected = {f"Odradek{name}" for name in ("GroupStalled", "QueueBacklog", "DeadLettersStuck")}
-        until(lambda: alerts() == expected | {"OdradekCompactionFails"}, 30, lambda: str(alerts()))
+        wait_until(lambda: alerts() == expected | {"OdradekCompactionFails"}, 30, lambda: str(alerts()))
         is_damaged = False
-        until(lambda: alerts() == expected, 30, lambda: str(alerts()))
+        wait_until(lambda: alerts() == expected, 30, lambda: str(alerts()))
         monkeypatch.setattr(LogDirectory, "unwritable_reason", lambda *_: "its disk hangs")
         text = alone("doctor", "--watch", "0").out
     assert "takes no writes: its disk hangs." in text

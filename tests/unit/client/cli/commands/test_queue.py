@@ -3,8 +3,8 @@ import re
 from datetime import UTC, datetime
 
 import pytest
-from tests.support.processes.clusters import until
 from tests.support.processes.terminal import at_terminal
+from tests.support.waiting import wait_until
 
 from odradek.client import AccessDeniedError
 from odradek.client.cli import exits
@@ -23,7 +23,7 @@ def described(odradek):
             (found,) = json.loads(odradek("queue", "describe", name, "-o", "json").out)
             return found if awaited.items() <= found.items() else None
 
-        return until(look, 30, lambda: odradek("queue", "describe", name).out)
+        return wait_until(look, 30, lambda: odradek("queue", "describe", name).out)
 
     return describe
 
@@ -173,7 +173,7 @@ def test_describe_says_why_dead_letters_are_stuck(odradek, server, described):
     odradek("topic", "delete", "dlq.stuck")
     publish(server, "stuck", b"v")
     kill(server, "stuck", 1)
-    until(
+    wait_until(
         lambda: re.search(r"1 more stuck: .*dlq\.stuck", odradek("queue", "describe", "stuck").out),
         30,
         "a cause",

@@ -1,8 +1,10 @@
 """The calls of ClusterService that need a cluster of their own, because voters stop or leave."""
 
 import asyncio
+from functools import partial
 
 import pytest
+from tests.support.waiting import until
 from tests.unit.node.api.grpc.cluster import Cluster
 
 from odradek.client.admin import Admin
@@ -15,22 +17,18 @@ from odradek.node.requests import router
 
 async def test_the_voters_are_asked(monkeypatch):
     async with Cluster({"controller.quorum.fetch.timeout.ms": "1000"}) as cluster, asyncio.timeout(60):
-
-        async def until(look):
-            while not look(answer := await cluster.clients[1].ask("GetQuorum", ask_voters=True)):  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
-            return answer
+        quorum = partial(cluster.clients[1].ask, "GetQuorum", ask_voters=True)
 
         def shards_have(*voters):
             return lambda answer: [tuple(one.current_voters) for one in answer.shards] == [voters] * 3
 
-        assert not (await until(shards_have(1, 2, 3))).unreachable_voters
+        assert not (await until(quorum, shards_have(1, 2, 3))).unreachable_voters
         await cluster.brokers.pop().stop()
-        answer = await until(shards_have(1, 2))
+        answer = await until(quorum, shards_have(1, 2))
         assert answer.unreachable_voters == [3] and answer.shards[0].voters == [1, 2, 3]
         monkeypatch.setattr(cluster_service, "_ELECTION_S", 0.1)
         await cluster.brokers.pop().stop()
-        answer = await until(lambda answer: answer.leader_id < 0)
+        answer = await until(quorum, lambda answer: answer.leader_id < 0)
         assert answer.unreachable_voters == [2, 3]
 
 

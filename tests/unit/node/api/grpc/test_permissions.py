@@ -23,6 +23,7 @@ from tests.support.security.grpc_permissions import (
     call,
 )
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
+from tests.support.waiting import until
 from tests.unit.node.api.grpc import cluster
 
 from odradek.node.api.grpc.refusal import StatusError
@@ -120,9 +121,7 @@ async def test_dead_letters_in_an_earlier_topic_need_read_on_it(node):
     worker = await queue.worker()
     await worker.settle(REJECT, (await worker.message(1)).id)
     await worker.close()
-    async with asyncio.timeout(10):
-        while await queue.counts() != {"dead": 1}:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await until(lambda: queue.counts(), lambda found: found == {"dead": 1})
     await queue.create(dead_letter_topic="")
     user, dead = (
         await grant(node, "alice", "READ GROUP q", "READ TOPIC q"),

@@ -14,6 +14,7 @@ import weakref
 from types import SimpleNamespace
 
 import pytest
+from tests.support.waiting import until
 
 from odradek.node.api.http import connection, scrapes
 from odradek.node.api.http.connection import HEAD_BYTES_MAX
@@ -68,12 +69,6 @@ def large_page(monkeypatch):
 
 def served(server):
     return list(server._open.connections) if hasattr(server, "_open") else []
-
-
-async def until(condition):
-    async with asyncio.timeout(3):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
 
 
 async def test_routes_and_methods_on_one_connection(connect):

@@ -6,6 +6,7 @@ import struct
 from types import SimpleNamespace
 
 import pytest
+from tests.support.waiting import until
 
 from odradek.common.durations import SUM, new_durations
 from odradek.node.api.kafka.session import KafkaSession
@@ -44,7 +45,7 @@ class Peer:
             )
 
     async def started(self, count):
-        await until(lambda: len(self.waiting) >= count)
+        await until(lambda: len(self.waiting) >= count, pause_s=0)
         for _ in range(10):
             await asyncio.sleep(0)
         assert len(self.waiting) == count
@@ -57,12 +58,6 @@ class Peer:
             ids.append(correlation_id)
             data = data[4 + size :]
         return ids
-
-
-async def until(condition):
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0)
 
 
 @pytest.fixture
@@ -101,7 +96,7 @@ async def test_a_request_of_a_burst_waits_for_its_turn_and_keeps_its_place(peer)
     peer.routes[FETCH] = peer.routes[FETCH]._replace(semaphore=semaphore)
     peer.send(FETCH, METADATA)
     peer.writer.write_eof()
-    await until(lambda: semaphore._waiters)
+    await until(lambda: semaphore._waiters, pause_s=0)
     await peer.started(0)
     semaphore.release()
     await peer.started(1)
@@ -126,7 +121,7 @@ async def test_at_most_128_produces_are_in_flight(peer):
     peer.writer.write_eof()
     await peer.started(128)
     for place in range(400):
-        await until(lambda place=place: len(peer.waiting) > place)
+        await until(lambda place=place: len(peer.waiting) > place, pause_s=0)
         assert len(peer.waiting) - place <= 128
         peer.waiting[place].resolve(ANSWER)
     assert await peer.answered() == list(range(400))
@@ -179,7 +174,7 @@ async def test_each_request_has_its_client_id_and_is_abandoned_when_the_connecti
     linger_zero = struct.pack("ii", 1, 0)  # closing sends a reset: the peer is gone, not half-closed
     peer.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger_zero)
     peer.writer.transport.abort()
-    await until(lambda: len(peer.abandoned) == 3)
+    await until(lambda: len(peer.abandoned) == 3, pause_s=0)
 
 
 async def test_a_large_request_counts_with_its_objects_until_it_is_answered(peer):
@@ -189,7 +184,7 @@ async def test_a_large_request_counts_with_its_objects_until_it_is_answered(peer
         await peer.started(place + 1)
         assert peer.memory.used_bytes // 900_000 == counted
         peer.waiting[place].resolve(MetadataResponse())
-    await until(lambda: not peer.memory.used_bytes)
+    await until(lambda: not peer.memory.used_bytes, pause_s=0)
 
 
 async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
@@ -201,12 +196,12 @@ async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
         encode_request_frame(RequestHeader(METADATA, 9, 0, ""), MetadataRequest(topics=None))
     )
     peer.writer.write_eof()
-    await until(lambda: peer.memory.waiters)
+    await until(lambda: peer.memory.waiters, pause_s=0)
     assert not peer.waiting
     listing.release()
     await peer.started(1)
     peer.waiting[0].resolve(MetadataResponse(topics=[MetadataResponse.MetadataResponseTopic()] * 6000))
-    await until(lambda: peer.memory.waiters)
+    await until(lambda: peer.memory.waiters, pause_s=0)
     encoding.release()
     assert await peer.answered() == [0] and not peer.memory.used_bytes
 
@@ -225,4 +220,4 @@ async def test_above_the_limit_a_long_response_waits_until_the_last_one_is_read(
     assert following.reserve(16 << 20, "FETCH response to a client", lambda: None) == is_node
     assert peer.memory.used_bytes > size
     await peer.reader.readexactly(size)
-    await until(lambda: following.is_reserved and peer.memory.used_bytes == following.size)
+    await until(lambda: following.is_reserved and peer.memory.used_bytes == following.size, pause_s=0)

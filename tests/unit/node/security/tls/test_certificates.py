@@ -1,8 +1,8 @@
 from pathlib import Path
 
 import pytest
-from tests.support.processes.clusters import until
 from tests.support.security.pki import Authority, renewed
+from tests.support.waiting import wait_until
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls import certificates as tls
@@ -28,7 +28,7 @@ class Node:
         self.link.with_suffix(".new").replace(self.link)
 
     def await_serving(self, identity):
-        until(
+        wait_until(
             lambda: self.certificates.of("SSL").chain_pem.decode() == identity.chain_pem, 20, "the new chain"
         )
 
@@ -61,7 +61,7 @@ def test_a_bad_file_is_logged_once_and_the_certificates_stay(start, caplog):
         (node.ca.issue("CN=x").pem_file(), "allow.dn.changes"),
     ):
         node.point_to(path)
-        until(lambda cause=cause: cause in caplog.text, 20, cause)
+        wait_until(lambda cause=cause: cause in caplog.text, 20, cause)
         assert node.certificates.of("SSL") is node.first
     good = node.ca.issue()
     node.point_to(good.pem_file())
@@ -81,7 +81,7 @@ def test_a_stored_setting_that_would_lock_other_nodes_out_is_not_loaded(start, t
     node = start()
     node.config = node.config.with_dynamic({}, {LOCATION: Authority(tmp_path, "CN=Other").issue().pem_file()})
     node.certificates.on_config()
-    until(lambda: "would refuse its own certificate" in caplog.text, 20, "the refusal")
+    wait_until(lambda: "would refuse its own certificate" in caplog.text, 20, "the refusal")
     assert node.certificates.of("SSL") is node.first
 
 

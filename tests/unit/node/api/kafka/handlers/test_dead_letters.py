@@ -10,12 +10,12 @@ from tests.support.in_process.share_members import (
     RELEASE,
     ShareMember,
     counts,
-    eventually,
     make_queue,
     manage,
     peek,
     publish,
     trim,
+    until_counts,
 )
 
 from odradek.node.share import dead_letters
@@ -35,7 +35,7 @@ async def test_a_dead_letter_waits_for_its_topic_and_is_redriven_once(indexed):
     member, other = ShareMember(kafka), ShareMember(kafka, group_id="other")
     await member.fetch(2)
     assert await member.acknowledge((0, 0, REJECT, {"reason": "no such user"}), (1, 1, ACCEPT)) == "NONE"
-    await eventually(
+    await until_counts(
         kafka,
         "archiving problem",
         (
@@ -47,10 +47,10 @@ async def test_a_dead_letter_waits_for_its_topic_and_is_redriven_once(indexed):
     await kafka.create("dlq.q", configs=FOR_LETTERS)
     await other.fetch()
     await other.acknowledge((1, 1, REJECT))
-    await eventually(kafka, "dead problem", (1, ""))
+    await until_counts(kafka, "dead problem", (1, ""))
     await kafka.broker.advance_clock(100)
     assert await member.nothing()
-    await eventually(kafka, "dead expired lag", (2, 1, 0))
+    await until_counts(kafka, "dead expired lag", (2, 1, 0))
     first, second = await peek(kafka, "DEAD")
     assert (first.key, first.value) == (b"k", b"v")
     assert [value for _, value in first.headers][:7] == [
@@ -67,7 +67,7 @@ async def test_a_dead_letter_waits_for_its_topic_and_is_redriven_once(indexed):
     assert (limited.changed, limited.remaining, (await manage(kafka, "REDRIVE")).changed) == (1, 1, 1)
     assert await member.fetch() == [(0, 1), (2, 1)]
     await member.acknowledge((0, 0, ACCEPT), (2, 2, REJECT))
-    await eventually(kafka, "dead", (1,))
+    await until_counts(kafka, "dead", (1,))
     assert (await manage(kafka, "REDRIVE")).changed == 1
     assert await member.fetch() == [(2, 1)]
     assert await other.nothing()
@@ -83,7 +83,7 @@ async def test_a_letter_outlives_its_record_and_can_be_copied_back(any_topic):
     member = ShareMember(kafka)
     await member.fetch()
     await member.acknowledge((0, 2, REJECT))
-    await eventually(kafka, "dead", (3,))
+    await until_counts(kafka, "dead", (3,))
     assert [dict(one.headers).get("__dlq.errors.omitted") for one in await peek(kafka, "DEAD")] == [
         None,
         b"value",
@@ -107,7 +107,7 @@ async def test_a_record_that_may_be_aborted_gets_no_letter_once_it_is_gone(index
     assert await ShareMember(indexed).nothing()
     await trim(indexed, 1)
     await indexed.create("dlq.q", configs=FOR_LETTERS)
-    await eventually(indexed, "expired archiving dead", (2, 0, 1))
+    await until_counts(indexed, "expired archiving dead", (2, 0, 1))
 
 
 @pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
@@ -119,9 +119,9 @@ async def test_a_letter_waits_until_the_high_watermark_is_past_its_record(indexe
     offsets = indexed.node.replicas.get("t", 0).replica.offsets
     offsets.high_watermark = 0  # as on a restarted leader, until its followers have fetched
     await indexed.create("dlq.q", configs=FOR_LETTERS)
-    await eventually(indexed, "archiving problem", (1, "The high watermark has not reached offset 0 yet."))
+    await until_counts(indexed, "archiving problem", (1, "The high watermark has not reached offset 0 yet."))
     offsets.high_watermark = 1
-    await eventually(indexed, "dead", (1,))
+    await until_counts(indexed, "dead", (1,))
     assert [one.value for one in await peek(indexed, "DEAD")] == [b"job"]
 
 
@@ -134,7 +134,7 @@ async def test_a_letter_that_was_written_twice_is_redriven_once(indexed, monkeyp
     member = ShareMember(kafka)
     await member.fetch()
     await member.acknowledge((0, 0, REJECT))
-    await eventually(kafka, "dead", (1,))
+    await until_counts(kafka, "dead", (1,))
 
     async def without_an_answer(*arguments):
         monkeypatch.undo()
@@ -152,7 +152,7 @@ async def test_a_letter_that_was_written_twice_is_redriven_once(indexed, monkeyp
             and kafka.node.replicas.get("dlq.q", 0).log.high_watermark == 2
         )
     )
-    await eventually(kafka, "dead", (2,))
+    await until_counts(kafka, "dead", (2,))
     assert [one.offset for one in await peek(kafka, "DEAD")] == [0, 2]
 
 
@@ -175,7 +175,7 @@ async def reject_all(kafka, *headers):
     member = ShareMember(kafka)
     await member.fetch()
     await member.acknowledge((0, len(headers) - 1, REJECT))
-    await eventually(kafka, "dead", (len(headers),))
+    await until_counts(kafka, "dead", (len(headers),))
 
 
 async def test_a_redrive_counts_the_letters_that_it_does_not_find_as_lost(indexed):
@@ -185,7 +185,7 @@ async def test_a_redrive_counts_the_letters_that_it_does_not_find_as_lost(indexe
     member = ShareMember(indexed)
     await member.fetch()
     await member.acknowledge((1, 1, REJECT))
-    await eventually(indexed, "dead", (2,))
+    await until_counts(indexed, "dead", (2,))
     await trim(indexed, 1, "dlq.q")
     await manage(indexed, "REDRIVE")
     assert await counts(indexed, "ready dead lost") == (1, 0, 1)
@@ -198,7 +198,7 @@ async def test_a_letter_waits_while_its_topic_is_compacted(indexed):
     member = ShareMember(indexed)
     await member.fetch()
     await member.acknowledge((0, 1, REJECT))
-    await eventually(indexed, "archiving problem", (2, "the topic dlq.q needs cleanup.policy=delete"))
+    await until_counts(indexed, "archiving problem", (2, "the topic dlq.q needs cleanup.policy=delete"))
 
 
 @pytest.mark.parametrize("damaged", [-1, -2], ids=["structure", "value"])
@@ -223,7 +223,7 @@ async def test_a_damaged_record_gets_a_letter_without_a_copy_and_holds_up_no_oth
 
     monkeypatch.setattr(type(log), "read", read)
     await member.acknowledge((0, 1, REJECT))
-    await eventually(kafka, "dead", (2,))
+    await until_counts(kafka, "dead", (2,))
     assert [one.value for one in await peek(kafka, "DEAD")] == [None, b"sound"]
     await manage(kafka, "REDRIVE")
     assert await counts(kafka, "ready") == (2,)
@@ -236,7 +236,7 @@ async def test_a_whole_batch_opens_no_redriven_records_beyond_it(any_topic):
     member = ShareMember(any_topic)
     await member.fetch()
     await member.acknowledge((1, 2, [REJECT, ACCEPT]), (3, 102, REJECT))
-    await eventually(any_topic, "dead", (102,))
+    await until_counts(any_topic, "dead", (102,))
     await manage(any_topic, "REDRIVE")
     assert await member.offsets(2, mode=0) == [0, 1]
     rest = any_topic.node.shares.loaded("q", (member.topic_id, 0)).queue.open.spans[-1]
@@ -252,7 +252,7 @@ async def test_redriven_records_wait_for_room_and_survive_a_reset(indexed):
     for first in range(0, 300, 100):
         assert len(await member.offsets()) == 100
         await member.acknowledge((first, first + 99, REJECT))
-    await eventually(kafka, "dead", (300,))
+    await until_counts(kafka, "dead", (300,))
     await make_queue(kafka, start=300)
     assert (await manage(kafka, "REDRIVE")).changed == 300
     await publish(kafka, {"priority": 7})
@@ -272,6 +272,6 @@ async def test_a_letter_gets_no_header_that_its_topic_refuses_and_a_stuck_one_ca
     assert (await manage(kafka, "PURGE", "DEAD")).changed == 1
     await kafka.create("dlq.q", configs=FOR_LETTERS | INDEXED)
     await member.acknowledge((1, 1, REJECT))
-    await eventually(kafka, "dead lag", (1, 0))
+    await until_counts(kafka, "dead lag", (1, 0))
     (letter,) = await peek(kafka, "DEAD")
     assert [name for name, _ in letter.headers[:2]] == ["own", "__dlq.errors.topic"]

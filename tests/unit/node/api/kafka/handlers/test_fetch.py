@@ -5,6 +5,7 @@ from unittest.mock import DEFAULT, Mock
 import pytest
 from tests.support.in_process.data_path import Place, Topic, World, at, batch
 from tests.support.in_process.storage_kit import end_txn, produce
+from tests.support.waiting import until
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
@@ -251,7 +252,7 @@ async def test_a_fetch_of_committed_records_waits_while_a_lost_transaction_index
     world.disk.remove(f"{log.path}/{0:020}.txnindex")
     waiting = [world.fetch(at(6), isolation_level=1, max_wait_ms=0) for _ in range(2)]
     assert not waiting[0].done and world.fetch(at(6)).batches == {0: [6, 7]}
-    await until(lambda: all(one.done for one in waiting))
+    await until(lambda: all(one.done for one in waiting), pause_s=0)
     assert [one.partitions[0].aborted_transactions[0].first_offset for one in waiting] == [6, 6]
 
 
@@ -277,20 +278,12 @@ def test_a_caller_in_the_process_gets_large_records_as_bytes(world):
     assert world.fetch(at(0, 1, max_bytes=1 << 22), at(4)).batches == {1: [*range(0, 44, 2)], 0: [4]}
 
 
-async def until(condition):
-    for _ in range(1000):
-        if condition():
-            return
-        await asyncio.sleep(0)
-    raise AssertionError("not within 1000 turns")
-
-
 async def half_read(world, monkeypatch, **fields):
     """A Fetch at the end of all partitions but the first, which pauses at each step."""
     monkeypatch.setattr("odradek.node.dataplane.fetch.STEPS_AT_ONCE", 1)
     asyncio.get_running_loop().slice_clock = count().__next__
     outcome = world.fetch(*(at(0, index) for index in range(1, 20)), **fields)
-    await until(lambda: world.reads.call_count >= 5)
+    await until(lambda: world.reads.call_count >= 5, pause_s=0)
     assert world.reads.call_count < 10
     return outcome
 
@@ -299,10 +292,10 @@ async def half_read(world, monkeypatch, **fields):
 async def test_records_that_arrive_behind_a_long_fetch_are_not_missed(world, monkeypatch, epoch, max_wait_ms):
     outcome = await half_read(world, monkeypatch, session=(0, epoch), max_wait_ms=max_wait_ms)
     write(world, 1)
-    await until(lambda: outcome.done)
+    await until(lambda: outcome.done, pause_s=0)
     if not max_wait_ms:
         outcome = world.fetch(session=(outcome.response.session_id, 1))
-        await until(lambda: outcome.done)
+        await until(lambda: outcome.done, pause_s=0)
     assert outcome.batches[1] == [0]
 
 
@@ -312,5 +305,5 @@ async def test_a_long_fetch_that_is_given_up_ends_its_session(world, monkeypatch
     if not is_displaced:
         outcome.deferred.abandon()
     assert world.fetch(session=(1, 1)).response.error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
-    await until(lambda: not world.replicas.watchers._by_partition)
+    await until(lambda: not world.replicas.watchers._by_partition, pause_s=0)
     assert outcome.done == is_displaced and world.reads.call_count < 10
