@@ -22,7 +22,7 @@ from pathlib import Path
 import uvloop
 
 from odradek.node.config import load_config
-from odradek.node.net.listener import KafkaConnection
+from odradek.node.net.connection import KafkaConnection
 from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode

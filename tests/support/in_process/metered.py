@@ -13,8 +13,9 @@ from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import NodeConfig
 from odradek.node.metadata.persistent_map import PersistentMap
 from odradek.node.metadata.tables import QuotaRecord
+from odradek.node.net.connection import KafkaConnection
 from odradek.node.net.limits import ConnectionLimits
-from odradek.node.net.listener import KafkaConnection, SocketListener
+from odradek.node.net.listener import SocketListener
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.requests.api import Route
 from odradek.node.runtime.memory_limit import MemoryLimit

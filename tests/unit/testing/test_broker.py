@@ -237,7 +237,7 @@ async def test_a_peer_that_does_not_read_does_not_hold_up_the_end():
         assert broker._server is not None
         listener = broker._server._listeners[0]
         async with asyncio.timeout(WAIT_S):
-            while not any(connection._choked for connection in listener._connections):
+            while not any(connection._out.choked for connection in listener._connections):
                 await asyncio.sleep(0.001)
                 assert listener.connection_count == 1
             await broker.stop()

@@ -1,6 +1,6 @@
 """The work for each small Produce request, from its bytes in the receive buffer to its response on the socket.
 
-A connection that sends nothing but such requests has `receive_produces` as its *shortcut* (`net/listener`). Then no
+A connection that sends nothing but such requests has `receive_produces` as its *shortcut* (`net/connection`). Then no
 Python code runs for a single request, only for a run (`produce_runs`). These functions decide nothing: they leave a
 request to the session in any doubt, before they have changed anything. The connection drops its shortcut at every
 other event, and the session then answers the requests that still wait, because they are in its queue.
@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, Protocol
 
 from odradek.common.durations import SUM, Durations
 from odradek.common.native import twin
-from odradek.node.net.listener import KafkaConnection
+from odradek.node.net.connection import KafkaConnection
 from odradek.node.quotas.buckets import Quotas
 from odradek.proto.kafka.produce_frames import OFFSETS, PartitionKey, split_produce
 from odradek.proto.kafka.schema import Buffer

@@ -1,4 +1,4 @@
 """The sockets of the Kafka protocol, without TLS or SASL: listeners, flow control, and connections to other nodes.
 
-Start with `listener`, the server's side. `peer` is the client's side.
+Start with `listener` and `connection`, the server's side. `peer` is the client's side.
 """

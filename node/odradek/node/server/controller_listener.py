@@ -21,7 +21,8 @@ from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.api.kafka.handlers.cluster import is_served_by_controllers
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.config.listeners import cannot_listen
-from odradek.node.net.listener import KafkaConnection, SocketListener
+from odradek.node.net.connection import KafkaConnection
+from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
 from odradek.node.quorum.controller_connections import ControllerConnections
 from odradek.node.requests.api import Api, Owner, Route

@@ -9,8 +9,9 @@ from odradek.common.addresses import format_address
 from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.config.listeners import GRPC_LISTENER
+from odradek.node.net.connection import FrameHandler, KafkaConnection
 from odradek.node.net.limits import connection_limits
-from odradek.node.net.listener import FrameHandler, KafkaConnection, SocketListener
+from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext

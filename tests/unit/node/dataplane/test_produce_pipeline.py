@@ -11,7 +11,7 @@ from tests.support.in_process.metered import Node, row
 
 from odradek.common.durations import SUM
 from odradek.node.api.kafka.session import KafkaSession
-from odradek.node.net.listener import KafkaConnection
+from odradek.node.net.connection import KafkaConnection
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log_config import LogConfig
 

@@ -13,8 +13,9 @@ from tests.support.descriptors import no_descriptors
 from tests.support.garbage import left_in_cycles
 from tests.support.waiting import until
 
+from odradek.node.net.connection import KafkaConnection, PeerError
 from odradek.node.net.limits import ConnectionLimits
-from odradek.node.net.listener import KafkaConnection, PeerError, SocketListener
+from odradek.node.net.listener import SocketListener
 from odradek.node.runtime.memory_limit import MemoryLimit
 
 
@@ -156,7 +157,7 @@ async def test_a_peer_that_does_not_read_stops_being_read():
 
 
 async def test_a_peer_that_never_reads_is_not_kept_when_it_is_idle(monkeypatch):
-    monkeypatch.setattr("odradek.node.net.listener._CLOSE_GRACE_S", 0.05)
+    monkeypatch.setattr("odradek.node.net.connection._CLOSE_GRACE_S", 0.05)
     async with listening(ConnectionLimits(10, 10, 50, 10_000_000)) as (listener, handlers):
         _, writer = await asyncio.open_connection("127.0.0.1", listener.port)
         writer.transport.pause_reading()  # asyncio's own transport has it

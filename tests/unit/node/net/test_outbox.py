@@ -122,7 +122,7 @@ async def test_it_is_closed_if_others_need_its_memory_and_its_socket_sends_nothi
     others.hold(world.memory.limit_bytes)
     if sys.platform == "linux":
         with monkeypatch.context() as patient:
-            patient.setattr("odradek.node.net.listener.is_sending", lambda sock, _: is_sending(sock, 100))
+            patient.setattr("odradek.node.net.connection.is_sending", lambda sock, _: is_sending(sock, 100))
             for _ in range(5):
                 await asyncio.sleep(0.01)
         assert not world.memory.stalls

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum, auto
 from typing import Any, Final
 
-from odradek.node.net.listener import FrameHandler, KafkaConnection, PeerError, Shortcut
+from odradek.node.net.connection import FrameHandler, KafkaConnection, PeerError, Shortcut
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext

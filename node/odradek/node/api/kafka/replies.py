@@ -16,7 +16,7 @@ from struct import pack
 from odradek.common import slices
 from odradek.common.durations import Durations
 from odradek.node.api.kafka.error_codes import for_client
-from odradek.node.net.listener import KafkaConnection, PeerError, Shortcut
+from odradek.node.net.connection import KafkaConnection, PeerError, Shortcut
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.requests.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.requests.context import RequestContext

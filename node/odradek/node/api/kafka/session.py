@@ -24,7 +24,7 @@ from odradek.common.slices import Steps, is_busy
 from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.api.kafka.throttle import Throttle
-from odradek.node.net.listener import KafkaConnection, PeerError, Shortcut
+from odradek.node.net.connection import KafkaConnection, PeerError, Shortcut
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.quotas.buckets import Quotas, QuotaType
 from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled

@@ -22,7 +22,7 @@ from odradek.common import slices
 from odradek.common.work_time import WorkAccount
 from odradek.node.api.kafka.replies import Reply, SessionRoute
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_REPLICA_STATE, NO_RECORDS
-from odradek.node.net.listener import KafkaConnection, PeerError
+from odradek.node.net.connection import KafkaConnection, PeerError
 from odradek.node.quotas.buckets import FIRST_REQUEST_WAIT_MS_MAX, QuotaBucket, Quotas, QuotaType
 from odradek.node.requests.api import EncodedResponse, Outcome
 from odradek.node.requests.context import RequestContext

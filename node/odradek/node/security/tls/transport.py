@@ -19,7 +19,7 @@ from odradek.common.addresses import format_address
 from odradek.node.security.tls.certificates import Certificates
 
 if TYPE_CHECKING:
-    from odradek.node.net.listener import KafkaConnection
+    from odradek.node.net.connection import KafkaConnection
     from odradek.node.security.tls.contexts import TlsContexts
 
 HANDSHAKE_TIMEOUT_S = 30

@@ -9,7 +9,7 @@ from tests.support.in_process.data_path import CONTEXT, Place, Topic, World
 from odradek.common.durations import new_durations
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.net.listener import PeerError
+from odradek.node.net.connection import PeerError
 from odradek.node.requests.api import Route
 from odradek.proto.kafka.codec import DecodeError
 
