@@ -1,16 +1,14 @@
-"""For all tests: property tests are seeded, a make target runs each test, and collected tests are no garbage."""
+"""For all tests: property tests are seeded, skips can be failures, and collected tests are no garbage."""
 
 import gc
 import logging
 import os
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 from tests.support.loop_syncs import watch
-from tests.support.make_targets import TARGETS
 
 from odradek.storage.disk.memory_disk import MemoryDisk
 
@@ -25,20 +23,19 @@ def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--hypothesis-profile") != "random":
         # Hypothesis also draws constants from the modules that are imported, and those depend on the tests before.
         providers.is_local_module_file = lambda _: False
-    config.addinivalue_line(
-        "markers", "long: too slow for make test (make sim, fuzz, test-clients or jepsen)"
-    )
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for marker, folders in TARGETS.items():
-        paths = [Path(__file__).with_name(folder) for folder in folders]
-        for item in items:
-            if item.get_closest_marker(marker) and not any(map(item.path.is_relative_to, paths)):
-                raise pytest.UsageError(
-                    f"no make target runs {item.nodeid}: `{marker}` is for {', '.join(folders)}"
-                )
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--no-skips", action="store_true", help="fail a test that lacks a tool, and name it")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    report = yield
+    if report.skipped and item.config.getoption("--no-skips"):
+        report.outcome = "failed"
+        report.longrepr = report.longrepr[2].replace("Skipped", "cannot run", 1)
+    return report
 
 
 @pytest.hookimpl(wrapper=True)

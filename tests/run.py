@@ -82,7 +82,7 @@ LANES = [
 def run_part(part: Part, arguments: Sequence[str]) -> Outcome:
     """Print each line of pytest behind the name of the part."""
     command = ["nice", "-n", str(part.niceness), sys.executable, "-m", "pytest", "-q"]
-    command += ["-m", "not clients and not long", *part.arguments, *arguments]
+    command += ["-m", "not ci and not long", *part.arguments, *arguments]
     environment = os.environ | part.environment | {"TESTS_FIRST_PORT_SLICE": str(part.first_slice)}
     began, failures = time.monotonic(), []
     with subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE) as process:

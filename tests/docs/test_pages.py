@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 from tests.docs.follow import SKIPPED, first_blocks, matches
-from tests.support.make_targets import TARGETS
 from tests.support.markdown import blocks
 from tests.support.places import ROOT
 
@@ -57,13 +56,6 @@ def test_the_pages_that_are_not_followed_begin_without_commands() -> None:
 
 def test_continuous_integration_runs_the_command_that_is_left_out() -> None:
     assert SKIPPED in (ROOT / ".ci" / "run").read_text()
-
-
-def test_the_makefile_runs_the_tests_that_make_test_leaves_out() -> None:
-    recipes = dict(re.findall(r"^([\w-]+):.*\n((?:\t.*\n)+)", (ROOT / "Makefile").read_text(), re.MULTILINE))
-    for marker, folders in TARGETS.items():
-        for folder, target in folders.items():
-            assert re.search(rf"pytest .*-m .*{marker}.* tests/{folder}\b", recipes[target])
 
 
 def test_an_output_is_compared() -> None:

@@ -1,4 +1,4 @@
-"""The example of every language over a killed leader: nothing lost, nothing doubled (make test-languages)."""
+"""The example of every language over a killed leader: nothing lost, nothing doubled."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin, Producer
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 COUNT = 20_000
 PER_REQUEST = 100
 KEYS = 100

@@ -1,4 +1,4 @@
-"""The Java clients, through the console tools that come with Apache Kafka (make test-clients)."""
+"""The Java clients, through the console tools that come with Apache Kafka."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.processes.presets import CreateTopic
 from tests.support.processes.servers import Server
 
 # The jars may have to be fetched first.
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 TOOLS = "org.apache.kafka.tools"
 GROUPS = f"{TOOLS}.consumer.group.ConsumerGroupCommand"
 

@@ -1,4 +1,4 @@
-"""kcat, franz-go and kafkajs against the node (make test-clients)."""
+"""kcat, franz-go and kafkajs against the node."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.clients import confluent, toolchains
 from tests.support.processes.presets import CreateTopic
 from tests.support.processes.servers import Server
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 
 def kcat(node: Server, *arguments: str, stdin: str = "") -> str:

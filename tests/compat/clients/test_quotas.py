@@ -26,7 +26,7 @@ def test_a_consumer_whose_quota_is_below_one_batch_is_throttled_and_gets_all_rec
     client.close()
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_kafka_configs_sets_quotas_that_outlive_a_kill(own_node):
     def restart():

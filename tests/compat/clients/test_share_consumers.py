@@ -129,8 +129,8 @@ def test_a_renewed_lock_outlasts_its_duration(queue, client):
     ("client", "ending"),
     [
         pytest.param("librdkafka", "commit", marks=pytest.mark.long),
-        *(pytest.param("java", one, marks=pytest.mark.clients) for one in ("commit", "commit-async", "poll")),
-        pytest.param("franz-go", "poll", marks=pytest.mark.clients),
+        *(pytest.param("java", one, marks=pytest.mark.long) for one in ("commit", "commit-async", "poll")),
+        pytest.param("franz-go", "poll", marks=pytest.mark.long),
     ],
 )
 def test_records_are_accepted_implicitly(queue, client, ending):
@@ -201,7 +201,7 @@ def test_a_queue_topic_delivers_the_scattered_records_of_its_batches_once(node, 
     assert sorted(seen) == sorted(wanted)
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_kafkas_tools_consume_describe_reset_and_delete(queue):
     def tool(name, arguments):
         connection = "--bootstrap-server", queue.node.bootstrap

@@ -13,7 +13,7 @@ from tests.support.waiting import wait_until
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls.contexts import load
 
-pytestmark = pytest.mark.clients
+pytestmark = pytest.mark.long
 
 IMPORT = f"keytool -importkeystore -srckeystore {{p12}} -srcstorepass {PASSWORD} -destkeystore {{out}} -deststorepass"
 EXPORT = "openssl pkcs12 -export -out {out} -passout"

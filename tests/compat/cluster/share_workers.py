@@ -16,7 +16,7 @@ from tests.support.places import CACHE
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
-JAVA, FRANZ_GO = (pytest.param(name, marks=pytest.mark.clients) for name in ("java", "franz-go"))
+JAVA, FRANZ_GO = (pytest.param(name, marks=pytest.mark.long) for name in ("java", "franz-go"))
 CLIENTS = [pytest.param("librdkafka", marks=pytest.mark.long), JAVA, FRANZ_GO]
 _numbers = itertools.count()
 

@@ -300,7 +300,7 @@ def s3_server(folder):
             server.kill()
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_backups_in_a_bucket(tmp_path):
     from obstore.store import S3Store
 

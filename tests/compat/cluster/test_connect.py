@@ -1,5 +1,4 @@
-"""Kafka Connect with exactly-once sources: Debezium reads a Postgres while workers and a node are killed
-(make test-clients)."""
+"""Kafka Connect with exactly-once sources: Debezium reads a Postgres while workers and a node are killed."""
 
 import json
 import urllib.error
@@ -23,7 +22,7 @@ from tests.support.waiting import wait_until
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 TOPIC, PARTITIONS = "shop.public.items", 3
 WORKER = {
     "group.id": "connect",

@@ -36,7 +36,7 @@ def tool(cluster: Cluster, node: int, name: str, *arguments: str, command: str =
     return kafka_tool(f"{TOOLS}.{name}", *command.split(), *address, *arguments)
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_kafkas_tools_work_at_a_controller_that_is_not_the_active_one(tmp_path: Path) -> None:
     with Cluster(OdradekFromFile(), tmp_path, properties=AUTHORIZER) as cluster:
         for node in cluster.nodes:
@@ -70,7 +70,7 @@ def test_kafkas_tools_work_at_a_controller_that_is_not_the_active_one(tmp_path: 
         assert "no longer registered" in run("ClusterTool", f"--id {gone}", command="unregister")
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_one_voter_becomes_three_and_one_again(tmp_path: Path) -> None:
     with Cluster(OdradekFromFile(), tmp_path) as cluster:
         bootstrapped(cluster, 1, 1)

@@ -1,4 +1,4 @@
-"""franz-go and sarama consume, transform and produce exactly once (make test-clients)."""
+"""franz-go and sarama consume, transform and produce exactly once."""
 
 import pytest
 from tests.compat.cluster.exactly_once import is_settled, own_cluster, read
@@ -9,7 +9,7 @@ from tests.support.clients.members import described
 from tests.support.processes.presets import replicated_topic
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 VALUES = [b"value %02d" % number for number in range(50)]
 
 

@@ -41,7 +41,7 @@ from odradek.jepsen.db.kafka_jars import kafka_classpath
 
 pytestmark = pytest.mark.timeout(900)
 PARTITIONS = 6
-OTHER_CLIENTS = [pytest.param(name, marks=pytest.mark.clients) for name in ("java", "franz-go")]
+OTHER_CLIENTS = [pytest.param(name, marks=pytest.mark.long) for name in ("java", "franz-go")]
 CONSUMER_GROUPS, STREAMS_GROUPS = "consumer.group.ConsumerGroupCommand", "streams.StreamsGroupCommand"
 _names = (f"alice{number}x" for number in itertools.count())
 
@@ -221,7 +221,7 @@ def test_members_keep_their_partitions_while_all_nodes_restart(secured, join, cl
     settle(members, PARTITIONS)
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_kafka_consumer_groups_and_kafka_groups(secured, join):
     def tool(arguments):
         return rows(secured.tool("alice", CONSUMER_GROUPS, arguments), name)
@@ -247,7 +247,7 @@ def test_kafka_consumer_groups_and_kafka_groups(secured, join):
     assert tool("--list --type") == []
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_kafka_streams_groups(secured, tmp_path):
     def tool(arguments):
         return rows(secured.tool("admin", STREAMS_GROUPS, arguments), name)

@@ -1,4 +1,4 @@
-"""Apache Kafka's own admin tools operate a cluster of three nodes (make test-clients)."""
+"""Apache Kafka's own admin tools operate a cluster of three nodes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.processes.presets import replicated_topic
 from tests.support.waiting import wait_until
 
 # The jars may have to be fetched first.
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 TOOLS = "org.apache.kafka.tools"
 REASSIGN = f"{TOOLS}.reassign.ReassignPartitionsCommand"
 QUORUM = f"{TOOLS}.MetadataQuorumCommand"

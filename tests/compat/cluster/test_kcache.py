@@ -1,4 +1,4 @@
-"""KCache reads its schemas back from a compacted topic after all were killed (make test-clients).
+"""KCache reads its schemas back from a compacted topic after all were killed.
 
 KCache is no schema registry. It is a library that keeps a map in a compacted topic, as Confluent's Schema Registry and
 Karapace keep their schemas: it creates and checks the topic, waits to read each of its writes, and reads the topic to
@@ -15,7 +15,7 @@ from tests.support.clients.compacted import configure
 
 from odradek.jepsen.db.kafka_jars import KAFKA_VERSION
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 TOPIC = "_schemas"
 
 

@@ -1,4 +1,4 @@
-"""Java, librdkafka, franz-go and kafkajs log in with every mechanism, to one node and to three (make test-clients).
+"""Java, librdkafka, franz-go and kafkajs log in with every mechanism, to one node and to three.
 
 Only Alice and the nodes may do anything, so a record that comes back shows that the client had her principal. Sessions
 are short, so every client and every node has to log in again.
@@ -32,7 +32,7 @@ from tests.support.waiting import wait_until
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 SESSION_S = 2.5
 PROTOCOLS = "PLAINTEXT:PLAINTEXT,TLS:SSL,SASL:SASL_SSL,INTERNAL:SASL_SSL,CONTROLLER:SASL_SSL"
 FROM_PROVIDER = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"

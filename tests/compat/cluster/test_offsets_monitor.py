@@ -47,7 +47,7 @@ def test_a_monitor_gets_the_same_records_while_controllers_are_killed(tmp_path):
             client.close()
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_the_formatters_of_kafka_print_it(tmp_path):
     settings = {"group.initial.rebalance.delay.ms": "0"}
@@ -73,7 +73,7 @@ def test_the_formatters_of_kafka_print_it(tmp_path):
         assert [(one["protocol"], len(one["members"])) for one in groups] == [("range", 1), (None, 0)]
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize(
     ("api", "expected"),

@@ -84,7 +84,7 @@ def test_acls_outlive_kill_9_and_decide_for_producers_consumers_and_nodes(form, 
     assert {one["principal"] for one in events if one.get("api") == "DELETE_ACLS"} == {"User:admin"}
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("form", ["one node", "three nodes"])
 def test_kafka_acls(form, tmp_path):

@@ -42,7 +42,7 @@ def test_replication_is_exempt_from_default_quotas(cluster):
     set_quota(leader, {"user": None}, "consumer_byte_rate", None)
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_kafka_configs_sets_quotas_that_outlive_a_kill_of_all_nodes(cluster):
     def restart():

@@ -77,7 +77,7 @@ def test_each_process_of_a_node_checks_for_its_own_id(tmp_path):
         assert server.stop() == 0
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_kafkas_tools_change_group_settings_log_levels_and_features(tmp_path):
     with Isolated(tmp_path, brokers=2, controllers=1) as cluster:

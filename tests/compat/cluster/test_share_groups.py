@@ -95,7 +95,7 @@ def test_a_worker_without_a_permission_is_told_so(secured, workers, client, lack
     assert f"{lacking}authorization" in error.lower().replace("_", "").replace(" ", "")
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_kafka_share_groups_shows_the_lag_that_the_leaders_know(secured, workers):
     def rows(arguments):
         output = secured.tool("alice", "consumer.group.ShareGroupCommand", f"--group {name} {arguments}")

@@ -1,4 +1,4 @@
-"""kafka-transactions shows and ends open transactions (make test-clients)."""
+"""kafka-transactions shows and ends open transactions."""
 
 import pytest
 from confluent_kafka import KafkaException
@@ -8,7 +8,7 @@ from tests.support.clients.toolchains import kafka_tool
 from tests.support.processes.presets import replicated_topic
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 
 def tool(cluster, *arguments):

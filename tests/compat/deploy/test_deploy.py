@@ -31,7 +31,7 @@ from tests.support.places import ROOT
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1500)]
 
 COMPOSE = ("-f", "deploy/compose.yaml", "-p", "odradek-test")
 NODES = (1, 2, 3)

@@ -13,7 +13,7 @@ from odradek.node.config.environment import CLUSTER_ID, variables_by_setting
 from odradek.node.config.properties import parse_properties
 
 # The jars may have to be fetched first.
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 VARIABLES = {
     "KAFKA_NODE_ID": "1",

@@ -19,7 +19,7 @@ from tests.support.waiting import wait_until
 
 from odradek.node.config.properties import parse_properties
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 MONITORED = {"serviceMonitor": {"enabled": True}}
 SEPARATE = {"separateRoles": True}

@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 
 from odradek.node.cli import main
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 PODS = "/api/v1/namespaces/shop/pods"
 

@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin
 
-pytestmark = [pytest.mark.clients, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
 FOLDER = ROOT / "deploy" / "monitoring"
 DASHBOARD = json.loads((FOLDER / "grafana" / "odradek.json").read_text())

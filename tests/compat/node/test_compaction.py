@@ -102,7 +102,7 @@ def test_the_command_ends_at_the_end(compacted):
     assert toolchains.run([*command, "--exit"], timeout_s=20).split() == ["kept"] * 5
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_java(compacted):
     shown = toolchains.kafka_tool(
         "org.apache.kafka.tools.consumer.ConsoleConsumer",
@@ -112,7 +112,7 @@ def test_java(compacted):
     assert [line for line in shown.splitlines() if "\t" in line] == [f"{codec}\tkept" for codec in CODECS]
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_franz_go_sarama_and_kafka_go(compacted):
     program = toolchains.go_program("table", "./table")
@@ -120,7 +120,7 @@ def test_franz_go_sarama_and_kafka_go(compacted):
     assert shown.splitlines() == [f"[{' '.join(str(offset) for offset, _, _ in WANTED)}]"] * 3
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("value_bytes", [10, 60_000], ids=["copied", "from the file"])
 def test_go_clients_pass_the_emptied_batches_of_many_producers(compacted, value_bytes):
@@ -156,7 +156,7 @@ consumer.subscribe({ topics: ["sparse"], fromBeginning: true }).then(() =>
 """
 
 
-@pytest.mark.clients
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_kafkajs_passes_a_gap_before_a_large_batch_at_once(compacted):
     with compacted.connect() as connection:

@@ -24,7 +24,7 @@ from odradek.storage.manager.log_dirs import LogDirs
 
 pytestmark = pytest.mark.timeout(1200)  # the jars may have to be fetched first
 NOW_MS = 1_700_000_000_000
-pytestmark = pytest.mark.clients
+pytestmark = pytest.mark.long
 
 TOPIC_ID = bytes(range(16))
 CONFIG = LogConfig(segment_bytes=40_000, index_interval_bytes=1000)

@@ -112,7 +112,7 @@ def test_dashboards_find_their_names(scraped: dict[str, str]) -> None:
     } <= names
 
 
-@pytest.mark.clients
+@pytest.mark.long
 def test_promtool_has_nothing_to_complain_of(scraped: dict[str, str]) -> None:
     assert run([promtool(), "check", "metrics"], stdin=scraped["text"]) == ""
 
