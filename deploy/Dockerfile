@@ -2,7 +2,7 @@
 #
 #   docker build -f deploy/Dockerfile -t odradek .
 #
-# Without a package index in reach: `pip wheel -w deploy/wheels '.[s3]'` first, and --build-arg PIP_NO_INDEX=1.
+# Without a package index in reach: `pip wheel -c constraints.txt -w deploy/wheels '.[s3]'` first, and --build-arg PIP_NO_INDEX=1.
 ARG BASE=python:3.13-slim
 
 FROM ${BASE} AS build
@@ -13,6 +13,7 @@ RUN [ -n "$PIP_NO_INDEX" ] || { apt-get update \
  && apt-get install -y --no-install-recommends gcc libc6-dev $([ -x /usr/bin/python3 ] && echo python3-dev); }
 WORKDIR /src
 COPY . .
+ENV PIP_CONSTRAINT=/src/constraints.txt PIP_BUILD_CONSTRAINT=/src/constraints.txt
 RUN python3 -m venv /opt/odradek \
  && PIP_FIND_LINKS=/src/deploy/wheels /opt/odradek/bin/pip install --no-cache-dir --no-compile \
     "$([ -n "$PIP_NO_INDEX" ] && echo deploy/wheels/odradek-*.whl || echo .)[s3]" \

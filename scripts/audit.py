@@ -42,7 +42,7 @@ def verdict(packages: list[dict[str, Any]], strict: bool) -> tuple[int, list[str
     if found:
         return 1, [*skipped, *found]
     if skipped or not packages:
-        warning = "WARNING: THE AUDIT IS INCOMPLETE. Run `make audit` where PyPI's advisories can be reached."
+        warning = "WARNING: THE AUDIT IS INCOMPLETE. Run `make dist` where PyPI's advisories can be reached."
         return 2 if strict else 0, [*skipped, warning]
     return 0, [f"audited {len(packages)} packages: no known vulnerability"]
 

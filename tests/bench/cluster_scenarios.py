@@ -1,4 +1,4 @@
-"""The scenarios of `make bench-cluster`: the loads and faults on three nodes, their lines and their targets."""
+"""The scenarios of `make bench SUITE=cluster`: the loads and faults on three nodes, their lines and their targets."""
 
 import contextlib
 import itertools

@@ -1,4 +1,4 @@
-"""`make bench-console`: how long a node's clients wait while people use the console, and how fast its pages open.
+"""`make bench SUITE=console`: how long a node's clients wait while people use the console, and how fast its pages open.
 
 The loads are real pages in Chromium. A run of all of them at full size writes its section of docs/benchmarks.md.
 """
@@ -9,7 +9,6 @@ import os
 import re
 import shutil
 import statistics
-import sys
 import time
 from collections import defaultdict
 
@@ -153,7 +152,7 @@ def run_once(name, browser, scale):
 
 
 def main():
-    parser = argparse.ArgumentParser(prog="make bench-console", description=__doc__)
+    parser = argparse.ArgumentParser(prog="make bench SUITE=console", description=__doc__)
     parser.add_argument("--only", nargs="+", choices=SCENARIOS, default=[], help="run only these")
     parser.add_argument("--scale", type=float, default=1, help="a factor for the sizes")
     parser.add_argument("--rounds", type=int, default=3, help="rounds of a scenario; the median is shown")
@@ -177,8 +176,4 @@ def main():
     table = report.table(["What", *growth.COLUMNS.values()], lines, aligned=False)
     say(f"\n{table}")
     if not options.only and options.scale == 1:
-        report.write_tables("bench-console", {"rounds": options.rounds, "facts": facts}, table)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        report.write_tables("console", {"rounds": options.rounds, "facts": facts}, table)

@@ -1,4 +1,4 @@
-"""`make bench-groups`: how long a group takes to settle, how many partitions move, and how long others wait."""
+"""`make bench SUITE=groups`: how long a group takes to settle, how many partitions move, and how long others wait."""
 
 import asyncio
 import contextlib

@@ -1,10 +1,9 @@
-"""`make bench-growth`: how long others wait beside very large work, and how long a large node stops and starts."""
+"""`make bench SUITE=growth`: how long others wait beside large work, and how long a large node stops and starts."""
 
 import argparse
 import os
 import shutil
 import statistics
-import sys
 from collections import defaultdict
 
 from tests.bench import machine, report
@@ -31,7 +30,7 @@ _PROPERTIES = {
 
 
 def arguments():
-    parser = argparse.ArgumentParser(prog="make bench-growth", description=__doc__)
+    parser = argparse.ArgumentParser(prog="make bench SUITE=growth", description=__doc__)
     parser.add_argument(
         "--only", default=",".join(SCENARIOS), metavar="NAME,...", help="some of: %(default)s"
     )
@@ -91,7 +90,3 @@ def main():
     lines = [[words, *(cell(samples, column) for column in COLUMNS)] for words, samples in rows.items()]
     say(f"\n{report.table(['What', *COLUMNS.values()], lines)}{''.join(failures)}")
     return 1 if failures else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,4 +1,4 @@
-"""The loads of `make bench-growth`. A scenario gets a `Run` with fresh nodes, and measures one row at a time.
+"""The loads of `make bench SUITE=growth`. A scenario gets a `Run` with fresh nodes, and measures one row at a time.
 
 Requests are encoded before a row begins. Responses are checked after it ends.
 """

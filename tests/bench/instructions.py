@@ -1,4 +1,4 @@
-"""`make bench-instructions`: how many instructions a node executes for one small request. Needs valgrind.
+"""`make bench SUITE=instructions`: how many instructions a node executes for one small request. Needs valgrind.
 
 A whole node runs in a process under callgrind, with real files and its real group commit. Only the sockets are
 replaced: a request is counted from its bytes in the receive buffer until its answer is written to the transport. The

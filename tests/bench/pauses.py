@@ -1,4 +1,4 @@
-"""The loads of `make bench-cluster` in which nodes only stand still or lag, and should not be taken for dead."""
+"""The loads of `make bench SUITE=cluster` in which nodes only stand still or lag, and should not be taken for dead."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Private instances of NATS and RabbitMQ on loopback, and the Go programs of `make bench-queues`."""
+"""Private instances of NATS and RabbitMQ on loopback, and the Go programs of `make bench SUITE=queues`."""
 
 import shutil
 import socket

@@ -1,4 +1,4 @@
-"""`make bench-queues`: acknowledged messages a second, the time until delivery, and a million delayed messages."""
+"""`make bench SUITE=queues`: acknowledged messages a second, delivery latency, and a million delayed messages."""
 
 import math
 import time

@@ -12,10 +12,10 @@ from tests.support.places import CACHE, ROOT
 
 PAGE = ROOT / "docs" / "benchmarks.md"
 SECTIONS = {
-    "bench": ("One node", "`make bench`.", scenarios.SCENARIOS),
-    "bench-cluster": (
+    "node": ("One node", "`make bench`.", scenarios.SCENARIOS),
+    "cluster": (
         "Three nodes",
-        "`make bench-cluster`. Each partition has three replicas.",
+        "`make bench SUITE=cluster`. Each partition has three replicas.",
         cluster_scenarios.SCENARIOS,
     ),
 }
@@ -25,7 +25,7 @@ _ONE_RUN_S = 3 * 3600
 _INTRODUCTION = """\
 # Benchmarks
 
-<!-- `make bench-page` writes this page and its chart: edit tests/bench/report.py. -->
+<!-- `make bench SUITE=page` writes this page and its chart: edit tests/bench/report.py. -->
 
 Odradek beside Apache Kafka, in one run on one machine, which the brokers share with their load. **Odradek syncs each
 record to disk before it acknowledges it. Kafka does that only with `flush.messages=1`.** The
@@ -39,7 +39,7 @@ compares Odradek with Kafka's defaults, and a target such as *2 ×* is for that 
 {targets} targets.
 """
 _GROUPS = f"""
-`make bench-groups` writes this section. It is a run of its own on one node, and not in the chart or the count of
+`make bench SUITE=groups` writes this section. It is a run of its own on one node, and not in the chart or the count of
 targets above. Both brokers have a heartbeat interval of {groups.HEARTBEAT_S} s in place of 5 s,
 and a session timeout of {groups.SESSION_S} s in place of 45 s. The time after a kill includes that timeout.
 Figures are medians of {{rounds}} alternating rounds.
@@ -51,7 +51,8 @@ assignment and then for one round of heartbeats. Odradek's assignor is slower, a
 {{tables}}
 """
 _QUEUES = """
-`make bench-queues` writes this section. It is a run of its own on one node of each system, and not in the chart or the
+`make bench SUITE=queues` writes this section. It is a run of its own on one node of each system, and not in the
+chart or the
 count of targets above. The systems promise different things:
 
 | System | A message is synced to disk | An acknowledgement is synced | An acknowledgement counts here |
@@ -69,7 +70,8 @@ compares Odradek with Kafka's defaults, and the next column with RabbitMQ. A tar
 {tables}
 """
 _CONSOLE = """
-`make bench-console` writes this section. Kafka has no console, so there is nothing to compare. The loads are pages in
+`make bench SUITE=console` writes this section. Kafka has no console, so there is nothing to compare. The loads are
+pages in
 Chromium, which shares the cores with one node. Meanwhile another process sends small requests: *others wait* is its
 longest ApiVersions, with a target of 50 ms. A list of 10,000 rows should open within a second. Figures are medians of
 {rounds} rounds. The [method](benchmark-method.md#large-requests-and-large-nodes) explains the columns.
@@ -78,11 +80,11 @@ longest ApiVersions, with a target of 50 ms. A list of 10,000 rows should open w
 {tables}
 """
 OWN_SECTIONS = {
-    "bench-groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
-    "bench-queues": ("\n## Queues\n", _QUEUES, queues.SCENARIOS),
-    "bench-console": ("\n## The console\n", _CONSOLE, ()),
+    "groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
+    "queues": ("\n## Queues\n", _QUEUES, queues.SCENARIOS),
+    "console": ("\n## The console\n", _CONSOLE, ()),
 }
-"""By command, in the order of the page: the heading, the text and the scenarios."""
+"""By suite, in the order of the page: the heading, the text and the scenarios."""
 
 
 def say(text):
@@ -179,7 +181,7 @@ def refuse_unless_one_run(results):
         sys.exit(f"The results are more than {_ONE_RUN_S // 3600} hours apart, so they are not from one run.")
 
 
-def _refuse_unless_whole(command, results, loads):
+def _refuse_unless_whole(suite, results, loads):
     missing = [
         load.name
         for load in loads
@@ -190,7 +192,9 @@ def _refuse_unless_whole(command, results, loads):
         )
     ]
     if missing:
-        sys.exit(f'Figures are missing. Run: make {command} ARGS="--amend --only {",".join(missing)}"')
+        sys.exit(
+            f'Figures are missing. Run: make bench SUITE={suite} ARGS="--amend --only {",".join(missing)}"'
+        )
 
 
 def _facts(results):
@@ -206,30 +210,30 @@ def _replace_part(heading, text):
     PAGE.write_text("".join(one + part for one, part in reversed(parts.items()) if part), encoding="utf-8")
 
 
-def write_section(command, results):
-    """Replaces the section of a command, and leaves the rest of the page. Exits if a load has not run in full."""
-    _, _, chosen = OWN_SECTIONS[command]
-    _refuse_unless_whole(command, results, [load for one in chosen for load in one.loads])
-    write_tables(command, results, tables(chosen, results["samples"]))
+def write_section(suite, results):
+    """Replaces the section of a suite, and leaves the rest of the page. Exits if a load has not run in full."""
+    _, _, chosen = OWN_SECTIONS[suite]
+    _refuse_unless_whole(suite, results, [load for one in chosen for load in one.loads])
+    write_tables(suite, results, tables(chosen, results["samples"]))
 
 
-def write_tables(command, results, body):
-    heading, text, _ = OWN_SECTIONS[command]
+def write_tables(suite, results, body):
+    heading, text, _ = OWN_SECTIONS[suite]
     _replace_part(heading, text.format(rounds=results["rounds"], facts=_facts(results), tables=body.rstrip()))
 
 
 def page(results):
-    """The text of the page and of its chart, from the results by command. Exits if a load has not run in full."""
+    """The text of the page and of its chart, from the results by suite. Exits if a load has not run in full."""
     refuse_unless_one_run(results.values())
     body, rows = "", []
-    for command, (title, words, chosen) in SECTIONS.items():
-        samples, loads = results[command]["samples"], [load for one in chosen for load in one.loads]
-        _refuse_unless_whole(command, results[command], loads)
+    for suite, (title, words, chosen) in SECTIONS.items():
+        samples, loads = results[suite]["samples"], [load for one in chosen for load in one.loads]
+        _refuse_unless_whole(suite, results[suite], loads)
         body += f"## {title}\n\n{words}\n\n{tables(chosen, samples)}"
         rows += rows_of(loads, samples)
     verdicts = [row.is_reached for row in rows if row.is_reached is not None]
-    facts = _facts(results["bench"])
-    counts = {"rounds": results["bench"]["rounds"], "reached": sum(verdicts), "targets": len(verdicts)}
+    facts = _facts(results["node"])
+    counts = {"rounds": results["node"]["rounds"], "reached": sum(verdicts), "targets": len(verdicts)}
     bars = [
         (row.line.words, row.times, row.line.times)
         for row in rows
@@ -239,12 +243,8 @@ def page(results):
 
 
 def main():
-    if absent := [f"make {command}" for command in SECTIONS if not results_file(command).exists()]:
+    if absent := [f"make bench SUITE={suite}" for suite in SECTIONS if not results_file(suite).exists()]:
         sys.exit(f"There are no results of a whole run. Run: {'; '.join(absent)}")
-    text, picture = page({command: json.loads(results_file(command).read_text()) for command in SECTIONS})
+    text, picture = page({suite: json.loads(results_file(suite).read_text()) for suite in SECTIONS})
     _replace_part("", text)
     PAGE.with_suffix(".svg").write_text(picture, encoding="utf-8")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,4 @@
-"""`make bench`, `bench-cluster`, `bench-groups` and `bench-queues`: Odradek and its rivals take turns under a load.
+"""The suites node, cluster, groups and queues of `make bench`: Odradek and its rivals take turns under a load.
 
 The nodes of all run for a whole scenario, so Kafka is warmed up once and a round takes seconds. Only one of them has
 load at a time, and a turn begins when the disk is synced and the nodes are quiet.
@@ -37,14 +37,14 @@ from tests.support.processes.servers import HOST, ApacheKafka, free_port
 from odradek.jepsen.db.kafka_jars import JarsMissing
 from odradek.storage.disk.descriptors import raise_limit
 
-ROUNDS = {"bench": 5, "bench-cluster": 5, "bench-groups": 5, "bench-queues": 3}
+ROUNDS = {"node": 5, "cluster": 5, "groups": 5, "queues": 3}
 SUITES = {
-    "bench": (scenarios.SCENARIOS, [transactions.SCENARIO, tls.SCENARIO, quotas.SCENARIO]),
-    "bench-cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3)]),
-    "bench-groups": (groups.SCENARIOS, []),
-    "bench-queues": (queues.SCENARIOS, [queues.TEN_MILLION]),
+    "node": (scenarios.SCENARIOS, [transactions.SCENARIO, tls.SCENARIO, quotas.SCENARIO]),
+    "cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3)]),
+    "groups": (groups.SCENARIOS, []),
+    "queues": (queues.SCENARIOS, [queues.TEN_MILLION]),
 }
-"""By command: the scenarios of a whole run, and those that run only when `--only` names them."""
+"""By suite: the scenarios of a whole run, and those that run only when `--only` names them."""
 _SYSTEMS = {"odradek": ODRADEK, "kafka": KAFKA, "flushing": FLUSHING, "nats": NATS, "rabbitmq": RABBITMQ}
 _QUEUE_RIVALS = {NATS: Nats, RABBITMQ: RabbitMq}
 _WARM_SHARE, _WARM_UP_STEP_S = 0.1, 10
@@ -74,16 +74,16 @@ def _systems(text):
     return {_SYSTEMS[name] for name in text.split(",")}
 
 
-def arguments(command, argv):
+def arguments(suite, argv):
     """The options, with the chosen loads in `scenarios` and their columns in `systems`."""
-    whole, on_request = SUITES[command]
+    whole, on_request = SUITES[suite]
     names = [load.name for scenario in whole + on_request for load in scenario.loads]
     parser = argparse.ArgumentParser(
-        f"make {command}", description=__doc__, epilog=f"Loads: {', '.join(names)}"
+        f"make bench SUITE={suite}", description=__doc__, epilog=f"Loads: {', '.join(names)}"
     )
     add = parser.add_argument
     add("--only", metavar="LOAD,...", help="a name also stands for those that begin with it and a hyphen")
-    add("--rounds", type=int, default=ROUNDS[command], help="the median is shown; default: %(default)s")
+    add("--rounds", type=int, default=ROUNDS[suite], help="the median is shown; default: %(default)s")
     add("--scale", type=float, default=1, help="a factor for all durations and sizes")
     add("--systems", type=_systems, default=",".join(_SYSTEMS), help="default: %(default)s")
     add("--no-kafka", action="store_true", help="leave Apache Kafka out")
@@ -120,30 +120,30 @@ def arguments(command, argv):
     if options.beside:
         options.systems = {ODRADEK, OTHER}
     is_changed = options.odradek_set or options.kafka_set or options.systems != {*_SYSTEMS.values()}
-    is_changed = is_changed or options.scale != 1 or options.rounds != ROUNDS[command]
+    is_changed = is_changed or options.scale != 1 or options.rounds != ROUNDS[suite]
     options.is_for_page = not is_changed and (options.amend or not options.only)
     options.systems &= {
         ODRADEK,
         OTHER,
         *(rival for one in whole for load in one.loads for rival in load.rivals),
     }
-    if options.amend and not (options.is_for_page and report.results_file(command).exists()):
+    if options.amend and not (options.is_for_page and report.results_file(suite).exists()):
         parser.error("--amend needs the results of a whole run, and goes with no other option than --only")
     return options
 
 
-def _find_tools(command, options):
+def _find_tools(suite, options):
     """Returns the facts of the run, and the reason for each rival that is missing. It takes those out of `options`."""
     facts, missing = {}, {}
     if options.systems & {KAFKA, FLUSHING}:
         try:
             facts = machine.facts()
         except (JarsMissing, FileNotFoundError) as error:
-            if command != "bench-queues":
+            if suite != "queues":
                 sys.exit(f"Apache Kafka cannot run: {error}. --no-kafka measures Odradek alone.")
             missing[KAFKA] = f"{error}. Install Java 17 or newer, and Maven"
             options.systems -= {KAFKA, FLUSHING}
-    if command == "bench-queues":
+    if suite == "queues":
         facts.pop("librdkafka", None)
         try:
             load_generator()
@@ -268,20 +268,20 @@ class Turns:
                 return
 
 
-def main(command, *argv):
-    options, failures = arguments(command, argv), []
+def main(suite, *argv):
+    options, failures = arguments(suite, argv), []
     results = {"began": time.time(), "rounds": options.rounds, "samples": {}}
     raise_limit()
     say(f"Load average {os.getloadavg()[0]:.2f}, Odradek {machine.CORE}\n")
-    results["facts"], missing = _find_tools(command, options)
+    results["facts"], missing = _find_tools(suite, options)
     say(missing)
     if options.systems - {ODRADEK, OTHER}:
         machine.touch_memory(0.6 * min(options.scale, 1))
     if options.amend:
-        saved = json.loads(report.results_file(command).read_text())
+        saved = json.loads(report.results_file(suite).read_text())
         report.refuse_unless_one_run([saved, results])
         results = saved
-    file = report.results_file(command if options.is_for_page else "last")
+    file = report.results_file(suite if options.is_for_page else "last")
     for scenario in options.scenarios:
         with started(scenario, options) as stages:
             turns = Turns(stages, options)
@@ -292,10 +292,6 @@ def main(command, *argv):
     say(f"\n{report.tables(options.scenarios, results['samples'], aligned=True)}")
     say(f"Every round is in {file.relative_to(ROOT)}.\n" + "".join(f"FAILED: {one}\n" for one in failures))
     say(missing)
-    if command in report.OWN_SECTIONS and options.is_for_page:
-        report.write_section(command, results)
+    if suite in report.OWN_SECTIONS and options.is_for_page:
+        report.write_section(suite, results)
     return 1 if failures else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

@@ -45,13 +45,13 @@ def results():
         return {column: [[value] * len(load.lines)] * rounds for column, value in values.items()}
 
     return {
-        command: {
+        suite: {
             "began": 0,
             "rounds": 5,
             "facts": {"Machine": "2 cores"},
             "samples": {load.name: samples(load) for scenario in scenarios for load in scenario.loads},
         }
-        for command, (_, _, scenarios) in report.SECTIONS.items()
+        for suite, (_, _, scenarios) in report.SECTIONS.items()
     }
 
 
@@ -69,36 +69,36 @@ def test_the_page_has_the_machine_and_the_tables_and_its_chart_the_ratios(result
     [
         (lambda one: one["facts"].update(Machine="4 cores"), "different machines"),
         (lambda one: one.update(began=86_400), "not from one run"),
-        (lambda one: one["samples"]["commit"][FLUSHING].pop(), 'bench-cluster ARGS="--amend --only commit"'),
+        (lambda one: one["samples"]["commit"][FLUSHING].pop(), 'SUITE=cluster ARGS="--amend --only commit"'),
     ],
 )
 def test_the_page_comes_only_from_one_whole_run(results, spoil, message):
-    spoil(results["bench-cluster"])
+    spoil(results["cluster"])
     with pytest.raises(SystemExit, match=message):
         report.page(results)
 
 
 def test_the_sections_and_the_rest_of_the_page_leave_each_other_alone(results, tmp_path, monkeypatch):
-    def write(command, value, rounds=5):
+    def write(suite, value, rounds=5):
         samples = {
             load.name: {
                 column: [[value if column == ODRADEK else 6] * 9] * (1 if load.runs is Runs.ONCE else rounds)
                 for column in (ODRADEK, *load.rivals)
             }
-            for scenario in report.OWN_SECTIONS[command][2]
+            for scenario in report.OWN_SECTIONS[suite][2]
             for load in scenario.loads
         }
-        report.write_section(command, {"rounds": 5, "facts": {"Machine": "4 cores"}, "samples": samples})
+        report.write_section(suite, {"rounds": 5, "facts": {"Machine": "4 cores"}, "samples": samples})
 
     monkeypatch.setattr(report, "PAGE", tmp_path / "page.md")
-    monkeypatch.setattr(report, "results_file", lambda command: tmp_path / command)
+    monkeypatch.setattr(report, "results_file", lambda suite: tmp_path / suite)
     report.PAGE.write_text("The rest\n")
-    write("bench-queues", 1)
-    write("bench-groups", 7)
-    write("bench-queues", 12)
-    write("bench-groups", 3)
+    write("queues", 1)
+    write("groups", 7)
+    write("queues", 12)
+    write("groups", 3)
     with pytest.raises(SystemExit, match="Figures are missing"):
-        write("bench-groups", 9, rounds=4)
+        write("groups", 9, rounds=4)
     rest, section = report.PAGE.read_text().split("\n", 1)
     assert rest == "The rest"
     assert re.findall(r"One leaves.*|1 a poll, 1 consumer .*", section) == [
@@ -106,8 +106,8 @@ def test_the_sections_and_the_rest_of_the_page_leave_each_other_alone(results, t
         "1 a poll, 1 consumer | messages/s | 6 | 6 | 6 | 6 | 12 | 2 | 2 | 1 × | yes |",
     ]
 
-    for command, saved in results.items():
-        (tmp_path / command).write_text(json.dumps(saved))
+    for suite, saved in results.items():
+        (tmp_path / suite).write_text(json.dumps(saved))
     report.main()
     assert report.PAGE.read_text() == report.page(results)[0] + section
 

@@ -1,4 +1,4 @@
-"""The table of planted faults, without a cluster: the hunt itself takes a while (`make jepsen-mutants`)."""
+"""The table of planted faults, without a cluster: the hunt itself takes a while (`python -m tests.jepsen.mutants`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-// The load generator of `make bench-queues`, for share groups, NATS JetStream and RabbitMQ.
+// The load generator of `make bench SUITE=queues`, for share groups, NATS JetStream and RabbitMQ.
 //
 //	drain    writes a backlog, then consumes it; prints acknowledged messages a second
 //	latency  sends at a fixed rate to waiting consumers; prints p50 and p99 in ms

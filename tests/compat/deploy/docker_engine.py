@@ -91,7 +91,20 @@ def engine() -> Iterator[Engine]:
         if WHEELS.exists():
             raise DockerMissing(f"{WHEELS} is in the way: remove it")
         stack.callback(shutil.rmtree, WHEELS, ignore_errors=True)
-        _must([sys.executable, "-m", "pip", "wheel", "-q", "-w", str(WHEELS), f"{ROOT}[s3]"], "pip wheel")
+        _must(
+            [
+                sys.executable,
+                "-m",
+                "pip",
+                "wheel",
+                "-q",
+                f"-c{ROOT}/constraints.txt",
+                "-w",
+                str(WHEELS),
+                f"{ROOT}[s3]",
+            ],
+            "pip wheel",
+        )
         stack.enter_context(_own_network())
         stack.enter_context(_daemon(found, folder))
         found.run("import", str(base), BASE, timeout_s=300)

@@ -27,7 +27,7 @@ def find_chromium():
     problem = f"CHROMIUM={named} is no program" if named else f"none of {', '.join(PROGRAMS)} is on the PATH"
     pytest.exit(
         f"The tests of the console need Chromium, and {problem}. Install it (Debian: apt-get install chromium),"
-        " or name it or Chrome: make test-console CHROMIUM=/path/to/chrome",
+        " or name it or Chrome: make test-ci CHROMIUM=/path/to/chrome",
         returncode=1,
     )
 

@@ -276,7 +276,7 @@ def _free(place: Path) -> str:
 def _faketime() -> str:
     library = libfaketime()
     if library is None:
-        raise Missing("libfaketime is not installed, run make jepsen-tools")
+        raise Missing("libfaketime is not installed, run scripts/jepsen-tools")
     own = {"LD_PRELOAD": str(library), "FAKETIME": "+2d", "DONT_FAKE_MONOTONIC": "1"}
     told = int(_said(["date", "+%s"], environment=own))
     if told < time.time() + _DAY_S:
@@ -310,7 +310,7 @@ def _said(argv: Sequence[str], stdin: str = "", environment: Mapping[str, str] |
     if done.returncode != 0:
         program = argv[3] if argv[0] == "nsenter" else argv[0]
         if shutil.which(program) is None:
-            raise Missing(f"{program} is not installed, run make jepsen-tools")
+            raise Missing(f"{program} is not installed, run scripts/jepsen-tools")
         complaint = done.stderr.strip() or done.stdout.strip() or f"exit status {done.returncode}"
         raise Missing(f"{program}: {complaint.splitlines()[0]}")
     return done.stdout
