@@ -9,7 +9,7 @@ from tests.apis.roles import Cluster
 from tests.support.in_process.queue_worker import ACCEPT, Queue
 from tests.support.waiting import until
 
-from odradek.node.api.grpc import group_service, topic_service
+from odradek.node.api.grpc.admin import group_service, topic_service
 from odradek.node.metadata.image import ResourceType
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.v1 import queue_service_pb2 as pb

@@ -9,7 +9,8 @@ import pytest
 import pytest_asyncio
 from tests.support.security.grpc_permissions import call
 
-from odradek.node.api.grpc import paging, record_pages
+from odradek.node.api.grpc import paging
+from odradek.node.api.grpc.records import record_pages
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.gateway.browse import leaders, matching, reader, runs, scan
 from odradek.proto.kafka.record_batch import (

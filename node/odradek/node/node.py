@@ -32,6 +32,7 @@ from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.dataplane.produce import ProduceService
 from odradek.node.dataplane.produce_runs import ProduceRuns
+from odradek.node.gateway.call import CallPorts
 from odradek.node.gateway.consume.service import ConsumeService
 from odradek.node.gateway.publish import PublishService
 from odradek.node.groups.ports import GroupPorts
@@ -150,10 +151,7 @@ class Node:
         self.cluster = BrokerAddresses(
             config.node_id, config.listeners, config.advertised_listeners, lambda: self.image
         )
-        self.publish = PublishService(
-            self.router, self.access, self.controller, self.auto_topics, self.log_config, ports.random
-        )
-        self.consume = ConsumeService()
+        self._make_gateway(ports)
         self.shares = self._make_shares(ports, new_timer)
         self.controller.subscribe(self._on_image)
         self.controller.subscribe(self.quotas.on_image)
@@ -285,6 +283,22 @@ class Node:
             lambda: random_uuid(ports.random.randbytes).hex(),
             lambda: self.node_config.replica_alter_log_dirs_bytes_per_second,
             self._on_log_moved,
+        )
+
+    def _make_gateway(self, ports: NodePorts) -> None:
+        self.publish = PublishService(
+            self.router, self.access, self.controller, self.auto_topics, self.log_config, ports.random
+        )
+        self.consume = ConsumeService()
+        self.call_ports = CallPorts(
+            self.router,
+            self.access,
+            self.coordinators,
+            lambda: self.image,
+            self.current,
+            lambda: self.node_config,
+            self.log_config,
+            ports.wall_ms,
         )
 
     def _make_shares(self, ports: NodePorts, new_timer: NewTimer) -> ShareService:

@@ -13,8 +13,8 @@ from typing import Any, Final
 from google.protobuf.message import Message
 from grpc import StatusCode
 
-from odradek.node.api.grpc.log_messages import ProduceBatches
 from odradek.node.api.grpc.methods import GrpcCall, GrpcMethod, MethodType, Servicer, Stream
+from odradek.node.api.grpc.records.log_messages import ProduceBatches
 from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.testing.delays import Delays
 from odradek.testing.faults import NO_PLAN, Fault, FaultPlan, Faults

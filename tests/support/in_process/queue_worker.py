@@ -3,9 +3,10 @@
 import asyncio
 from typing import NamedTuple
 
-from odradek.node.api.grpc import queue_service, record_service
 from odradek.node.api.grpc.methods import GrpcCall
-from odradek.node.api.grpc.refusal import StatusError
+from odradek.node.api.grpc.queues import queue_service
+from odradek.node.api.grpc.records import record_service
+from odradek.node.api.grpc.refusal import StatusError, with_statuses
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.record_service_pb2 import PublishRequest
 
@@ -32,7 +33,7 @@ class Queue:
 
     async def ask(self, verb, **fields):
         request = getattr(pb, f"{verb.title()}QueueRequest")(**{"queue": self.name} | fields)
-        return await getattr(queue_service, f"{verb}_queue")(self.call(), request)
+        return await with_statuses(getattr(queue_service, f"{verb}_queue"))(self.call(), request)
 
     async def create(self, **fields):
         await self.ask("create", **fields)
@@ -70,7 +71,7 @@ class Worker:
 
     async def _serve(self, call):
         try:
-            await queue_service.receive(call, self)
+            await with_statuses(queue_service.receive)(call, self)
         except StatusError as refusal:
             return refusal
         finally:

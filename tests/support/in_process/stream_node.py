@@ -9,8 +9,8 @@ from inspect import signature
 
 from tests.support.in_process.virtual_loop import VirtualLoop
 
-from odradek.node.api.grpc import record_service
 from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.api.grpc.records import record_service
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.config import load_config
 from odradek.node.requests.api import settled

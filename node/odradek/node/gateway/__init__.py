@@ -2,4 +2,5 @@
 
 They send Kafka requests through the router, as any client would.
 Start with `publish`, `consume/consumer` and `queue/worker`. `browse/reader` reads pages of a topic.
+`admin` creates and deletes queues, and takes the snapshot for a backup.
 """

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from tests.support.in_process.stream_node import on_node
 
-from odradek.node.api.grpc import log_service
+from odradek.node.api.grpc.records import log_service
 from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.proto.kafka.record_batch import iter_records
 from odradek.storage.log.region import Region, RegionGoneError

@@ -26,9 +26,9 @@ from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.console.protocol import HttpRefusalError
 from odradek.node.api.console.sites import OwnSite
 from odradek.node.api.console.turns import RequestTurns
-from odradek.node.api.grpc.message_memory import parse_request
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import FAULT, StatusError, refused
+from odradek.node.api.grpc.serving.message_memory import parse_request
 from odradek.node.api.http.security import challenges
 from odradek.node.node import Node
 from odradek.proto.kafka.errors import ErrorCode

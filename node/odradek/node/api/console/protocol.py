@@ -21,9 +21,9 @@ from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import Steps, run
 from odradek.node.api.console.to_json import fragments
-from odradek.node.api.grpc.message_memory import REQUEST_COPIES
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import StatusError, details, invalid
+from odradek.node.api.grpc.serving.message_memory import REQUEST_COPIES
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode

@@ -1,4 +1,4 @@
 """Serves the public gRPC API, with one module `*_service` for each service in `proto/odradek/v1`.
 
-A method turns its call into Kafka requests for the router. Start with `server`, then `topic_service`.
+A method turns its call into Kafka requests for the router. Start with `server`, then `admin/topic_service`.
 """

@@ -7,9 +7,9 @@ from re import Pattern
 from typing import Any, Final
 
 from odradek.common.slices import Steps
-from odradek.node.api.grpc.large_messages import WHOLE_BYTES_MAX
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import invalid, refused
+from odradek.node.api.grpc.serving.large_messages import WHOLE_BYTES_MAX
 from odradek.node.gateway.transactions import ProducerTransaction
 from odradek.node.runtime.regex import compile_pattern
 from odradek.node.transactions.states import ProducerIdAndEpoch

@@ -6,12 +6,12 @@ a `Stream` instead of the request. It does its work by sending Kafka's requests 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from enum import Enum
 from typing import Any, Final, NamedTuple, Protocol
 
 from odradek.node.api.grpc.refusal import refused
+from odradek.node.gateway.call import ClientCall
 from odradek.node.node import Node
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
@@ -20,39 +20,23 @@ from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
 
-TIMEOUT_MS: Final = 30_000
-"""The timeout of a call whose client has set no deadline."""
 NODE_TIMEOUT_S: Final = 5.0
-ANSWER_S_MAX: Final = 1.0
-ANSWER_PART: Final = 0.2
-"""The share of a call's timeout that is kept for sending an error, which would otherwise arrive too late."""
 LATE_REQUEST_S: Final = 1.0
 """If a client begins a call and sends its request later than this, its login is checked again."""
 RESPONSE_COPIES: Final = 2
 """Until a response is sent, gRPC keeps its bytes and a copy of them."""
 
 
-class GrpcCall:
-    """The context of one gRPC call, through which its method sends Kafka requests on behalf of the client.
+class GrpcCall(ClientCall):
+    """The context of one gRPC call, which its method receives.
 
-    Times are in seconds of the event loop's clock. `deadline_s` is the client's deadline, if it has one. The node stops
-    waiting for other nodes earlier, at `give_up_s`. `claim` accounts for the memory of the current request, and at the
-    end for that of the response. The server releases it. `request_bytes` is the size of the current request.
+    `claim` accounts for the memory of the current request, and at the end for that of the response. The server releases
+    it. `request_bytes` is the size of the current request.
     `is_forwarded`: the caller is a node of an earlier release, which forwards gRPC calls during a rolling upgrade.
     A method that streams records sets `on_throttle` to learn when its client exceeds a quota, and when that ends.
     """
 
-    __slots__ = (
-        "claim",
-        "context",
-        "deadline_s",
-        "give_up_s",
-        "is_forwarded",
-        "node",
-        "now_s",
-        "on_throttle",
-        "request_bytes",
-    )
+    __slots__ = ("claim", "is_forwarded", "node", "on_throttle", "request_bytes")
 
     def __init__(
         self,
@@ -62,26 +46,12 @@ class GrpcCall:
         *,
         is_forwarded: bool = False,
     ) -> None:
+        super().__init__(node.call_ports, context, deadline_s)
         self.node = node
         self.claim = MemoryClaim(node.memory)
         self.request_bytes = 0
-        self.context = context
-        self.deadline_s = deadline_s
         self.is_forwarded = is_forwarded
         self.on_throttle: Callable[[bool], None] | None = None
-        self.now_s = asyncio.get_running_loop().time
-        timeout_s = self.timeout_ms() / 1000
-        self.give_up_s = self.now_s() + timeout_s - min(ANSWER_S_MAX, ANSWER_PART * timeout_s)
-
-    def timeout_ms(self) -> int:
-        """Return the time until the client's deadline, or `TIMEOUT_MS` without one. It fits Kafka's int32."""
-        if self.deadline_s is None:
-            return TIMEOUT_MS
-        return min(max(1, int((self.deadline_s - self.now_s()) * 1000)), 2**31 - 1)
-
-    async def send(self, request: Message) -> Any:
-        """Send a request to its owner, the active controller or a coordinator, and return the response."""
-        return await self.node.router.send(self.context, request, self.give_up_s)
 
     async def handle_locally(self, request: Message) -> Any:
         """Run the handler of a request on this node, and return the response."""

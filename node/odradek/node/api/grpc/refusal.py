@@ -6,15 +6,17 @@ and, if the same call may succeed later, a `RetryInfo`. Source: google.aip.dev/1
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
-from typing import Final
+from typing import Any, Final
 
 from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
+from odradek.node.gateway.call import CallError
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.request_error import RequestError
 from odradek.v1.error_pb2 import Error
 
 DOMAIN: Final = "odradek.dev"
@@ -191,6 +193,20 @@ def check(error_code: int, message: str | None = None, **metadata: str) -> None:
         message = None  # the response's "this node" may not be the node that the client asked
     if error_code:
         raise refused(ErrorCode(error_code), message, **metadata)
+
+
+def with_statuses(method: Callable[[Any, Any], Awaitable[Any]]) -> Callable[[Any, Any], Awaitable[Any]]:
+    """Wrap a gRPC method, so that the errors of `gateway` leave it as StatusError."""
+
+    async def translating(call: Any, request: Any) -> Any:
+        try:
+            return await method(call, request)
+        except RequestError as failure:
+            metadata = failure.metadata if isinstance(failure, CallError) else {}
+            check(failure.error, failure.message, **metadata)
+            raise
+
+    return translating
 
 
 def invalid(message: str, **metadata: str) -> StatusError:

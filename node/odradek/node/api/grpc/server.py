@@ -17,13 +17,13 @@ import grpc.aio
 from grpc_health.v1 import health, health_pb2
 
 from odradek.common.addresses import format_address
-from odradek.node.api.grpc.message_memory import MessageMemory
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, GrpcMethod, MethodType, Servicer
 from odradek.node.api.grpc.refusal import DETAILS_KEY, FAULT, StatusError, details, invalid, refused
-from odradek.node.api.grpc.security import GrpcSecurity
-from odradek.node.api.grpc.standard_services import standard_servicers
-from odradek.node.api.grpc.throttle import CallThrottle
-from odradek.node.api.grpc.unary import encoded, serve_unary
+from odradek.node.api.grpc.serving.message_memory import MessageMemory
+from odradek.node.api.grpc.serving.security import GrpcSecurity
+from odradek.node.api.grpc.serving.standard_services import standard_servicers
+from odradek.node.api.grpc.serving.throttle import CallThrottle
+from odradek.node.api.grpc.serving.unary import encoded, serve_unary
 from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext

@@ -6,21 +6,20 @@ import re
 from functools import partial
 from types import ModuleType
 
-from odradek.node.api.grpc import (
+from odradek.node.api.grpc.admin import (
     backup_service,
     cluster_service,
     config_service,
     group_service,
-    large_messages,
-    log_service,
-    queue_service,
-    record_service,
     security_service,
     topic_service,
-    transaction_service,
 )
-from odradek.node.api.grpc.log_messages import decode_produce
 from odradek.node.api.grpc.methods import GrpcMethod, MethodType, Servicer
+from odradek.node.api.grpc.queues import queue_service
+from odradek.node.api.grpc.records import log_service, record_service, transaction_service
+from odradek.node.api.grpc.records.log_messages import decode_produce
+from odradek.node.api.grpc.refusal import with_statuses
+from odradek.node.api.grpc.serving import large_messages
 
 
 def servicers() -> list[Servicer]:
@@ -44,5 +43,5 @@ def _servicer(module: ModuleType, bytes_max: int | None = None) -> Servicer:
         request = getattr(module.pb, rpc.input_type.name)
         parse = decode_produce if function is log_service.produce else partial(large_messages.parse, request)
         method_type = MethodType((rpc.client_streaming, rpc.server_streaming))
-        methods.append(GrpcMethod(rpc.name, function, method_type, parse, bytes_max))
+        methods.append(GrpcMethod(rpc.name, with_statuses(function), method_type, parse, bytes_max))
     return Servicer(service.full_name, methods)

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Set
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, in_order, run
+from odradek.node.gateway.consume.assignors import ASSIGNORS, sort_key
 from odradek.node.gateway.consume.membership import COORDINATOR_WAIT_S, GroupMembership
 from odradek.node.gateway.consume.subscription import (
     RETRY_PAUSE_S,
@@ -20,7 +21,6 @@ from odradek.node.gateway.consume.subscription import (
     TopicPartition,
     partition_counts,
 )
-from odradek.node.groups.classic.assignors import ASSIGNORS, sort_key
 from odradek.node.groups.classic.consumer_protocol import (
     CONSUMER_PROTOCOL_TYPE,
     MalformedAssignmentError,

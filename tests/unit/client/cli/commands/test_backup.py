@@ -13,7 +13,7 @@ from odradek.client.backup.calls import Calls
 from odradek.client.cli import exits
 from odradek.client.connection import ClusterConnection
 from odradek.client.errors import OdradekError
-from odradek.node.api.grpc import backup_snapshot
+from odradek.node.gateway.admin import backup_snapshot
 from odradek.proto.kafka.record_batch import build_new_batch, gap_batch
 from odradek.testing import BrokerThread
 from odradek.v1 import backup_service_pb2 as pb

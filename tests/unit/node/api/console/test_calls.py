@@ -11,7 +11,7 @@ from tests.support.waiting import until
 
 from odradek.node.api.console import app, protocol
 from odradek.node.api.console.calls import ApiCalls
-from odradek.node.api.grpc import record_pages
+from odradek.node.api.grpc.records import record_pages
 from odradek.node.api.grpc.refusal import StatusError, status_of
 from odradek.node.api.http import connection
 from odradek.node.runtime.memory_limit import MemoryClaim

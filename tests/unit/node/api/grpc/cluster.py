@@ -12,7 +12,6 @@ from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 from tests.support.processes.servers import quiet_ports
 from tests.support.waiting import until
 
-from odradek.node.api.grpc import methods
 from odradek.node.config import NodeConfig
 from odradek.node.ports import system_ports
 from odradek.node.requests.api import settled
@@ -66,7 +65,7 @@ def batch(records=1, key=b"k"):
 
 def giving_up_early():
     """Nodes wait for 0.8 s of a call's 20 s. With a short deadline, the refusal would be late on a busy machine."""
-    return patch.multiple(methods, ANSWER_S_MAX=20, ANSWER_PART=0.96)
+    return patch.multiple("odradek.node.gateway.call", ANSWER_S_MAX=20, ANSWER_PART=0.96)
 
 
 class Client:
@@ -153,6 +152,7 @@ class Staged:
 
     def __init__(self, node):
         self._node, self.router, self.owner = node, self, node.router.owner
+        self.call_ports = node.call_ports._replace(router=self, image=lambda: self.image)
         self.edits, self.asked = {}, []
 
     def __getattr__(self, name):

@@ -33,7 +33,9 @@ class Served:
         ]
         self.memory = MemoryLimit(1_000_000)
         config = load_config(data="unused", assignments=["socket.request.max.bytes=300000"]).config
-        node = SimpleNamespace(config=config, memory=self.memory, quotas=Quotas(None, None, None))
+        node = SimpleNamespace(
+            config=config, call_ports=None, memory=self.memory, quotas=Quotas(None, None, None)
+        )
         self.server = GrpcServer(node, [Servicer(SERVICE, methods)], lambda: ("a-host", 50051))
 
     async def unary(self, call, request):

@@ -120,7 +120,9 @@ async def test_why_a_node_gave_no_answer(error, silent_s, client_s, told):
 
     now_s = asyncio.get_running_loop().time
     call = GrpcCall(
-        SimpleNamespace(router=SimpleNamespace(attempt=attempt), memory=None), None, now_s() + client_s
+        SimpleNamespace(router=SimpleNamespace(attempt=attempt), memory=None, call_ports=None),
+        None,
+        now_s() + client_s,
     )
     with pytest.raises(StatusError, match=told):
         await call.send_to(2, DescribeLogDirsRequest())

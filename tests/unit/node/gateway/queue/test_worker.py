@@ -6,8 +6,9 @@ import pytest
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, RENEW, Queue, Worker
 from tests.support.in_process.stream_node import on_node, settle
 
-from odradek.node.api.grpc import group_service, queue_stream
-from odradek.node.api.grpc.queue_descriptions import queue_exists
+from odradek.node.api.grpc.admin import group_service
+from odradek.node.api.grpc.queues import queue_stream
+from odradek.node.gateway.admin.queues import queue_exists
 from odradek.node.gateway.consume.delivery import MESSAGE_BYTES_MAX
 from odradek.node.gateway.queue import worker as worker_module
 from odradek.node.net.peer import PeerNotReachedError

@@ -1,0 +1,185 @@
+"""Implements gRPC's BackupService. `client/backup` makes the backups and restores them.
+
+Whoever has Alter on the cluster can set any password and grant any permission. So that is what each call needs, and the
+node then acts with its own permissions: no topic or group is left out of a snapshot for lack of one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Any
+
+from odradek.common.slices import Steps, collect, run
+from odradek.node.api.grpc.admin.snapshot_message import take_snapshot
+from odradek.node.api.grpc.arguments import required, short_id
+from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.api.grpc.refusal import check, invalid, refused
+from odradek.node.controller.configs import ConfigOperation
+from odradek.node.dataplane.restore import RestoredAppend
+from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
+from odradek.node.gateway.consume.subscription import LATEST
+from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.tables import ScramRecord
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.security.authentication.scram import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS
+from odradek.node.share.restoring import restored_state
+from odradek.node.share.settings import share_settings
+from odradek.proto.kafka.codec import DecodeError, decode_exactly, encode_to_bytes
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    RestoreMetadataRequest,
+    RestoreShareGroupRequest,
+    SharePartitionUpdate,
+)
+from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
+from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
+from odradek.v1 import backup_service_pb2 as pb
+
+
+def _as_node(call: GrpcCall, method: str, **audited: Any) -> GrpcCall:
+    """Authorize and audit a call, and return one with the node's permissions. Raises StatusError."""
+    access = call.node.access
+    if refusal := access.refusal(call.context, method, Operation.ALTER, Resource.CLUSTER):
+        raise refused(*refusal)
+    if audited:
+        access.audit.change(call.context, method, audited, [])
+    return GrpcCall(call.node, call.node.router.own, call.deadline_s)
+
+
+async def get_snapshot(call: GrpcCall, request: pb.GetSnapshotRequest) -> pb.GetSnapshotResponse:
+    answer = pb.GetSnapshotResponse()
+    await take_snapshot(_as_node(call, "GetSnapshot", includes_users=True), answer.snapshot)
+    return answer
+
+
+async def reserve_producer_ids(
+    call: GrpcCall, request: pb.ReserveProducerIdsRequest
+) -> pb.ReserveProducerIdsResponse:
+    own = _as_node(call, "ReserveProducerIds", count=request.count)
+    response = await own.send(RestoreMetadataRequest(producer_id_count=request.count))
+    check(response.error_code, response.error_message)
+    return pb.ReserveProducerIdsResponse(first_producer_id=response.first_producer_id)
+
+
+async def restore_records(call: GrpcCall, request: pb.RestoreRecordsRequest) -> pb.RestoreRecordsResponse:
+    _as_node(call, "RestoreRecords")
+    append = RestoredAppend(call.node.produce, call.node.replicas)
+    batches = bytearray(request.record_batches)
+    await run(append.run(request.topic, request.partition, request.restore_id, batches))
+    try:
+        async with asyncio.timeout_at(call.give_up_s):
+            result = await append.wait()
+    except TimeoutError:
+        raise refused(ErrorCode.REQUEST_TIMED_OUT) from None
+    check(result.error, result.error_message, topic=request.topic, partition=str(request.partition))
+    return pb.RestoreRecordsResponse(log_end_offset=result.last_offset + 1)
+
+
+async def restore_group(call: GrpcCall, request: pb.RestoreGroupRequest) -> pb.RestoreGroupResponse:
+    group, group_id = request.group, request.group.group_id
+    own = _as_node(call, "RestoreGroup", group_id=group_id[:1000])
+    await call.node.current()
+    partitions = await run(collect((one.topic, one.partition) for one in group.partitions))
+    letter_topics = {name for one in group.partitions for name in one.dead_letter_topics}
+    for of_letters in filter(None, map(call.node.image.topic, letter_topics)):
+        partitions += [(of_letters.name, index) for index in range(len(of_letters.partitions))]
+    ends = await list_offsets(own, list(dict.fromkeys(partitions)), LATEST)
+    for (topic, index), end in ends.items():
+        check(end.error_code, topic=topic, partition=str(index))
+    if group.is_share_group:
+        try:
+            states = await run(collect(_share_states(call, request, ends)))
+        except DecodeError as error:
+            raise invalid(f"share_state: {error}") from None
+        response = await own.send(RestoreShareGroupRequest(group_id=group_id, states=states))
+        check(response.error_code, response.error_message, group_id=group_id)
+    else:
+        for topic in (await own.send(await run(_commit(group, ends)))).topics:
+            for one in topic.partitions:
+                is_in_use = one.error_code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION)
+                check(ErrorCode.NON_EMPTY_GROUP if is_in_use else one.error_code, group_id=group_id)
+    return pb.RestoreGroupResponse()
+
+
+def _commit(group: pb.GroupSnapshot, ends: Listed) -> Steps[OffsetCommitRequest]:
+    asked = OffsetCommitRequest(group_id=group.group_id)
+    for one in group.partitions:
+        partition = asked.OffsetCommitRequestPartition(
+            partition_index=one.partition,
+            committed_offset=min(one.offset, ends[one.topic, one.partition].offset),
+            committed_metadata=one.metadata,
+        )
+        asked.topics.append(asked.OffsetCommitRequestTopic(name=one.topic, partitions=[partition]))
+        yield
+    return asked
+
+
+def _share_states(
+    call: GrpcCall, request: pb.RestoreGroupRequest, ends: Listed
+) -> Iterator[SharePartitionUpdate]:
+    image, omitted = call.node.image, defaultdict(list)
+    settings = share_settings(call.node.node_config, image, request.group.group_id)
+    end_offsets = {key: one.offset for key, one in ends.items()}
+    for letter in request.omitted_letters:
+        omitted[letter.series].append(letter.offset)
+    for one in request.group.partitions:
+        states = decode_exactly(RestoreShareGroupRequest, 0, one.share_state).states
+        if (topic := image.topic(one.topic)) is None or [state.partition for state in states] != [
+            one.partition
+        ]:
+            raise DecodeError(f"it is not that of {one.topic}/{one.partition}")
+        letter_topics = [image.topic(name) for name in one.dead_letter_topics]
+        yield restored_state(states[0], topic, end_offsets, letter_topics, omitted, settings)
+
+
+async def restore_settings(call: GrpcCall, request: pb.RestoreSettingsRequest) -> pb.RestoreSettingsResponse:
+    _as_node(call, "RestoreSettings")
+    await call.node.current()
+    asked = IncrementalAlterConfigsRequest()
+
+    def changes(one: pb.ResourceSettings) -> IncrementalAlterConfigsRequest.AlterConfigsResource:
+        is_topic = one.resource_type == ResourceType.TOPIC
+        configs = [
+            asked.AlterableConfig(name=name, value=value, only_missing=not is_topic)
+            for name, value in one.values.items()
+        ]
+        configs += [
+            asked.AlterableConfig(name=name, config_operation=ConfigOperation.DELETE)
+            for name in call.node.image.config(one.resource_type, one.name)
+            if is_topic and name not in one.values
+        ]
+        return asked.AlterConfigsResource(
+            resource_type=one.resource_type, resource_name=one.name, configs=configs
+        )
+
+    asked.resources = await run(collect(map(changes, request.resources)))
+    for result in (await call.send(asked)).responses:
+        name = result.resource_name
+        check(result.error_code, f"{name or 'the cluster'}: {result.error_message}", name=name)
+    return pb.RestoreSettingsResponse()
+
+
+async def restore_users(call: GrpcCall, request: pb.RestoreUsersRequest) -> pb.RestoreUsersResponse:
+    own = _as_node(call, "RestoreUsers", users=[one.name for one in request.users])
+    asked = RestoreMetadataRequest()
+    asked.users = await run(
+        collect(asked.User(record=encode_to_bytes(_row(one), 0)) for one in request.users)
+    )
+    response = await own.send(asked)
+    check(response.error_code, response.error_message)
+    return pb.RestoreUsersResponse()
+
+
+def _row(user: pb.UserSnapshot) -> ScramRecord:
+    row = ScramRecord(user=short_id(required(user.name, "name"), "name"))
+    for one in user.credentials:
+        mechanism = MECHANISMS.get(one.mechanism)
+        if mechanism is None or not ITERATIONS_MIN <= one.iterations <= ITERATIONS_MAX:
+            raise invalid(
+                f"user {user.name}: {one.mechanism} with {one.iterations} iterations is not supported"
+            )
+        keys = {name: getattr(one, name) for name in ("salt", "stored_key", "server_key")}
+        row.credentials.append(row.Credential(mechanism=mechanism.number, iterations=one.iterations, **keys))
+    return row

@@ -1,0 +1,142 @@
+"""Translates what `gateway/admin/backup_snapshot` reads into gRPC's `ClusterSnapshot`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from odradek.common.slices import Steps, in_order, run
+from odradek.node.api.grpc.admin.security_service import all_acls, all_quotas
+from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.config.describe import cluster_entries, topic_entries
+from odradek.node.config.group_configs import DELETING
+from odradek.node.gateway.admin.backup_snapshot import SnapshotParts, read_parts
+from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.node.security.authentication.scram import MECHANISMS
+from odradek.node.share.restoring import progress_of
+from odradek.proto.kafka.codec import encode_to_bytes
+from odradek.proto.kafka.messages.between_nodes import (
+    ExportShardResponse,
+    RestoreShareGroupRequest,
+)
+from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.v1 import backup_service_pb2 as pb
+
+_MECHANISM_NAMES: Final = {mechanism.number: name for name, mechanism in MECHANISMS.items()}
+
+
+async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> None:
+    """Fill `snapshot`, by a call that has the node's own permissions. Raises CallError."""
+    node = own.node
+    parts = await read_parts(own)
+    image = parts.image
+    snapshot.time_ms = parts.time_ms
+    await run(_add_numbers(snapshot, parts))
+    await run(_add_topics(snapshot, parts))
+    await run(_add_groups(snapshot, image, parts.groups))
+    await run(_add_settings(own, snapshot, image))
+    await run(_add_users(own, snapshot))
+    snapshot.cluster_id, snapshot.next_producer_id = image.cluster_id, node.image.next_producer_id
+    usable = (one for one in image.brokers.values() if one.is_active and not image.is_cordoned(one.broker_id))
+    snapshot.host_count = len({one.host_id for one in usable})
+    snapshot.producer_expiration_ms = node.node_config.producer_id_expiration_ms
+    snapshot.has_authorizer = node.access.is_enabled
+
+
+def _add_numbers(snapshot: pb.ClusterSnapshot, parts: SnapshotParts) -> Steps[None]:
+    last = snapshot.last_transactions
+    for one in (one for response in parts.producers for one in response.numbers):
+        last[one.producer_id] = 0
+        yield
+    for one in (one for response in parts.decided for one in response.numbers):
+        last[one.producer_id] = one.number
+        yield
+    for one in (one for response in parts.groups for one in response.numbers):
+        if one.producer_id in last:  # else the producer had ended for good before the snapshot
+            last[one.producer_id] = max(last[one.producer_id], one.number)
+        yield
+
+
+def _add_topics(snapshot: pb.ClusterSnapshot, parts: SnapshotParts) -> Steps[None]:
+    image = parts.image
+    for name in (yield from in_order(image.topics_by_name)):
+        topic = image.topics_by_name[name]
+        if any(parts.ends[name, index].error_code for index in range(len(topic.partitions))):
+            continue  # deleted
+        first = topic.partitions[0]
+        added = snapshot.topics.add(
+            name=name,
+            topic_id=topic.topic_id,
+            replication_factor=len(first.replicas) - len(first.removing_replicas),
+            configs=image.config(ResourceType.TOPIC, name),
+        )
+        for index in range(len(topic.partitions)):
+            start = parts.starts.get((name, index)) if topic.topic_id in parts.before.topics_by_id else None
+            end = parts.ends[name, index]
+            added.partitions.add(
+                log_start_offset=max(0, min(start.offset, end.offset)) if start else 0,
+                high_watermark=end.offset,
+                leader_epoch=end.leader_epoch,
+            )
+            yield
+
+
+def _add_groups(
+    snapshot: pb.ClusterSnapshot, image: MetadataImage, responses: Iterable[ExportShardResponse]
+) -> Steps[None]:
+    for group in (group for response in responses for group in response.groups):
+        added = snapshot.groups.add(
+            group_id=group.group_id, is_share_group=group.is_share_group, has_members=group.has_members
+        )
+        for one in group.offsets:
+            if (topic := image.topic(one.topic)) and one.topic_id in (topic.topic_id, ZERO_UUID):
+                added.partitions.add(
+                    topic=one.topic, partition=one.partition, offset=one.offset, metadata=one.metadata
+                )
+            yield
+        for state in group.states:
+            if topic := image.topics_by_id.get(state.topic_id):
+                places = (image.topics_by_id.get(one.topic_id) for one in progress_of(state).letters)
+                added.partitions.add(
+                    topic=topic.name,
+                    partition=state.partition,
+                    share_state=encode_to_bytes(RestoreShareGroupRequest(states=[state]), 0),
+                    dead_letter_topics=[one.name if one else "" for one in places],
+                )
+            yield
+        yield
+
+
+def _add_settings(own: GrpcCall, snapshot: pb.ClusterSnapshot, image: MetadataImage) -> Steps[None]:
+    def values(entries: Iterable[Any]) -> dict[str, str]:
+        return {one.name: one.value for one in entries if one.value is not None and not one.is_sensitive}
+
+    config = own.node.node_config
+    snapshot.topic_defaults.update(values(topic_entries({}, config)))
+    if of_cluster := values(cluster_entries(config)):
+        snapshot.settings.add(resource_type=ResourceType.BROKER, values=of_cluster)
+    for (kind, name), configs in image.configs.items():
+        if kind in (ResourceType.GROUP, ResourceType.CLIENT_METRICS):
+            added = snapshot.settings.add(resource_type=kind, name=name, values=configs)
+            added.values.pop(DELETING, None)
+        yield
+    for one in all_acls(image):
+        snapshot.acls.append(one)
+        yield
+    for quota in all_quotas(image):
+        snapshot.quotas.append(quota)
+        yield
+
+
+def _add_users(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> Steps[None]:
+    for name, row in own.node.authenticator.users.all.items():
+        user = snapshot.users.add(name=name)
+        for one in row.credentials:
+            user.credentials.add(
+                mechanism=_MECHANISM_NAMES[one.mechanism],
+                iterations=one.iterations,
+                salt=bytes(one.salt),
+                stored_key=bytes(one.stored_key),
+                server_key=bytes(one.server_key),
+            )
+        yield

@@ -1,0 +1,1 @@
+"""Implements gRPC's QueueService. Start with `queue_service`."""

@@ -1,0 +1,111 @@
+"""Describes a queue with its workers and counts, and authorizes clients for the methods of gRPC's QueueService."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from odradek.common.slices import Steps, in_order, run
+from odradek.node.api.grpc.arguments import required, short_id
+from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.api.grpc.refusal import StatusError, check, error_message, refused
+from odradek.node.config.group_configs import DELETING
+from odradek.node.controller.features import SHARE_VERSION
+from odradek.node.gateway.admin.queues import offsets_by_topic, patterns_of, queue_exists, settings_of
+from odradek.node.metadata.image import ResourceType
+from odradek.node.requests.api import Operation, Resource
+from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import ShareCounts
+from odradek.proto.kafka.messages.share import ShareGroupDescribeRequest
+from odradek.v1 import queue_service_pb2 as pb
+
+_SUMMED: Final = {
+    "ready": "ready",
+    "in_progress": "acquired",
+    "backing_off": "backing_off",
+    "delayed": "delayed",
+    "dead": "dead",
+    "dead_pending": "archiving",
+    "expired": "expired",
+    "discarded": "discarded",
+    "lost": "lost",
+}
+"""The field of `ShareCounts` for each number of messages in QueueCounts."""
+
+
+def authorized_queue(call: GrpcCall, method: str, operation: Operation, name: str) -> str:
+    """Return the name of a request's queue, if it is valid and the client may do this to the group."""
+    short_id(required(name, "queue"), "queue")
+    if refusal := call.node.access.refusal(call.context, method, operation, Resource.GROUP, name):
+        raise refused(*refusal, queue=name)
+    if not call.node.image.features.get(SHARE_VERSION):
+        message = f"queues need the feature {SHARE_VERSION}: run `odradek cluster features upgrade`"
+        raise refused(ErrorCode.UNSUPPORTED_VERSION, message, queue=name)
+    return name
+
+
+def no_queue(name: str) -> StatusError:
+    message = f"there is no queue '{name}': `odradek queue create` or CreateQueue makes one"
+    return refused(ErrorCode.GROUP_ID_NOT_FOUND, message, queue=name)
+
+
+async def describe(call: GrpcCall, name: str, queue: pb.Queue) -> None:
+    """Fill `queue`, which is part of a response. Raises StatusError."""
+    (group,) = (await call.send(ShareGroupDescribeRequest(group_ids=[name]))).groups
+    if group.error_code == ErrorCode.GROUP_ID_NOT_FOUND and not await queue_exists(call, name):
+        raise no_queue(name)
+    check(group.error_code, group.error_message, queue=name)
+    topics = await offsets_by_topic(call, name, as_node=False, include_counts=True)
+    await call.node.router.catch_up()  # another node may just have created the queue or changed its settings
+    queue.name, bindings = name, {}
+    if call.node.access.allows(call.context, Operation.DESCRIBE_CONFIGS, Resource.GROUP, name):
+        settings = settings_of(call, name)
+        queue.max_deliveries, queue.lock_duration_ms = settings.max_deliveries, settings.lock_ms
+        queue.backoff_ms, queue.backoff_max_ms = settings.backoff_ms, settings.backoff_max_ms
+        queue.dead_letter_topic, bindings = settings.dead_letter_topic, patterns_of(settings)
+        queue.configs.update(call.node.image.config(ResourceType.GROUP, name))
+        queue.configs.pop(DELETING, None)
+    for topic in sorted({*bindings, *(one.topic_name for one in topics)}):
+        queue.topics.add(topic=topic, bindings=bindings.get(topic))
+    await run(_add_partitions(queue, topics, call.node.wall_ms()))
+    await run(_add_workers(queue, group.members))
+
+
+def _add_partitions(queue: pb.Queue, topics: list[Any], now_ms: int) -> Steps[None]:
+    total = queue.counts
+    total.SetInParent()
+    for topic in topics:
+        for one in (yield from in_order(topic.partitions, lambda one: one.partition_index)):
+            yield
+            start = one.start_offset if one.counts else -1
+            partition = queue.partitions.add(
+                topic=topic.topic_name, partition=one.partition_index, start_offset=start
+            )
+            if not one.counts:
+                error = one.error_code or (one.start_offset >= 0 and ErrorCode.LEADER_NOT_AVAILABLE)
+                if error:
+                    partition.error.MergeFrom(error_message(ErrorCode(error), one.error_message))
+                continue
+            found, counts = decode(ShareCounts, 0, one.counts), partition.counts
+            partition.dead_letter_error = found.problem
+            for field, source in _SUMMED.items():
+                setattr(counts, field, getattr(found, source))
+                setattr(total, field, getattr(total, field) + getattr(found, source))
+            if found.oldest_ready_ms >= 0:
+                counts.oldest_ready_age_ms = max(0, now_ms - found.oldest_ready_ms)
+                total.oldest_ready_age_ms = max(total.oldest_ready_age_ms, counts.oldest_ready_age_ms)
+            if found.next_due_ms >= 0:
+                counts.next_due_ms = found.next_due_ms
+                total.next_due_ms = min(total.next_due_ms or found.next_due_ms, found.next_due_ms)
+
+
+def _add_workers(queue: pb.Queue, members: list[Any]) -> Steps[None]:
+    for one in members:
+        worker = queue.workers.add(
+            member_id=one.member_id, client_id=one.client_id, client_host=one.client_host
+        )
+        for topic in one.assignment.topic_partitions:
+            for index in sorted(topic.partitions):
+                worker.partitions.add(topic=topic.topic_name, partition=index)
+                yield
+        yield

@@ -1,0 +1,231 @@
+"""Implements gRPC's QueueService: workers' streams, and the administration of queues.
+
+Peek, purge and redrive have no request in Kafka. The node authorizes the client, and then asks each partition's leader
+in its own name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+
+from odradek.common.slices import Steps, run
+from odradek.node.api.grpc.admin.group_service import list_groups
+from odradek.node.api.grpc.arguments import one_of
+from odradek.node.api.grpc.methods import GrpcCall
+from odradek.node.api.grpc.queues import queue_stream
+from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, describe, no_queue
+from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
+from odradek.node.gateway.admin import queue_creation, queues
+from odradek.node.requests.api import Operation
+from odradek.node.share.dead_letters import PREFIX
+from odradek.proto.kafka.messages.between_nodes import (
+    ManageSharePartitionRequest,
+    ManageSharePartitionResponse,
+    ShareAction,
+    ShareRecordState,
+)
+from odradek.proto.kafka.record_batch import iter_records
+from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.v1 import group_service_pb2 as group_pb
+from odradek.v1 import queue_service_pb2 as pb
+from odradek.v1 import record_pb2
+
+MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
+PEEK_LIMIT: Final = 10
+PEEK_LIMIT_MAX: Final = 1_000
+PEEK_BYTES_MAX: Final = 3 * 1024 * 1024
+_INT32_MAX: Final = (1 << 31) - 1
+_STATES: Final = {
+    pb.MESSAGE_STATE_UNSPECIFIED: ShareRecordState.READY,
+    pb.MESSAGE_STATE_READY: ShareRecordState.READY,
+    pb.MESSAGE_STATE_DELAYED: ShareRecordState.DELAYED,
+    pb.MESSAGE_STATE_BACKING_OFF: ShareRecordState.BACKING_OFF,
+    pb.MESSAGE_STATE_IN_PROGRESS: ShareRecordState.ACQUIRED,
+    pb.MESSAGE_STATE_DEAD: ShareRecordState.DEAD,
+}
+_WAITING: Final = {ShareRecordState.READY, ShareRecordState.DELAYED, ShareRecordState.BACKING_OFF}
+
+receive = queue_stream.serve
+
+
+async def create_queue(call: GrpcCall, request: pb.CreateQueueRequest) -> pb.CreateQueueResponse:
+    authorized_queue(call, "CreateQueue", Operation.READ, request.queue)
+    one_of(request.start, dict(record_pb2.Edge.items()), "start")
+    return await queue_creation.create_queue(call, request)
+
+
+async def describe_queue(call: GrpcCall, request: pb.DescribeQueueRequest) -> pb.DescribeQueueResponse:
+    answer = pb.DescribeQueueResponse()
+    name = authorized_queue(call, "DescribeQueue", Operation.DESCRIBE, request.queue)
+    await describe(call, name, answer.queue)
+    return answer
+
+
+async def list_queues(call: GrpcCall, request: pb.ListQueuesRequest) -> pb.ListQueuesResponse:
+    asked = group_pb.ListGroupsRequest(
+        page_size=request.page_size, page_token=request.page_token, types=[group_pb.GROUP_TYPE_SHARE]
+    )
+    listed = await list_groups(call, asked)
+    names = [group.group_id for group in listed.groups]
+    return pb.ListQueuesResponse(queues=names, next_page_token=listed.next_page_token, errors=listed.errors)
+
+
+async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQueueResponse:
+    one_of(request.state, dict(pb.MessageState.items()), "state")
+    if not 0 <= request.limit <= PEEK_LIMIT_MAX:
+        raise invalid(f"limit {request.limit}: allowed are 1 to {PEEK_LIMIT_MAX}, and 0 for {PEEK_LIMIT}")
+    partitions = await _partitions(call, "PeekQueue", request.queue, Operation.READ)
+    if request.state == pb.MESSAGE_STATE_DEAD and (
+        topic := queues.settings_of(call, request.queue).dead_letter_topic
+    ):
+        call.require("PeekQueue", Operation.READ, topic)
+    answer, limit, room = pb.PeekQueueResponse(), request.limit or PEEK_LIMIT, PEEK_BYTES_MAX
+
+    def add(
+        asked: ManageSharePartitionRequest, entries: list[ManageSharePartitionResponse.Entry]
+    ) -> Steps[None]:
+        nonlocal room
+        for entry in entries:
+            message = _peeked(asked, entry, request.state or pb.MESSAGE_STATE_READY)
+            if (room := room - message.ByteSize()) < 0 and answer.messages:
+                return
+            answer.messages.append(message)
+            yield
+
+    for asked in partitions:
+        if room <= 0 or len(answer.messages) >= limit:
+            break
+        asked.action, asked.states = ShareAction.PEEK, [_STATES[request.state]]
+        asked.limit = limit - len(answer.messages)
+        entries = (await _manage(call, asked)).entries
+        for topic_id in {one.letter_topic_id for one in entries} - {ZERO_UUID}:
+            if refusal := call.node.access.topic_refusal(
+                call.context, "PeekQueue", Operation.READ, None, topic_id
+            ):
+                raise refused(*refusal, queue=request.queue)
+        await run(add(asked, entries))
+    return answer
+
+
+def _peeked(
+    asked: ManageSharePartitionRequest, entry: ManageSharePartitionResponse.Entry, state: pb.MessageState
+) -> pb.PeekedMessage:
+    (record,) = iter_records(entry.batch)
+    message = pb.PeekedMessage(
+        topic=asked.topic,
+        partition=asked.partition,
+        record={
+            "offset": record.offset,
+            "timestamp_ms": record.timestamp,
+            "key": record.key,
+            "value": record.value,
+        },
+        state=state,
+        delivery_count=entry.deliveries,
+        due_ms=max(entry.due_ms, 0),
+        member_id=entry.member_id,
+    )
+    for name, value in record.headers:
+        message.record.headers.add(
+            key=name.encode(errors="surrogateescape").decode(errors="replace"), value=value
+        )
+    if state == pb.MESSAGE_STATE_DEAD:
+        headers = {name: (value or b"").decode(errors="replace") for name, value in record.headers}
+        message.reason = headers.get(f"{PREFIX}message", "")
+        message.record.offset = int(headers[f"{PREFIX}offset"])
+        message.delivery_count = int(headers.get(f"{PREFIX}delivery.count", 0))
+    return message
+
+
+async def purge_queue(call: GrpcCall, request: pb.PurgeQueueRequest) -> pb.PurgeQueueResponse:
+    for state in set(request.states):
+        one_of(state, dict(pb.MessageState.items()), "states")
+    states = {_STATES[state] for state in request.states} or _WAITING
+    if ShareRecordState.ACQUIRED in states:
+        raise invalid(
+            "states: messages in progress cannot be purged; stop their workers first", field="states"
+        )
+    if (ShareRecordState.READY in states) != (ShareRecordState.DELAYED in states):
+        raise invalid("states: ready and delayed messages can only be purged together", field="states")
+    partitions = await _partitions(call, "PurgeQueue", request.queue, Operation.READ)
+    answer = pb.PurgeQueueResponse()
+    with _audited(call, "PurgeQueue", {"queue": request.queue, "states": sorted(one.name for one in states)}):
+        for asked in partitions:
+            asked.action, asked.states = ShareAction.PURGE, sorted(states)
+            answer.purged += (await _manage(call, asked)).changed
+    return answer
+
+
+async def redrive_queue(call: GrpcCall, request: pb.RedriveQueueRequest) -> pb.RedriveQueueResponse:
+    if request.limit < 0:
+        raise invalid(f"limit {request.limit}: must not be negative", field="limit")
+    operations = (Operation.READ, Operation.WRITE) if request.copy else (Operation.READ,)
+    partitions = await _partitions(call, "RedriveQueue", request.queue, *operations)
+    # A large redrive ends before the deadline, so that the client learns how far it has come.
+    answer, late_s = pb.RedriveQueueResponse(), (call.now_s() + call.give_up_s) / 2
+    with _audited(
+        call, "RedriveQueue", {"queue": request.queue, "limit": request.limit, "copy": request.copy}
+    ):
+        for asked in partitions:
+            if answer.redriven and (answer.redriven == request.limit or call.now_s() > late_s):
+                asked.action = ShareAction.DESCRIBE
+                answer.remaining += (await _manage(call, asked)).counts.dead
+                continue
+            asked.action, asked.copies = ShareAction.REDRIVE, request.copy
+            asked.limit = min(max(request.limit - answer.redriven, 0), _INT32_MAX)
+            done = await _manage(call, asked)
+            answer.redriven += done.changed
+            answer.missing += done.gone
+            answer.remaining += done.remaining
+    return answer
+
+
+async def _partitions(
+    call: GrpcCall, method: str, queue: str, *operations: Operation
+) -> list[ManageSharePartitionRequest]:
+    """Begin a request for each partition of a queue, if the client may read the group and do this to its topics."""
+    name = authorized_queue(call, method, Operation.READ, queue)
+    if not await queues.queue_exists(call, name):
+        raise no_queue(name)
+    topics = await queues.offsets_by_topic(call, name, as_node=True, include_counts=True)
+
+    def requests() -> Steps[list[ManageSharePartitionRequest]]:
+        found = []
+        for topic in topics:
+            for operation in operations:
+                call.require(method, operation, topic.topic_name)
+            for one in sorted(topic.partitions, key=lambda one: one.partition_index):
+                if one.start_offset >= 0 or one.error_code:  # a request for another would make its state
+                    where = {
+                        "topic": topic.topic_name,
+                        "topic_id": topic.topic_id,
+                        "partition": one.partition_index,
+                    }
+                    found.append(ManageSharePartitionRequest(group_id=name, **where))
+                yield
+        return found
+
+    return await run(requests())
+
+
+async def _manage(call: GrpcCall, asked: ManageSharePartitionRequest) -> ManageSharePartitionResponse:
+    response: ManageSharePartitionResponse = await call.send_as_node(asked)
+    details = {"queue": asked.group_id, "topic": asked.topic, "partition": str(asked.partition)}
+    check(response.error_code, response.error_message, **details)
+    return response
+
+
+@contextmanager
+def _audited(call: GrpcCall, method: str, asked: dict[str, Any]) -> Iterator[None]:
+    """Write a change to the audit log, also if the call fails or is cancelled after a part of it."""
+    errors = ["CANCELLED"]
+    try:
+        yield
+        errors = []
+    except StatusError as refusal:
+        errors = [refusal.reason]
+        raise
+    finally:
+        call.node.access.audit.change(call.context, method, asked, errors)

@@ -1,0 +1,141 @@
+"""Validates the requests of a Receive stream and passes them to its `StreamWorker`, which writes the responses."""
+
+from __future__ import annotations
+
+from base64 import urlsafe_b64encode
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from grpc import StatusCode
+
+from odradek.common.slices import Steps, run_if_long
+from odradek.node.api.grpc.methods import GrpcCall, Stream
+from odradek.node.api.grpc.queues.queue_descriptions import authorized_queue, no_queue
+from odradek.node.api.grpc.records.consume_stream import TOPICS_MAX, first_request, serve_consumer
+from odradek.node.api.grpc.refusal import StatusError, error_of, invalid, refused
+from odradek.node.gateway.admin import queues
+from odradek.node.gateway.queue.settler import Answer, Verdict
+from odradek.node.gateway.queue.worker import StreamWorker, WorkerSettings
+from odradek.node.metadata.topic_names import name_error
+from odradek.node.requests.api import Operation
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.queue_headers import MAX_TIME_MS
+from odradek.v1 import queue_service_pb2 as pb
+
+CREDIT_MAX: Final = 10_000
+CREDIT_BYTES: Final = 64 * 1024 * 1024
+AUTO_RENEW_MS: Final = 300_000
+REASON_BYTES_MAX: Final = 1_000
+BACKLOG_MAX: Final = 10 * CREDIT_MAX
+"""The most ids in settlements whose results the client has not read."""
+_OUTCOMES: Final = {number: name for name, number in pb.Outcome.items() if number}
+
+
+async def serve(call: GrpcCall, stream: Stream) -> None:
+    """Serve one Receive stream until it ends. Raises StatusError."""
+    first = await first_request(stream)
+    if not first.HasField("join"):
+        raise invalid("the first request must have join, with the name of the queue")
+    if not first.HasField("credit"):
+        raise invalid(
+            "the first request must have credit: how many messages the worker holds at once, such as 10"
+        )
+    if first.settlements:
+        raise invalid("the first request has settlements: a stream settles only its own messages")
+    node, context = call.node, replace(call.context, client_id=call.context.client_id or "odradek-grpc")
+    settings = await _settings_of(call, first.join, _credit_of(first))
+    worker = StreamWorker(
+        node.router, node.access, node.controller, node.memory, context, settings, stream.write, error_of
+    )
+    await serve_consumer(call, worker, partial(_read, stream, worker))
+
+
+async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSettings:
+    name = authorized_queue(call, "Receive", Operation.READ, join.queue)
+    if join.auto_renew_ms < 0 or join.credit_bytes < 0:
+        raise invalid("auto_renew_ms and credit_bytes must not be negative")
+    if len(join.topics) > TOPICS_MAX:
+        raise invalid(f"join: {len(join.topics)} topics; at most {TOPICS_MAX}")
+    for topic in join.topics:
+        if (reason := name_error(topic)) is not None:
+            raise refused(ErrorCode.INVALID_TOPIC_EXCEPTION, f"join: {reason}")
+    topics = set(join.topics)
+    if not topics:
+        if not await queues.queue_exists(call, name):
+            raise no_queue(name)
+        topics = {one.topic_name for one in await queues.offsets_by_topic(call, name, as_node=True)}
+        if not topics:
+            message = (
+                f"queue '{name}' has no topic, as after its topic was deleted: "
+                f"run `odradek queue create {name} --topic TOPIC --from-start`"
+            )
+            raise refused(ErrorCode.INVALID_GROUP_ID, message, queue=name)
+        if not all(map(call.node.image.topic, topics)):
+            await call.node.router.catch_up()  # another node has just created the queue
+        topics |= queues.settings_of(call, name).bindings.keys()
+    member_id = urlsafe_b64encode(call.node.random.randbytes(16)).decode()[:22]
+
+    def joined_of(topics: list[str]) -> pb.Joined:
+        settings = queues.settings_of(call, name)
+        return pb.Joined(
+            member_id=member_id,
+            topics=topics,
+            max_deliveries=settings.max_deliveries,
+            backoff_ms=settings.backoff_ms,
+            lock_duration_ms=settings.lock_ms,
+        )
+
+    auto_renew_ms = join.auto_renew_ms if join.HasField("auto_renew_ms") else AUTO_RENEW_MS
+    limits = credit, join.credit_bytes or CREDIT_BYTES, auto_renew_ms / 1000
+    return WorkerSettings(name, sorted(topics), not join.topics, joined_of, *limits)
+
+
+async def _read(stream: Stream, worker: StreamWorker) -> None:
+    """Pass the client's requests to the worker, until the client half-closes the stream. Raises StatusError."""
+    while (request := await stream.read()) is not None:
+        await run_if_long(_hand_on(request, worker), 2)
+        del request
+    worker.end()
+
+
+def _hand_on(request: pb.ReceiveRequest, worker: StreamWorker) -> Steps[None]:
+    if request.HasField("join"):
+        raise invalid("join is allowed only in the first request of a stream: open another stream")
+    if request.HasField("credit"):  # first, so that the settlements free no credit that is taken back
+        worker.set_credit(_credit_of(request))
+    for settlement in request.settlements:
+        if worker.settler.backlog > BACKLOG_MAX:
+            message = (
+                f"the results of more than {BACKLOG_MAX} settlements are waiting: read the stream's responses"
+            )
+            raise StatusError(
+                StatusCode.RESOURCE_EXHAUSTED, ErrorCode.THROTTLING_QUOTA_EXCEEDED.name, message
+            )
+        verdict = _verdict_of(settlement)
+        yield from worker.settler.settle(list(settlement.ids), verdict)
+
+
+def _credit_of(request: pb.ReceiveRequest) -> int:
+    if not 0 <= request.credit <= CREDIT_MAX:
+        raise invalid(f"credit {request.credit}: allowed are 0 to {CREDIT_MAX}")
+    return request.credit
+
+
+def _verdict_of(settlement: pb.Settlement) -> Verdict:
+    if settlement.outcome not in _OUTCOMES:
+        raise invalid(f"outcome {settlement.outcome}: allowed are {', '.join(_OUTCOMES.values())}")
+    if not 0 < len(settlement.ids) <= CREDIT_MAX:
+        raise invalid(f"a settlement has {len(settlement.ids)} ids: allowed are 1 to {CREDIT_MAX}")
+    answer, delay_ms = Answer(settlement.outcome), -1
+    if settlement.HasField("delay_ms"):
+        if answer is not Answer.RELEASE:
+            raise invalid(
+                f"delay_ms is allowed only with OUTCOME_RELEASE, not {_OUTCOMES[settlement.outcome]}"
+            )
+        if not 0 <= (delay_ms := settlement.delay_ms) <= MAX_TIME_MS:
+            raise invalid(f"delay_ms {delay_ms}: allowed are 0 to {MAX_TIME_MS}")
+    if answer not in (Answer.RELEASE, Answer.REJECT):
+        return Verdict(answer)
+    reason = settlement.reason[:REASON_BYTES_MAX].encode()[:REASON_BYTES_MAX].decode(errors="ignore")
+    return Verdict(answer, delay_ms, reason)

@@ -1,0 +1,1 @@
+"""Implements the gRPC services that write and read records. Start with `record_service`."""

@@ -1,0 +1,323 @@
+"""Implements gRPC's LogService, which produces and fetches raw record batches. The client must find the leader."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect, later, release, run
+from odradek.node.api.grpc.arguments import non_empty, one_of, short_id
+from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
+from odradek.node.api.grpc.records.log_messages import ProduceBatches, encode_fetched
+from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
+from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
+from odradek.node.gateway.partition_requests import (
+    PARTITIONS_MAX,
+    SEARCHES_MAX,
+    ask_leaders,
+    drained,
+    fetch_within_limit,
+    work_on,
+)
+from odradek.node.gateway.publish import INTERNAL_TOPIC
+from odradek.node.metadata.image import TopicImage
+from odradek.node.metadata.topic_names import name_error
+from odradek.node.partition.replica import LED_ELSEWHERE
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.requests.router import NoAnswerError, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from odradek.proto.kafka.messages.metadata import MetadataRequest
+from odradek.proto.kafka.messages.produce import ProduceRequest
+from odradek.proto.kafka.messages.transactions import InitProducerIdRequest
+from odradek.v1 import log_service_pb2 as pb
+from odradek.v1 import record_pb2
+
+FETCH_BYTES_MAX: Final = 3 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""The most record bytes in a response, whatever `max_bytes` says: gRPC blocks the loop while it copies them."""
+TIGHT_BYTES_MAX: Final = 256 * 1024
+"""Replaces `RESPONSE_BYTES_MAX` while the node is short of memory."""
+FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
+FETCH_WAIT_MS_MAX: Final = 60_000
+LEADER_TIMEOUT_S: Final = 2.0
+ACKS: Final = {record_pb2.ACKS_UNSPECIFIED: -1, record_pb2.ACKS_ALL: -1, record_pb2.ACKS_LEADER: 1}
+
+
+def acks_of(acks: int) -> int:
+    known = ACKS.get(acks)  # type: ignore[call-overload]
+    if known is None:
+        raise refused(ErrorCode.INVALID_REQUIRED_ACKS, f"acks {acks}; allowed are ACKS_ALL and ACKS_LEADER")
+    return int(known)
+
+
+def isolation_of(level: int) -> int:
+    one_of(level, dict(record_pb2.IsolationLevel.items()), "isolation_level")
+    return 1 if level == record_pb2.ISOLATION_LEVEL_READ_COMMITTED else 0
+
+
+def timestamp_of(position: record_pb2.Position) -> int:
+    """Return the ListOffsets timestamp for a position: a time in ms, EARLIEST or LATEST."""
+    kind = position.WhichOneof("kind")
+    if kind == "timestamp_ms":
+        if position.timestamp_ms < 0:
+            raise invalid(f"timestamp_ms {position.timestamp_ms}: must not be negative")
+        return int(position.timestamp_ms)
+    if kind == "edge":
+        one_of(position.edge, dict(record_pb2.Edge.items()), "edge")
+        return LATEST if position.edge == record_pb2.EDGE_LATEST else EARLIEST
+    raise invalid("position: give a timestamp_ms or an edge")
+
+
+async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse:
+    non_empty(request.partitions, "partitions")
+    count = len(request.partitions)
+    asked = ProduceRequest(acks=acks_of(request.acks), timeout_ms=call.timeout_ms())
+    asked.transactional_id = (
+        short_id(request.transactional_id, "transactional_id") if request.transactional_id else None
+    )
+
+    no_queue: set[tuple[str, int]] = set()
+
+    def add_batches() -> Steps[None]:
+        for name, index, batch in drained(request.partitions):
+            if (name, index) in request.needs_queue and not call.node.log_config(name).queue_enable:
+                # An empty batch is refused as invalid, but only after the checks of permission and leadership.
+                no_queue.add((name, index))
+                batch.clear()
+            partition = asked.PartitionProduceData(index=index, records=batch)
+            asked.topic_data.append(asked.TopicProduceData(name=name, partition_data=[partition]))
+            yield
+
+    await work_on(count, add_batches())
+    answer = pb.ProduceResponse()
+    response = await call.handle_locally(asked)
+
+    def add_results() -> Steps[None]:
+        yield from release(asked.topic_data)
+        for topic in drained(response.responses):
+            for one in topic.partition_responses:
+                if one.error_code == ErrorCode.INVALID_RECORD and (topic.name, one.index) in no_queue:
+                    one.error_message = f"topic {topic.name} lacks odradek.queue.enable: create a queue on it"
+                answer.partitions.add(
+                    topic=topic.name,
+                    partition=one.index,
+                    base_offset=one.base_offset,
+                    log_append_time_ms=one.log_append_time_ms,
+                    log_start_offset=one.log_start_offset,
+                    error=error_of(one.error_code, one.error_message),
+                    leader=_leader(call, topic.name, one.index, one.error_code),
+                )
+                yield
+
+    await work_on(count, add_results())
+    return answer
+
+
+async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
+    """Serve a Fetch call, and return its response already encoded."""
+    if request.max_wait_ms < 0 or request.min_bytes < 0 or request.max_bytes < 0:
+        raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
+    bytes_max = TIGHT_BYTES_MAX if call.node.memory.is_tight else RESPONSE_BYTES_MAX
+    asked = FetchRequest(
+        topics=await work_on(len(request.partitions), collect(map(_to_fetch, request.partitions))),
+        max_wait_ms=min(request.max_wait_ms, FETCH_WAIT_MS_MAX),
+        min_bytes=request.min_bytes or 1,
+        max_bytes=request.max_bytes or FETCH_BYTES_MAX,
+        isolation_level=isolation_of(request.isolation_level),
+        rack_id=request.rack_id,
+    )
+    if asked.max_bytes > bytes_max:
+        # min_bytes is at most half of the limit, because whole batches rarely fill a response.
+        asked.min_bytes, asked.max_bytes = min(asked.min_bytes, bytes_max // 2), bytes_max
+    response = await fetch_within_limit(call.handle_locally, asked, call.claim, RESPONSE_COPIES)
+    check(response.error_code)
+    partitions = (
+        (_fetched(call, topic.topic, one), one.records or b"")
+        for topic in drained(response.responses)
+        for one in drained(topic.partitions)
+    )
+    return await work_on(len(request.partitions), encode_fetched(partitions))
+
+
+def _to_fetch(one: pb.FetchPartition) -> FetchRequest.FetchTopic:
+    if one.max_bytes < 0:
+        raise invalid(
+            f"max_bytes {one.max_bytes} of a partition: allowed are 1 and more, and 0 for the default"
+        )
+    partition = FetchRequest.FetchPartition(
+        partition=one.partition,
+        fetch_offset=one.offset,
+        partition_max_bytes=one.max_bytes or FETCH_PARTITION_BYTES_MAX,
+        current_leader_epoch=one.leader_epoch if one.HasField("leader_epoch") else -1,
+        last_fetched_epoch=one.last_fetched_epoch if one.HasField("last_fetched_epoch") else -1,
+    )
+    return FetchRequest.FetchTopic(topic=one.topic, partitions=[partition])
+
+
+def _fetched(call: GrpcCall, topic: str, one: FetchResponse.PartitionData) -> pb.FetchedPartition:
+    answer = pb.FetchedPartition(
+        topic=topic,
+        partition=one.partition_index,
+        high_watermark=one.high_watermark,
+        last_stable_offset=one.last_stable_offset,
+        log_start_offset=one.log_start_offset,
+        error=error_of(one.error_code),
+        leader=_leader(call, topic, one.partition_index, one.error_code),
+    )
+    for aborted in one.aborted_transactions or ():
+        answer.aborted_transactions.add(producer_id=aborted.producer_id, first_offset=aborted.first_offset)
+    if one.preferred_read_replica >= 0:
+        answer.preferred_read_replica = one.preferred_read_replica
+    if one.diverging_epoch.end_offset >= 0:
+        answer.diverging.epoch = one.diverging_epoch.epoch
+        answer.diverging.end_offset = one.diverging_epoch.end_offset
+    return answer
+
+
+def _leader(call: GrpcCall, topic: str, index: int, error: int) -> pb.Leader | None:
+    """Return the partition's current leader if `error` says that the client asked the wrong node."""
+    partition_image = call.node.image.partition(topic, index) if error in LED_ELSEWHERE else None
+    return (
+        None
+        if partition_image is None
+        else pb.Leader(node_id=partition_image.leader, leader_epoch=partition_image.leader_epoch)
+    )
+
+
+async def metadata(call: GrpcCall, request: pb.MetadataRequest) -> pb.MetadataResponse:
+    names = await run(collect(MetadataRequest.MetadataRequestTopic(name=name) for name in request.topics))
+    asked = MetadataRequest(topics=names or None, allow_auto_topic_creation=request.create_topics)
+    response = await call.handle_locally(asked)
+    if not names:  # the gRPC API has no internal topics
+        internal = call.node.internal_topics.names()
+        response.topics = [topic for topic in response.topics if topic.name not in internal]
+    return await run(_described(call, response))
+
+
+def _described(call: GrpcCall, response: Any) -> Steps[pb.MetadataResponse]:
+    answer = pb.MetadataResponse(cluster_id=response.cluster_id, controller_id=response.controller_id)
+    for broker in response.brokers:
+        answer.nodes.add(node_id=broker.node_id, host=broker.host, port=broker.port, rack=broker.rack)
+    image = call.node.image
+    alive = {broker.broker_id for broker in image.live_brokers}
+    internal = call.node.internal_topics.names()
+    for one in response.topics:
+        yield
+        if one.name in internal:
+            answer.topics.add(
+                name=one.name, error=error_of(ErrorCode.INVALID_TOPIC_EXCEPTION, INTERNAL_TOPIC)
+            )
+            continue
+        known = None if one.error_code else image.topics_by_id.get(one.topic_id)
+        # The topic may have been deleted since the handler described it.
+        error = ErrorCode.NONE if known else one.error_code or ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        wrong = name_error(one.name) if one.error_code and one.name else None
+        topic = answer.topics.add(name=one.name, topic_id=one.topic_id, error=error_of(error, wrong))
+        if known and (config := call.node.log_config(one.name)).queue_enable:
+            topic.queue.max_delay_ms, topic.queue.time_ms = config.queue_max_delay_ms, call.node.wall_ms()
+        # Use the metadata image: Kafka's response would count a node without a gRPC listener as offline.
+        for index, partition_image in enumerate(known.partitions if known else ()):
+            topic.partitions.add(
+                partition=index,
+                leader_id=partition_image.leader,
+                leader_epoch=partition_image.leader_epoch,
+                replicas=partition_image.replicas,
+                in_sync_replicas=partition_image.isr,
+                offline_replicas=[node for node in partition_image.replicas if node not in alive],
+            )
+            yield
+    return answer
+
+
+async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
+    answer = pb.ListOffsetsResponse()
+
+    def add_results(response: Any) -> Steps[None]:
+        for topic in response.topics:
+            (found,) = topic.partitions
+            answer.partitions.add(
+                topic=topic.name,
+                partition=found.partition_index,
+                offset=found.offset,
+                timestamp_ms=found.timestamp,
+                leader_epoch=found.leader_epoch,
+                error=error_of(found.error_code),
+            )
+            yield
+
+    requests = await run(_to_list(request))
+    silent: set[int] = set()
+    for asked in drained(requests):
+        response = await (
+            _from_leaders(call, asked, silent) if request.ask_leaders else call.handle_locally(asked)
+        )
+        adding = add_results(response)
+        await (later(adding) if requests else run(adding))  # yield, even if each request is short
+    return answer
+
+
+async def _from_leaders(call: GrpcCall, request: ListOffsetsRequest, silent: set[int]) -> ListOffsetsResponse:
+    """Answer a request of `_to_list` by asking the leaders. `silent` collects those that are not asked again."""
+    node = call.node
+
+    @cache
+    def visible(name: str) -> TopicImage | None:
+        is_allowed = node.access.allows(call.context, Operation.DESCRIBE, Resource.TOPIC, name)
+        return (node.image.topic(name) or node.internal_topics.topic(name)) if is_allowed else None
+
+    def leader_of(name: str, index: int) -> int:
+        topic = visible(name)  # this node refuses the others, without telling whether a hidden topic exists
+        return (
+            topic.partitions[index].leader if topic and 0 <= index < len(topic.partitions) else node.node_id
+        )
+
+    async def ask(leader: int, part: ListOffsetsRequest) -> Any:
+        if leader == node.node_id:
+            return await call.handle_locally(part)
+        if leader in silent:
+            raise NoAnswerError(ErrorCode.NETWORK_EXCEPTION, f"node {leader} does not answer")
+        silent.add(leader)
+        deadline = min(after(LEADER_TIMEOUT_S), call.give_up_s)
+        response = await node.router.attempt(call.context, part, deadline, to=leader)
+        silent.remove(leader)
+        return response
+
+    asked = [(topic.name, topic.partitions[0]) for topic in request.topics]
+    most = SEARCHES_MAX if any(one.timestamp >= 0 for _, one in asked) else PARTITIONS_MAX
+    found = await ask_leaders(ask, leader_of, asked, request.isolation_level, most)
+    response = ListOffsetsResponse()
+    for name, one in asked:
+        listed = found[name, one.partition_index]
+        listed.partition_index = one.partition_index
+        response.topics.append(response.ListOffsetsTopicResponse(name=name, partitions=[listed]))
+    return response
+
+
+def _to_list(request: pb.ListOffsetsRequest) -> Steps[list[ListOffsetsRequest]]:
+    """Split the call into ListOffsets requests, because it may name a partition twice, which Kafka's API rejects."""
+    isolation_level = isolation_of(request.isolation_level)
+    requests: list[ListOffsetsRequest] = []
+    named: set[tuple[str, int]] = set()
+    for one in request.partitions:
+        if not requests or (one.topic, one.partition) in named or len(named) == PARTITIONS_MAX:
+            requests.append(ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level))
+            named.clear()
+        named.add((one.topic, one.partition))
+        partition = ListOffsetsRequest.ListOffsetsPartition(
+            partition_index=one.partition,
+            timestamp=timestamp_of(one.position),
+            current_leader_epoch=one.leader_epoch if one.HasField("leader_epoch") else -1,
+        )
+        requests[-1].topics.append(
+            ListOffsetsRequest.ListOffsetsTopic(name=one.topic, partitions=[partition])
+        )
+        yield
+    return requests
+
+
+async def init_producer_id(call: GrpcCall, request: pb.InitProducerIdRequest) -> pb.InitProducerIdResponse:
+    fresh = await call.handle_locally(InitProducerIdRequest(transactional_id=None))
+    check(fresh.error_code)
+    return pb.InitProducerIdResponse(producer_id=fresh.producer_id, producer_epoch=fresh.producer_epoch)

@@ -1,0 +1,276 @@
+"""Serves CreateQueue: makes what is missing of a queue's configs, topics and start offsets.
+
+The controller validates all changes before the first is made. Each step is safe to repeat, also concurrently, and is
+left out if it would change nothing, so a client that may only read can call it for a queue that exists. The share group
+comes last, in one entry with its offsets: a worker that finds the queue finds all of it.
+
+A queue that begins at the start of its topic says so first, in `share.auto.offset.reset`. So a repeated or concurrent
+call, which finds that the topic exists, does not skip what was published meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from itertools import zip_longest
+from math import inf
+from typing import Final, NamedTuple
+
+from odradek.common.slices import collect, run
+from odradek.node.controller.configs import ConfigOperation
+from odradek.node.controller.features import SHARE_VERSION
+from odradek.node.gateway.admin import queues
+from odradek.node.gateway.admin.leader_offsets import list_offsets
+from odradek.node.gateway.admin.queue_deletion import finish_deletion
+from odradek.node.gateway.admin.topic_creation import create_topic
+from odradek.node.gateway.call import CallError, ClientCall, check
+from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
+from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.requests.api import Operation
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
+from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
+from odradek.v1 import queue_service_pb2 as pb
+from odradek.v1 import record_pb2
+from odradek.v1.topic_service_pb2 import CreateTopicRequest
+
+_BINDINGS: Final = "odradek.share.bindings"
+_DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
+_FIELDS: Final = {
+    "max_deliveries": "odradek.share.max.deliveries",
+    "backoff_ms": "odradek.share.backoff.ms",
+    "backoff_max_ms": "odradek.share.backoff.max.ms",
+    "lock_duration_ms": "share.record.lock.duration.ms",
+    "dead_letter_topic": _DEAD_LETTER_TOPIC,
+}
+_COPIES_RECORDS: Final = "errors.deadletterqueue.copy.record.enable"
+_ISOLATION_LEVEL: Final = "share.isolation.level"
+_OFFSET_RESET: Final = "share.auto.offset.reset"
+_PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
+_invalid = partial(CallError, ErrorCode.INVALID_REQUEST)
+
+
+class _NeededTopic(NamedTuple):
+    """A topic of a queue: how to create it, and the config that must be true if it exists."""
+
+    creation: CreateTopicRequest
+    switch: str
+    is_on: bool
+
+
+async def create_queue(call: ClientCall, request: pb.CreateQueueRequest) -> pb.CreateQueueResponse:
+    """Create the queue for a client that may read its group. Raises CallError."""
+    name = request.queue
+    is_new = not await queues.queue_exists(call, name)
+    had = (
+        [] if is_new else [one.topic_name for one in await queues.offsets_by_topic(call, name, as_node=True)]
+    )
+    if not (is_new or had):  # it may have been deleted meanwhile
+        is_new = not await queues.queue_exists(call, name)
+    await call.ports.router.catch_up()
+    if (topic := _topic_of(request, had)) in INTERNAL_TOPIC_IDS:
+        raise _invalid(f"topic '{topic}' is internal, and cannot have a queue", field="topic")
+    call.require("CreateQueue", Operation.READ, topic)
+    if is_new:
+        await finish_deletion(call, name)
+    named = _named_configs(call, request, topic)
+    own = call.ports.image().config(ResourceType.GROUP, name)
+    defaults = {}
+    is_earliest = request.start == record_pb2.EDGE_EARLIEST
+    if is_new:
+        defaults = {
+            _DEAD_LETTER_TOPIC: f"{_prefix(call) or 'dlq.'}{name}",
+            _ISOLATION_LEVEL: "read_committed",
+        }
+    if not had and (is_earliest or call.ports.image().topic(topic) is None):
+        defaults[_OFFSET_RESET] = "earliest"
+    configs = {**defaults, **own, **named}
+    if not (had or request.start):
+        is_earliest = configs.get(_OFFSET_RESET) == "earliest"
+    if dead_letter_topic := configs.get(_DEAD_LETTER_TOPIC, ""):
+        _check_dead_letter_topic(call, dead_letter_topic, topic)
+        if is_new or _DEAD_LETTER_TOPIC in named:
+            defaults[_COPIES_RECORDS] = "true"
+    offsets = None if topic in had else await _start_offsets(call, request, topic, is_earliest=is_earliest)
+    bound_topic = topic if request.bindings else ""
+    for validate_only in (True, False):
+        # The configs come first, so that a leader that knows a new topic also knows the queue's bindings.
+        await _change_configs(
+            call, ResourceType.GROUP, name, named, defaults, bound_topic, validate_only=validate_only
+        )
+        for needed in _needed_topics(call, request, topic, dead_letter_topic):
+            await _provide(call, needed, validate_only=validate_only)
+    if offsets is not None:
+        await _set_offsets(call, name, topic, offsets, is_new=is_new)
+    return pb.CreateQueueResponse(created=topic not in had, topic=topic, dead_letter_topic=dead_letter_topic)
+
+
+def _topic_of(request: pb.CreateQueueRequest, had: list[str]) -> str:
+    if request.topic or not had or request.queue in had:
+        return request.topic or request.queue
+    if len(had) > 1 and request.bindings:
+        raise _invalid(f"topic is empty, and queue '{request.queue}' has several: name that of the bindings")
+    return had[0]
+
+
+def _named_configs(call: ClientCall, request: pb.CreateQueueRequest, topic: str) -> dict[str, str]:
+    """Return the group configs that the request sets. Its field `bindings` gives only those of `topic`."""
+    if request.HasField("max_deliveries") and request.max_deliveries < 1:
+        raise _invalid(f"max_deliveries {request.max_deliveries}: must be at least 1", field="max_deliveries")
+    named = {
+        config: str(getattr(request, field)) for field, config in _FIELDS.items() if request.HasField(field)
+    }
+    if patterns := sorted(set(request.bindings)):
+        if any("," in pattern for pattern in request.bindings):
+            raise _invalid(
+                "bindings: a pattern cannot have a comma; give each pattern by itself", field="bindings"
+            )
+        named[_BINDINGS] = ",".join(f"{topic}:{one}" for one in patterns)
+    if twice := sorted(named.keys() & request.configs.keys()):
+        raise _invalid(
+            f"configs has {twice[0]}, which another field of the request sets too", field="configs"
+        )
+    settings = queues.settings_of(call, request.queue)
+    if patterns == queues.patterns_of(settings).get(topic):
+        del named[_BINDINGS]
+    named.update(request.configs)
+    if request.backoff_ms > settings.backoff_max_ms:
+        named.setdefault(_FIELDS["backoff_max_ms"], str(request.backoff_ms))
+    return named
+
+
+def _prefix(call: ClientCall) -> str:
+    return str(call.ports.config().value(_PREFIX) or "")
+
+
+def _check_dead_letter_topic(call: ClientCall, name: str, topic: str) -> None:
+    """Refuse what the group's config accepts, but what would keep all dead letters from being written."""
+    if call.ports.image().features.get(SHARE_VERSION, 0) < 2:
+        message = f"dead letters need {SHARE_VERSION} 2: run `odradek cluster features upgrade`"
+        raise CallError(ErrorCode.UNSUPPORTED_VERSION, message)
+    if name == topic:
+        raise _invalid(f"dead_letter_topic '{name}' is the queue's own topic", field="dead_letter_topic")
+    if not name.startswith(_prefix(call)):
+        message = f"dead_letter_topic '{name}' must begin with '{_prefix(call)}', the cluster's {_PREFIX}"
+        raise _invalid(message, field="dead_letter_topic")
+
+
+def _needed_topics(
+    call: ClientCall, request: pb.CreateQueueRequest, topic: str, dead_letter_topic: str
+) -> list[_NeededTopic]:
+    replicas = request.replication_factor if request.HasField("replication_factor") else None
+    creation = CreateTopicRequest(
+        name=topic,
+        partition_count=request.partition_count if request.HasField("partition_count") else None,
+        replication_factor=replicas,
+        configs={"message.timestamp.type": "LogAppendTime", **request.topic_configs},
+    )
+    needed = [_NeededTopic(creation, "odradek.queue.enable", call.ports.log_config(topic).queue_enable)]
+    if dead_letter_topic:
+        creation = CreateTopicRequest(name=dead_letter_topic, partition_count=1, replication_factor=replicas)
+        is_on = call.ports.log_config(dead_letter_topic).dead_letter_group_enable
+        needed.append(_NeededTopic(creation, "errors.deadletterqueue.group.enable", is_on))
+    return needed
+
+
+async def _provide(call: ClientCall, needed: _NeededTopic, *, validate_only: bool) -> None:
+    creation, switch, is_on = needed
+    if call.ports.image().topic(creation.name) is None:
+        creation.configs[switch], creation.validate_only = "true", validate_only
+        try:
+            await create_topic(call, creation)
+        except CallError as refusal:
+            if refusal.error is not ErrorCode.TOPIC_ALREADY_EXISTS:
+                raise
+        else:
+            return
+    if not is_on:
+        await _change_configs(
+            call, ResourceType.TOPIC, creation.name, {switch: "true"}, {}, validate_only=validate_only
+        )
+
+
+async def _change_configs(
+    call: ClientCall,
+    kind: ResourceType,
+    name: str,
+    configs: Mapping[str, str],
+    defaults: Mapping[str, str],
+    bound_topic: str = "",
+    *,
+    validate_only: bool,
+) -> None:
+    """Set `configs`, and those `defaults` that the controller finds missing: a concurrent call may have set them.
+
+    With `bound_topic`, the controller keeps the bindings of all other topics."""
+    asked = IncrementalAlterConfigsRequest(validate_only=validate_only)
+    own = call.ports.image().config(kind, name)
+    changes = [
+        asked.AlterableConfig(
+            name=config,
+            config_operation=ConfigOperation.SET,
+            value=value,
+            only_missing=config not in configs,
+            only_key=bound_topic if config == _BINDINGS else "",
+        )
+        for config, value in sorted({**defaults, **own, **configs}.items())
+        if own.get(config) != value
+    ]
+    if changes:
+        asked.resources = [
+            asked.AlterConfigsResource(resource_type=kind, resource_name=name, configs=changes)
+        ]
+        (result,) = (await call.send(asked)).responses
+        check(result.error_code, result.error_message, name=name)
+
+
+async def _start_offsets(
+    call: ClientCall, request: pb.CreateQueueRequest, topic: str, *, is_earliest: bool
+) -> list[int]:
+    """Return where the queue begins in each partition that exists. It begins at 0 in all others."""
+    found = call.ports.image().topic(topic)
+    count = 0 if found is None else len(found.partitions)
+
+    async def ends(edge: int) -> list[int]:
+        listed = await list_offsets(call, [(topic, index) for index in range(count)], edge, timeout_s=inf)
+        if any(end.error_code for end in listed.values()):
+            raise CallError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, topic=topic)
+        return [listed[topic, index].offset for index in range(count)]
+
+    latest = await ends(LATEST)
+    earliest = await ends(EARLIEST) if is_earliest or request.start_offsets else latest
+    offsets = list(earliest if is_earliest else latest)
+    for index, offset in request.start_offsets.items():
+        if not 0 <= index < count:
+            raise _invalid(f"start_offsets: topic '{topic}' has no partition {index}", field="start_offsets")
+        if not 0 <= offset <= latest[index]:
+            message = (
+                f"start_offsets: partition {index} of topic '{topic}' ends at {latest[index]}, not {offset}"
+            )
+            raise CallError(ErrorCode.OFFSET_OUT_OF_RANGE, message, field="start_offsets")
+        offsets[index] = max(offset, earliest[index])
+    return offsets
+
+
+async def _set_offsets(call: ClientCall, name: str, topic: str, offsets: list[int], *, is_new: bool) -> None:
+    """Create the group with its offsets. A concurrent call that came first keeps its own."""
+    if call.ports.image().topic(topic) is None:
+        await call.ports.router.catch_up()
+    if (found := call.ports.image().topic(topic)) is None:
+        message = f"this node has not heard of topic '{topic}' yet: repeat the call"
+        raise CallError(ErrorCode.LEADER_NOT_AVAILABLE, message, topic=topic)
+    asked = AlterShareGroupOffsetsRequest(group_id=name, only_missing=True, only_existing=not is_new)
+    partitions = (
+        asked.AlterShareGroupOffsetsRequestPartition(partition_index=index, start_offset=offset)
+        for index, offset in zip_longest(
+            range(len(found.partitions)), offsets[: len(found.partitions)], fillvalue=0
+        )
+    )
+    asked.topics = [
+        asked.AlterShareGroupOffsetsRequestTopic(topic_name=topic, partitions=await run(collect(partitions)))
+    ]
+    response = await call.send(asked)
+    check(response.error_code, response.error_message, queue=name)
+    for one in response.responses[0].partitions:
+        check(one.error_code, one.error_message, queue=name, topic=topic)
