@@ -1,8 +1,7 @@
-"""A harness that cannot fail proves nothing: nodes with a planted fault, each of which a run must notice in time.
+"""Runs jepsen-lite against nodes with planted bugs, to show that it finds each one in time.
 
-`python -m tests.jepsen.mutants` runs them all and prints who noticed which, and when; with `--control` the same runs
-without any planted fault, in which nothing may be found. Decides: which faults, under which load and which nemeses each
-must come to light, and within how many seconds, set-up included. Does not decide: how a fault is planted (`planted`).
+`python -m tests.jepsen.mutants` prints which checker found which bug, and when. `--control` does the same runs without
+the bugs, and must find nothing. Each bug has its workload, its faults and a time limit that includes the set-up.
 Exit code: 0 all were caught, 1 some survived (control: something was found), 3 there is no cluster on this machine.
 """
 

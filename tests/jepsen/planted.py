@@ -1,7 +1,6 @@
 """A node with a planted fault, in a process of its own: `python -m tests.jepsen.planted NAME start --config FILE`.
 
-Decides: which faults there are and where they are planted. Does not decide: who must notice one, and how soon
-(`mutants`). Most are those of the simulation (`tests.sim.mutants`); the others are of real disks and real requests.
+Most faults are those of the simulation (`tests.sim.mutants`). The others need real disks and real requests.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The examples of client/examples, built for tests as their README files say, each language by its own tools.
 
-Decides: where they are built (a copy in the cache folder, in which the .proto files lie as they do here), when again
-(when a source has changed) and how a missing toolchain is told. A toolchain that is there but fails is a failure.
+They are built in a copy in the cache folder, which has the .proto files in the same layout, and rebuilt when a source
+changes. A toolchain that is installed but fails is a test failure.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""An example that runs: its lines so far, its end.
-
-Decides: how a program is started and waited for. Does not decide: what it should have said.
-"""
+"""Starts an example program, collects its output and waits for its exit."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""The named invariants of consensus (R1 to R12 of the reliability reference), and what has to be remembered to check
-them. Everything is judged from outside: quorums are counted here by definition, not by the code under test."""
+"""Checks Raft's invariants, those with an R in tests/sim/README.md.
+
+Everything is judged from outside: quorums are counted here by definition, not by the code under test."""
 
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,7 @@
 """A Kafka client in the simulation: pipelined connections over the virtual network, metadata, and who leads what.
 
-Decides what a careful client decides: a request that was not answered in time, or whose connection broke, may have
-been carried out; its connection is not used again. What to retry is the workload's business.
+A request that timed out, or whose connection broke, may have been carried out. Its connection is not used again.
+Retries are left to the workload.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Real brokers on simulated machines: started, stopped, killed, frozen, cut off from power, and started again.
 
-Decides what a node is given (`NodePorts`: disk, syncs, clock, chance, Raft's transport) and how it is configured. The
-node itself is `odradek.node.server.server.Server`, unchanged. A node that gives up (its disk failed, its configuration
-is refused) has ended; starting it again is the caller's business.
+Each node is an unchanged `odradek.node.server.server.Server` with simulated `NodePorts`: disk, syncs, clock, randomness
+and Raft's transport. A node that exits (its disk failed, its configuration is refused) must be restarted by the caller.
 """
 
 from __future__ import annotations

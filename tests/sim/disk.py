@@ -1,7 +1,7 @@
 """The disk of a simulated machine: a `MemoryDisk` that fails as told, and syncs that take time.
 
-Decides how long a sync takes and what it covers: what was written before it began (`MemoryDisk.begin`). A power cut
-leaves what is durable and any part of the rest. Does not decide when faults come (`faults`).
+A sync covers what was written before it began (`MemoryDisk.begin`). A power cut leaves what is durable and any part of
+the rest.
 
 `DelayedFlusher` stands for the threads of production, in the simulator's one thread: one sync at a
 time, everything that came meanwhile goes into the next, and completions come through the loop, so a process that

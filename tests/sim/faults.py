@@ -5,7 +5,6 @@ have none, because faults that never stop keep a cluster from ever reaching the 
 that is wrong, and from then on the cluster has to converge.
 
 A disk that lies (bits flip in what was synced) is given to one node at most; everything else may meet all of them.
-Source: reliability reference 7.3, N1 to N8.
 """
 
 from __future__ import annotations

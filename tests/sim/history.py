@@ -2,7 +2,7 @@
 
 Those checkers decide about lost, duplicated and reordered records, committed offsets, and created and deleted topics.
 This module adds what jepsen-lite cannot check: its client libraries show neither producer ids nor generations, and its
-logs may have holes. These invariants have the names of the reliability reference, 7.2.
+logs may have holes. tests/sim/README.md lists the invariants.
 
 An operation that was not answered may have happened, then or later: it stays without a completion.
 """

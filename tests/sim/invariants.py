@@ -1,8 +1,7 @@
-"""What must hold of the servers, looked at after every turn of a node, as cheaply as that allows.
+"""Checks the servers' invariants after every turn of a node: R (Raft) and P (partitions) of tests/sim/README.md.
 
-Two groups of the reliability reference, 7.2: R (consensus) and P (partitions). Each look compares a few numbers with
-those of the last look and does more only where something changed. What a node promised in a message is remembered
-across its crashes, so that a promise that was not durable shows at its next start.
+To stay cheap, a check compares a few numbers with those of the last one, and does more only where something changed.
+A node's promises in messages are remembered across its crashes, so one that was not durable shows at its next start.
 
 `canonical` logs are the simulator's own: the first node that applies an index decides, all others must agree.
 """

@@ -1,4 +1,4 @@
-"""What transactional producers did, and whether readers saw just that: invariants I and C of the reference, 7.2.
+"""Checks that readers saw exactly what transactional producers committed: invariants I and C of tests/sim/README.md.
 
 The topic LEDGER keeps everything. STATE is compacted, and has few keys. A record's value names its transaction, and
 the key of a tombstone is found by its offset.

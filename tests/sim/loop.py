@@ -1,15 +1,15 @@
 """Virtual time: one scheduler under many event loops, one loop for each simulated process.
 
-Decides in which order things happen, from the seed alone. Inside one process callbacks run first in, first out,
+The seed alone determines the order of all events. Inside one process callbacks run first in, first out,
 because asyncio promises that and code may build on it; between processes any order is possible, so the next one to
 get a turn is drawn. Time passes only when nobody has anything to do, and then jumps to the next timer.
 
-Does not decide what the network or a disk does: those put events of their own into the same heap (`at`).
+The network and the disks put their own events into the same heap (`at`).
 
 Invariants: one thread; a loop that is dead runs nothing any more, not even a `finally`; a frozen one keeps what comes
 in until it thaws. Tasks and futures hash by a sequence number: asyncio keeps them in sets, whose order would otherwise
 follow their addresses. Time is whole microseconds, so the clock's resolution is not 0 (a timer due "now" would never
-be reached). Source: FoundationDB's simulation, reference 3.3.
+be reached). Source: FoundationDB's simulation.
 """
 
 from __future__ import annotations

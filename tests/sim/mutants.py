@@ -34,7 +34,7 @@ class Mutant(NamedTuple):
     `conditions`: those of all its seeds. With a `scenario`, that test has to find it, and no simulation runs.
     `last_digit`: only seeds that end in it are run and counted. It selects the work of the operator (`operating`).
     `days`: the seeds are those of `month`, and so long.
-    `incident`: a published failure of another system that has the same cause (reliability reference, 5.3)."""
+    `incident`: a published failure of another system that has the same cause."""
 
     plant: Plant
     seeds: int = 0

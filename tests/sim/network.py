@@ -1,6 +1,6 @@
 """Machines and the network between them: who hears whom, how late, and in which pieces.
 
-Decides, by drawing: delays, stalls (a lost segment comes again after a retransmission time), how a stream of bytes is
+The seed determines delays, stalls (a lost segment comes again after a retransmission time), how a stream of bytes is
 cut into pieces at the receiver; for datagrams (Raft's batches) also loss, repetition and reordering. Links can be cut
 in one direction or in both; machines can be cut off from their power.
 

@@ -1,4 +1,4 @@
-"""What must hold of partitions: P invariants of the reliability reference, 7.2, seen from the servers.
+"""Checks the invariants of partitions on the servers: those with a P in tests/sim/README.md.
 
 The simulator keeps the committed records of its own: what a leader's high watermark passed, batch by batch (offset,
 leader epoch, checksum), is committed for ever. Against that it holds what the files of the nodes say, as processes see

@@ -1,7 +1,7 @@
 """Connections of the simulated network: asyncio transports over two one-way pipes of bytes.
 
-Decides what a socket decides: how much is under way at most (window), when a writer is told to pause, the order of
-bytes, end of stream and reset. Each pipe has at most one event in the heap, for its first piece, so nothing overtakes.
+They model a socket: the window of bytes in flight, pausing the writer, the order of bytes, the end of the stream and
+resets. Each pipe has at most one event in the heap, for its first piece, so nothing overtakes.
 
 Supports both kinds of protocols; a `BufferedProtocol` is given as many bytes as it has room for, or fewer.
 """

@@ -1,4 +1,4 @@
-"""What a run found: broken invariants, by name, and what it went through, lest it tested nothing."""
+"""Collects the invariants that a run broke, and counts its events to show that it tested something."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Verdict:
         return not self.violations
 
     def check(self, holds: bool, name: str, *facts: object) -> None:
-        """`name` begins with the number of the invariant in the reliability reference."""
+        """Report a violation unless `holds`. `name` begins with the invariant's number in tests/sim/README.md."""
         if not holds:
             self.violate(name, *facts)
 
