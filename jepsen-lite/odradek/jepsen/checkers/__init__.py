@@ -1,1 +1,1 @@
-"""What a history must not show: pure functions from a history to anomalies, with Jepsen's names."""
+"""The checkers: functions from a history to anomalies, with Jepsen's names. As in Jepsen, a *key* is a partition."""

@@ -1,4 +1,4 @@
-"""Checks that only those got in who should, and that nobody was refused who should not be.
+"""Checks that authentication and ACLs admitted exactly the users that they should.
 
 An operation `access` is one attempt of `workloads.access`. Its value is {"who", "listener", "node", "request",
 "expected"}, and an ok adds "got". Both are one of `RESULTS`. An attempt without a definite answer is an info.
@@ -23,9 +23,8 @@ REFUSED, ENDED, DENIED, SERVED = (
     "served",
 )
 RESULTS: Final = (REFUSED, ENDED, DENIED, SERVED)
-"""In the order of how far a client got."""
-#: In the errors of the other workloads. Not librdkafka's _AUTHENTICATION, which is also a login that lost its
-#: connection.
+"""The results of an attempt, ordered by how far the client got."""
+#: Refusals in the errors of other workloads. Not librdkafka's _AUTHENTICATION, which a lost connection also causes.
 _REFUSALS: Final = ("AUTHORIZATION_FAILED", "AUTHENTICATION_FAILED", "UNAUTHENTICATED", "PERMISSION_DENIED")
 _DENIALS: Final = [f"denied 'User:{login.user}'" for login in (logins.WORKLOAD, logins.READER, logins.NODE)]
 
@@ -33,10 +32,10 @@ _DENIALS: Final = [f"denied 'User:{login.user}'" for login in (logins.WORKLOAD, 
 def check(
     operations: Sequence[Operation], logs: Mapping[int, Path], emptied: Iterable[tuple[int, int]] = ()
 ) -> list[Anomaly]:
-    """`access-granted` and `access-refused`. Gives up unless every user got an answer from every kind of listener.
+    """Report `access-granted` and `access-refused`. Give up unless each kind of listener answered each user.
 
-    The `logs` of the nodes have the denials that a client library has kept to itself. `emptied` has node and time of
-    each fault after which the node may lack its metadata.
+    The nodes' `logs` show denials that a client library did not report. `emptied` has the node and time of each fault
+    after which that node may lack its metadata.
     """
     unknowing = [(node, time, _first_refusal(operations, node, time)) for node, time in emptied]
     findings = Findings()
@@ -74,7 +73,7 @@ def check(
 
 
 def _first_refusal(operations: Sequence[Operation], node: int, since: int) -> int:
-    """When the node showed that it knows the users again.
+    """Return when the node first refused a login after `since`, which shows that it knows the users again.
 
     Until then a controller with an empty disk has only `odradek.scram.users`, and needs others to log in to learn more.
     """

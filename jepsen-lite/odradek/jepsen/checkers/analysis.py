@@ -1,14 +1,12 @@
-"""What a history says of each key, computed once for all checkers of the queue.
+"""An index of a history by key, built once and in linear time for the checkers of records.
 
-Decides: the version order of a key (which value stands at which offset), who wrote a value and what became of that
-write, which values were read. Does not decide: what is wrong (`queue`, `order`, `cycles`).
+It holds each key's version order (the value at each offset), the writer and outcome of each value, and the values that
+were read. Nothing is kept per poll.
 
-Invariants: one pass in linear time; nothing is kept per poll. The version order is made of all polls (ok, info and
-fail: a consumer never shows what it may not) and of those sends whose offset is known and whose operation must have
-committed. That is an ok, an info of a transaction of which an ok poll saw a value, and for a `send` on its own also an
-info that carries an offset. Offsets without a record (control records, aborted ones, holes) are squeezed out: an
-*index* counts from 0 without gaps. A value stands where it was seen first; `again` has those that stand twice.
-
+The version order comes from all polls, whatever their outcome, because a consumer must never show uncommitted data. It
+also comes from sends that have a known offset and must have committed: an ok, an info transaction of which an ok poll
+saw a value, and an info `send` that carries an offset. An *index* counts from 0 and skips offsets without a record
+(control records, aborted records, holes).
 Source: jepsen.tests.kafka.
 """
 
@@ -23,16 +21,16 @@ from typing import Any, Final, NamedTuple
 from odradek.jepsen.checkers.observed import readings
 from odradek.jepsen.history import Event, Operation, pair
 
-#: Of one value at one offset, so many polls are kept as evidence, and of one value at all offsets.
+#: Limits on evidence: polls of one value at one offset, and sightings of one value at any offset.
 _POLLS_OF_AN_OFFSET: Final = 2
 _SIGHTINGS: Final = 6
 
 Pairs = Sequence[Sequence[Any]]
-"""[[offset, value], ...] of one key in one poll; the value of a record that could not be decoded is None."""
+"""One key's records in one poll, as [[offset, value], ...]. An undecodable record has the value None."""
 
 
 class Send(NamedTuple):
-    """A micro-operation of an operation; `offset` is None when the client was not told."""
+    """A send micro-operation. `offset` is None if the client never learned it."""
 
     key: str
     value: int
@@ -40,7 +38,7 @@ class Send(NamedTuple):
 
 
 class Sighting(NamedTuple):
-    """Where a value was seen: `op` is a number in `Analysis.operations`, `how` is send or poll."""
+    """A send or poll (`how`) that saw a value. `op` is an index into `Analysis.operations`."""
 
     op: int
     how: str
@@ -49,13 +47,13 @@ class Sighting(NamedTuple):
 
 @dataclass(slots=True)
 class Log:
-    """One key. `offsets` and `values` are the version order by index; `index` leads back, to the first place.
+    """The version order of one key, and what is known about each of its values.
 
-    `again`: all indices of a value that has several. `contested`: all values of an offset that has several.
-    `writer`: number of the operation that sent a value, in the order of invocations. `read`: seen by an ok poll.
-    `told`: values whose offset is known although their operation is an info. `failed`: values that were certainly not
-    written. `finally_read`: what the reads after the faults saw; None when they did not read this key.
-    `finally_from`: the index where they began.
+    `offsets` and `values` are listed by index, and `index` maps a value to its first index.
+    `again`: all indices of each duplicated value. `contested`: all values of each offset that has several.
+    `writer`: the operation that sent each value, in invocation order. `read`: values that an ok poll saw.
+    `told`: values with a known offset although their operation is an info. `failed`: values certainly not written.
+    `finally_read`: values that the final reads saw from index `finally_from` on, or None if they did not read the key.
     """
 
     key: str
@@ -72,18 +70,21 @@ class Log:
     finally_from: int = 0
 
     def place(self, offset: int) -> int | None:
-        """The index of an offset; None when no record stands there."""
+        """Return the index of an offset, or None if no record is known there."""
         at = bisect_left(self.offsets, offset)
         return at if at < len(self.offsets) and self.offsets[at] == offset else None
 
     def last(self, value: int) -> int | None:
-        """The last index of a value; None when its place is not known."""
+        """Return the last index of a value, or None if its position is unknown."""
         return self.again[value][-1] if value in self.again else self.index.get(value)
 
 
 @dataclass(frozen=True, slots=True)
 class Analysis:
-    """`several` are the operations of more than one micro-operation; `committed` those that must have happened."""
+    """A history with its operations and the `Log` of each key.
+
+    `several` lists the operations with more than one micro-operation. `committed` flags those that must have happened.
+    """
 
     events: Sequence[Event]
     operations: Sequence[Operation]
@@ -93,24 +94,24 @@ class Analysis:
 
     @classmethod
     def of(cls, events: Iterable[Event]) -> Analysis:
-        """`events` in the order of time, as `history.join` gives them. Raises HistoryError (see `history.pair`)."""
+        """Analyse events in time order, as `history.join` returns them. Raises HistoryError (see `history.pair`)."""
         kept = events if isinstance(events, Sequence) else list(events)
         return _Draft(kept).finish()
 
     def acknowledged(self, log: Log, value: int) -> bool:
-        """The sender was told that the value is in the log."""
+        """Return whether the sender was told that the value is in the log."""
         number = log.writer.get(value)
         return number is not None and (self.operations[number].type == "ok" or value in log.told)
 
     def is_committed(self, log: Log, value: int) -> bool:
-        """The value must be in the log, whether its sender was told so or not."""
+        """Return whether the value must be in the log, acknowledged or not."""
         number = log.writer.get(value)
         if number is None:
             return False
         return bool(self.committed[number]) or value in log.told
 
     def sightings(self, wanted: set[tuple[str, int]]) -> dict[tuple[str, int], list[Sighting]]:
-        """Who sent and who polled each (key, value), the first few of each; one pass over the history."""
+        """Return the sends and the first few polls of each (key, value), in one pass over the history."""
         found: dict[tuple[str, int], list[Sighting]] = {name: [] for name in wanted}
         if not wanted:
             return found
@@ -128,7 +129,7 @@ class Analysis:
         return found
 
     def evidence(self, seen: Sequence[Sighting]) -> list[Event | Operation]:
-        """The operation of a send, and what a poll told; each once."""
+        """Return the send operations and poll completions of the sightings, each once."""
         polls = {one.op: self.operations[one.op].completion for one in seen if one.how == "poll"}
         writers = {one.op: self.operations[one.op] for one in seen if one.how == "send"}
         return [*writers.values(), *(event for number, event in polls.items() if number not in writers)]
@@ -143,7 +144,7 @@ def _sight(found: dict[tuple[str, int], list[Sighting]], number: int, key: str, 
 
 
 def sends(operation: Operation) -> list[Send]:
-    """What an operation sent, in its order, with the offsets of its completion where it has them."""
+    """Return an operation's sends in order, with the offsets that its completion has."""
     told = operation.completion.value
     asked = operation.invoke.value
     if isinstance(told, (list, tuple)):
@@ -154,7 +155,7 @@ def sends(operation: Operation) -> list[Send]:
             return sent
     else:
         sent = []
-    # The completion broke off before the rest.
+    # The completion lists only the first sends. The rest come from the invocation.
     return sent + [_send(micro) for micro in asked or () if micro[0] == "send"][len(sent) :]
 
 
@@ -164,7 +165,7 @@ def _send(micro: Sequence[Any]) -> Send:
 
 
 def corrupt(event: Event) -> Iterator[tuple[str, int, str]]:
-    """Key, offset and what is wrong, of each record that a poll could not decode."""
+    """Yield the key, offset and reason of each record that a poll could not decode."""
     for record in more(event, "corrupt") or ():
         if isinstance(record, Mapping):
             yield record["key"], record["offset"], record["reason"]
@@ -178,7 +179,7 @@ def more(event: Event, name: str) -> Any:
 
 
 class _Draft:
-    """The state of the one pass that `Analysis.of` makes."""
+    """Builds an `Analysis` in one pass over the operations."""
 
     def __init__(self, events: Sequence[Event]) -> None:
         self._events = events
@@ -220,7 +221,7 @@ class _Draft:
         return log
 
     def _take_acknowledged(self, number: int, micro: Sequence[Any]) -> None:
-        """What most operations are, and so without a detour."""
+        """Add a single acknowledged send. This is the fast path for most operations."""
         _, key, (offset, value) = micro
         log = self._logs.get(key) or self._log(key)
         self._committed[number] = 1
@@ -270,7 +271,7 @@ class _Draft:
                     self._final_offset[key] = min(self._final_offset.get(key, first), first)
 
     def _decide_unsure(self) -> None:
-        """Infos of which something is known: whatever they wrote at a known offset is in the log."""
+        """Add the sends of info operations that a read or a returned offset proves to have happened."""
         for number in self._unsure:
             operation = self._operations[number]
             alone = operation.invoke.f == "send"

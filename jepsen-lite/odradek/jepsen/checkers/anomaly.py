@@ -1,7 +1,4 @@
-"""What a checker reports.
-
-Decides: the shape of an anomaly. Does not decide: which anomalies end a run as invalid (`verdict`).
-"""
+"""The type of a checker's findings. `verdict` decides which of them make a run invalid."""
 
 from __future__ import annotations
 
@@ -12,9 +9,9 @@ from odradek.jepsen.history import Event
 
 
 class Anomaly(NamedTuple):
-    """`kind` is Jepsen's name; `detail` says in a sentence what is wrong, `evidence` are the events that prove it.
+    """One finding of a checker: Jepsen's name for it, a sentence on what is wrong, and the events that prove it.
 
-    `data` holds the same for programs (key, offset, values, ...), made of what JSON can hold.
+    `data` has the same facts as JSON values (key, offset, values, ...).
     """
 
     kind: str

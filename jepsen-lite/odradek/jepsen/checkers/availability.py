@@ -1,11 +1,8 @@
-"""How much of the time records were acknowledged.
+"""Measures availability: the share of time in which records were acknowledged. It reports no anomalies.
 
-Decides: what a window of availability is. Does not decide: how much of it is enough. Metrics, no anomalies.
-
-Time is cut into windows (100 ms unless said otherwise); a window counts as available to a key if an acknowledgement of
-the key came in it. The share of a key has a ceiling, how often it is written to; that of all keys together has hardly
-any, and is what a run is told by. A gap is the time between two acknowledgements of a key, or between the first or last
-of them and the edge of the span.
+Time is cut into windows, of 100 ms by default. A key is available in a window if one of its sends was acknowledged in
+it. A key's share is capped by how often it is written, so a run reports the share over all keys. A gap is the time
+between two acknowledgements of a key, or between its first or last one and the edge of the span.
 """
 
 from __future__ import annotations
@@ -22,14 +19,14 @@ NS = 1_000_000_000
 
 
 class Gap(NamedTuple):
-    """Seconds without an acknowledgement, from `since` (ns)."""
+    """A period without an acknowledgement, which begins at `since` (ns)."""
 
     seconds: float
     since: int
 
 
 class Availability(NamedTuple):
-    """`share` of the windows in which anything was acknowledged, `every` of those in which every key was."""
+    """A run's availability: the share of windows in which any key (`share`) or every key (`every`) was acknowledged."""
 
     windows: int
     share: float
@@ -39,12 +36,12 @@ class Availability(NamedTuple):
 
     @property
     def longest(self) -> tuple[str, Gap] | None:
-        """The key that waited longest."""
+        """The key with the longest gap, and that gap."""
         return max(self.gaps.items(), key=lambda item: item[1].seconds) if self.gaps else None
 
 
 def span_of_sends(operations: Iterable[Operation]) -> tuple[int, int] | None:
-    """From the first invocation of a send to the last invocation or answer."""
+    """Return the time span from the first send's invocation to the last invocation or completion of a send."""
     first, last = NEVER, -1
     for operation in operations:
         if operation.invoke.f in ("send", "txn"):
@@ -57,7 +54,7 @@ def span_of_sends(operations: Iterable[Operation]) -> tuple[int, int] | None:
 def measure(
     operations: Sequence[Operation], *, window_ms: int = 100, span: tuple[int, int] | None = None
 ) -> Availability | None:
-    """`span` (ns) is cut into windows, the last one may be short; None: `span_of_sends`. None if nothing was sent."""
+    """Measure availability over `span` (ns), by default `span_of_sends`. Return None if there is no span."""
     span = span or span_of_sends(operations)
     if span is None:
         return None

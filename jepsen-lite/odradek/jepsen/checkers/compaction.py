@@ -1,25 +1,24 @@
-"""What compaction may take away: older values of a name, and tombstones whose time is over. Nothing else.
+"""Checks that compaction removed only superseded values and expired tombstones.
 
-Decides: whether what was read of a compacted topic can be what compaction left of what was written. Invariants C1 and
-C2 of `reliability` 7.2. Values, by `f` (key is "topic/partition", name the key of the record in it):
+These are invariants C1 and C2 of tests/sim/README.md. In the operations, `key` is "topic/partition" and `name` is the
+record's key. Their values, by `f`:
 
     put   {"key": key, "name": name, "value": n or null} asked; told the same and "offset". null is a tombstone; two
           puts of a name never have the same value
     scan  {"key": key} asked; told {"key": key, "records": [[offset, name, value], ...], "end": offset}, and "dirty":
-          offset where known. Read from the beginning to `end`, the high watermark at the invocation, or past it. At
-          `dirty` begins what the cleaner had not touched when the scan was over
+          offset where known. Read from the beginning to `end`, the high watermark at the invocation, or past it. The
+          cleaner had not touched the offsets from `dirty` on when the scan ended
 
 * compaction-order: the offsets of a scan do not rise.
 * compaction-changed-record: an offset had another name or value before. Compaction keeps offsets.
 * compaction-invented: a value that was never put, or whose put certainly failed.
-* compaction-lost-value: the latest value of a name, known before the scan and not surely replaced since, is not there;
-  or a record at `dirty` or later is not.
-* compaction-resurrection: a name whose tombstone was known before the scan shows an older value, and no tombstone. (A
-  scan that takes longer than tombstones are kept may: it reads the old value before, and the place of the tombstone
-  after both were taken away.)
+* compaction-lost-value: the latest value of a name, known before the scan and certainly not replaced since, is missing;
+  or a record at `dirty` or later is.
+* compaction-resurrection: a name whose tombstone was known before the scan shows an older value, and no tombstone. A
+  scan that lasts longer than the tombstone retention is exempt: both may have been removed after it read the value.
 * compaction-tombstone-gone-early: a tombstone is gone before `delete_retention_s` have passed since it was written.
 
-Replicas are cleaned each by itself, so superseded values may come back when the leader changes: no anomaly.
+Each replica compacts independently, so superseded values may reappear after a leader change. That is no anomaly.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ NS = 1_000_000_000
 
 
 class _Record(NamedTuple):
-    """`since`: when it may have been written, at the earliest. `known`: when that was certain."""
+    """A record of the log. It was written no earlier than `since`, and certainly by `known`."""
 
     offset: int
     name: str
@@ -48,7 +47,7 @@ class _Record(NamedTuple):
 
 
 class _Log:
-    """All that is known of one key: by its puts and by all scans."""
+    """The records of one key, collected from its puts and scans."""
 
     def __init__(self, puts: Sequence[Operation], scans: Sequence[Operation], findings: Findings) -> None:
         self.scans = scans
@@ -69,7 +68,7 @@ class _Log:
         by_name: dict[str, list[_Record]] = defaultdict(list)
         for offset in sorted(self.records):
             by_name[self.records[offset].name].append(self.records[offset])
-        #: Of each name: its offsets, and the earliest beginning of any record from each on.
+        #: For each name: its offsets, and the earliest `since` of the records from each offset on.
         self.later: dict[str, tuple[list[int], list[int]]] = {}
         for name, records in by_name.items():
             since = [record.since for record in records]
@@ -102,13 +101,13 @@ class _Log:
         self.records[offset] = _Record(offset, name, value, put.invoke.time, proof.completion.time, proof)
 
     def may_be_replaced(self, record: _Record, until: int) -> bool:
-        """Whether a later put of the name may have been written by then, so that this record may be gone."""
+        """Return whether a later put may have superseded the record by `until`, so that it may be gone."""
         offsets, since = self.later[record.name]
         place = bisect_right(offsets, record.offset)
         has_later = place < len(offsets)
         if has_later and since[place] < until:
             return True
-        # An answer that never came: a tombstone, or a value that was replaced in turn, leaves no trace of itself.
+        # An unanswered put may leave no trace: a tombstone expires, and a value may be superseded in turn.
         return any(
             put.invoke.time < until and (has_later or put.invoke.value["value"] is None)
             for put in self.open_puts.get(record.name, ())
@@ -116,7 +115,7 @@ class _Log:
 
 
 def check(operations: Sequence[Operation], *, delete_retention_s: float = 86_400.0) -> list[Anomaly]:
-    """`delete_retention_s`: delete.retention.ms of the topics."""
+    """Return the anomalies of compacted topics. `delete_retention_s` is their delete.retention.ms in seconds."""
     findings = Findings()
     puts: dict[str, list[Operation]] = defaultdict(list)
     scans: dict[str, list[Operation]] = defaultdict(list)
@@ -131,7 +130,7 @@ def check(operations: Sequence[Operation], *, delete_retention_s: float = 86_400
 
 
 def _check_key(findings: Findings, key: str, log: _Log, retention: int) -> None:
-    """Scan after scan, with what was known when each was invoked."""
+    """Check each scan of a key against the records that were known at its invocation."""
     to_come = sorted(log.records.values(), key=lambda record: record.known)
     place = 0
     latest: dict[str, _Record] = {}
@@ -195,7 +194,7 @@ def _check_scan(
 
 
 def _written(log: _Log, record: _Record) -> int:
-    """When at the earliest, so that nothing is missed too early."""
+    """Return the earliest time at which the record may have been written. A later one could cause false reports."""
     return record.proof.invoke.time if record.proof.invoke.f == "put" else record.since
 
 

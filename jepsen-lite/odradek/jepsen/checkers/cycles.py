@@ -1,28 +1,27 @@
-"""Whether there is an order in which all operations could have happened: cycles of writes and reads, and time.
+"""Finds dependency cycles between operations, and violations of real-time order.
 
-Decides, over an `Analysis`:
+The anomalies:
 
-    G0              a cycle of write-write edges: B's record stands behind A's in one key, A's behind B's in another
+    G0              a cycle of write-write edges: B's record follows A's in one key, and A's follows B's in another
     G0-same-id      the same among the transactions of one transactional id, which has one open transaction at a time
     G1c             a cycle of write-read edges (B polled what A sent), with or without write-write edges. `pure` in the
                     data says that it has none of the latter: information flowed in a circle, which no log may show
-    realtime-order  a record stands before another one although the other was acknowledged, or polled, before the first
-                    was asked for. One key is enough, so it is no matter of isolation
+    realtime-order  a record precedes another one although the other was acknowledged, or polled, before the first
+                    was sent. This shows within one key, so it is not a question of isolation
     G1c-realtime    a chain of write-read edges that ends in an operation which was over before the chain began
                     (of one process: G1c-process)
 
-Fatal are all but G0 and the G1c that are not pure: writes of Kafka's transactions are not isolated. Nodes of the graph
-are the operations of several micro-operations and the single sends that these have polled; other operations cannot be
-part of a cycle, having edges in one direction only or standing in one key only. Write-write edges lead to the next
-node of a key, which leaves reachability as it is.
+All are fatal except G0 and impure G1c, because Kafka does not isolate the writes of transactions. The graph's nodes are
+the operations with several micro-operations, and the single sends that those polled. No other operation can be on a
+cycle: it has edges in one direction only, or in one key only. A write-write edge leads only to the key's next node,
+which preserves reachability.
 
-Time needs no edges. A record's place was taken after its operation was asked for and before anybody was told of it, so
-one pass from the end of a key finds what stands too early. Along write-read edges of committed transactions every
-commit is later than the one before it; the latest of the invocations that lead to an operation must not be later than
-its completion.
+Real-time order needs no edges. A record gets its offset after its invocation and before any client learns of it, so one
+backward pass over a key finds the records that are too early. Along write-read edges each commit is later than the one
+before, so no invocation that leads to an operation may be later than that operation's completion.
 
-Invariants: linear in the history. Of a strongly connected component the shortest cycle through a few of its nodes is
-shown; through all of them when there are no more than `_STARTS`.
+The check is linear in the history. For each strongly connected component it reports the shortest cycle through any of
+its first `_STARTS` nodes.
 
 Source: Tarjan, Depth-first search and linear graph algorithms (1972); Adya's phenomena, as in Elle.
 """
@@ -42,13 +41,13 @@ from odradek.jepsen.history import NEVER, Event, Operation
 
 KINDS: Final = ("G0", "G0-same-id", "G1c", "realtime-order", "G1c-realtime", "G1c-process")
 
-#: So many nodes of a component are tried as the start of the shortest cycle, and so many steps of it are evidence.
+#: How many nodes of a component are tried as a cycle's start, and how many edges of a cycle are kept as evidence.
 _STARTS: Final = 32
 _STEPS: Final = 5
 
 
 class Edge(NamedTuple):
-    """`kind` is ww or wr. Values: of ww the earlier and the later one; of wr the one that was read, twice."""
+    """A dependency between operations. A ww edge has the earlier and the later value, a wr edge its value twice."""
 
     source: int
     target: int
@@ -62,7 +61,7 @@ Graph = dict[int, dict[int, Edge]]
 
 @dataclass(slots=True)
 class _Graphs:
-    """The same nodes with either kind of edges; one edge from a node to another is enough."""
+    """The write-write and the write-read graph. Each keeps at most one edge from a node to another."""
 
     writes: Graph = field(default_factory=dict)
     reads: Graph = field(default_factory=dict)
@@ -75,7 +74,7 @@ class _Graphs:
 
 
 def check(analysis: Analysis) -> list[Anomaly]:
-    """All anomalies of `KINDS`."""
+    """Return the history's anomalies of the kinds in `KINDS`."""
     findings = Findings()
     graphs = _graphs(analysis)
     for component in components(graphs.writes):
@@ -100,12 +99,12 @@ def check(analysis: Analysis) -> list[Anomaly]:
 
 
 def components(graph: Graph) -> list[list[int]]:
-    """Strongly connected components of more than one node, by Tarjan's algorithm without recursion."""
+    """Return the strongly connected components that have more than one node."""
     return [component for component in _components(graph) if len(component) > 1]
 
 
 def _components(graph: Graph) -> list[list[int]]:
-    """All components; each comes after those that it leads to."""
+    """Return all strongly connected components in reverse topological order (Tarjan's algorithm, iterative)."""
     found: list[list[int]] = []
     low: dict[int, int] = {}
     order: dict[int, int] = {}
@@ -143,7 +142,7 @@ def _components(graph: Graph) -> list[list[int]]:
 
 
 def shortest_cycle(graph: Graph, component: Sequence[int], kind: str | None = None) -> list[Edge]:
-    """A shortest cycle inside a component; with `kind`, one that has an edge of it. Empty when there is none."""
+    """Return a shortest cycle in a component, or [] if there is none. With `kind`, it must have such an edge."""
     inside = set(component)
     best: list[Edge] = []
     starts = 0
@@ -167,7 +166,7 @@ def shortest_cycle(graph: Graph, component: Sequence[int], kind: str | None = No
 
 
 def _cycle_from(graph: Graph, inside: set[int], start: int, first: Iterable[Edge]) -> list[Edge]:
-    """Breadth first, from the given edges of a node back to it."""
+    """Search breadth first for a path that leaves `start` by one of the edges in `first` and returns to it."""
     came_by: dict[int, Edge] = {edge.target: edge for edge in first}
     queue = deque(came_by)
     while queue:
@@ -206,7 +205,7 @@ def _graphs(analysis: Analysis) -> _Graphs:
 
 
 def _writes_by_id(analysis: Analysis) -> Iterator[Graph]:
-    """A graph for each transactional id. Its edges pass over the records of other ids."""
+    """Yield a write-write graph for each transactional id, ignoring the records of other ids."""
     by_id: dict[str, set[int]] = {}
     for number in analysis.several:
         operation = analysis.operations[number]
@@ -262,9 +261,9 @@ def _step(analysis: Analysis, edge: Edge) -> dict[str, object]:
 
 
 def _latest(analysis: Analysis, findings: Findings, reads: Graph) -> dict[int, tuple[int, int]]:
-    """By node: the latest invocation that leads to it along write-read edges, and whose it is.
+    """Return for each node the latest invocation that leads to it along write-read edges, as (time, operation).
 
-    Reports those that are later than the node's completion, unless the node polled from there without a detour.
+    Report one that is later than the node's completion, unless the edge is direct: `_check_time` reports those.
     """
     operations = analysis.operations
     latest: dict[int, tuple[int, int]] = {}
@@ -301,7 +300,7 @@ def _report_time(
 
 
 class _Seen(NamedTuple):
-    """By index of a key: when the first poll that saw the record was over, and which operation that was."""
+    """The first poll that saw each record of a key, by index: its completion time and its operation number."""
 
     times: list[int]
     by: list[int]
@@ -348,7 +347,7 @@ def _check_time(
     of_key: tuple[Log, _Seen],
     latest: Mapping[int, tuple[int, int]],
 ) -> None:
-    """From the end of a log: what of all that stands behind was known first, against each record's invocation."""
+    """Report records that were sent after they, or a record at a higher offset, were already known to a client."""
     log, seen = of_key
     operations = analysis.operations
     known, knower = NEVER, -1

@@ -1,10 +1,10 @@
-"""The committed transactions of a group consume each record once.
+"""Checks that the committed transactions of a group consume each record exactly once.
 
-Decides: consumed-twice and consumed-never. They show offsets that parted from the records of their transaction in the
-middle of a run, also if its outcome is unknown. `transactions` sees that only for the last offsets of a group.
+consumed-twice and consumed-never show that a transaction's offsets and records did not commit atomically, at any point
+of a run and even if its outcome is unknown. `transactions` detects that only for a group's last offsets.
 
-What it takes for granted: a transaction with "group" in `more` sends records, and commits the offsets of all that it
-has polled. Its consumer begins at the committed offsets, or at 0, and goes back there unless the commit succeeded.
+Assumes that a transaction with "group" in `more` sends records and commits the offsets of all that it polled. Its
+consumer starts at the committed offsets, or at 0, and rewinds to them unless the commit succeeded.
 """
 
 from __future__ import annotations

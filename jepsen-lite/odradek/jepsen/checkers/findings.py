@@ -1,8 +1,7 @@
-"""Anomalies on their way out of a checker: the first hundred of each kind, each with ten events of evidence at most.
+"""Collects a checker's anomalies: the first hundred of each kind, with at most ten events of evidence each.
 
-Decides: how much is kept. A history that is wrong everywhere is wrong for a few reasons; nobody reads the millionth
-proof, and keeping it would cost the memory of the run. What is left out is counted: the last anomaly kept of a kind
-says in its data how many there were ("of").
+A few causes can produce millions of anomalies, and keeping them all would exhaust memory. The rest are counted: the
+last anomaly kept of a kind has the total in its data, as "of".
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ MOST_EVENTS: Final = 10
 
 
 class Findings:
-    """What one checker has found so far."""
+    """The anomalies that one checker has found so far."""
 
     def __init__(self) -> None:
         self._kept: list[Anomaly] = []
@@ -34,7 +33,7 @@ class Findings:
         evidence: Iterable[Event | Operation | None] = (),
         data: Mapping[str, Any] | None = None,
     ) -> None:
-        """Operations count as their events, a completion that never came as none; None is no evidence."""
+        """Count an anomaly, and keep it unless its kind has reached the limit. `events_of` expands the evidence."""
         self.counts[kind] += 1
         if self.counts[kind] > MOST:
             return
@@ -48,11 +47,11 @@ class Findings:
         self._kept.append(Anomaly(kind, detail, events, dict(data or {})))
 
     def wants(self, kind: str) -> bool:
-        """Whether one more of the kind would be kept: what is costly to describe need not be described otherwise."""
+        """Return whether another anomaly of this kind would be kept, so that callers can skip a costly description."""
         return self.counts[kind] < MOST
 
     def anomalies(self) -> list[Anomaly]:
-        """In the order in which they were found."""
+        """Return the kept anomalies in the order in which they were found."""
         for kind, place in self._last.items():
             if self.counts[kind] > MOST:
                 kept = self._kept[place]
@@ -61,7 +60,7 @@ class Findings:
 
 
 def events_of(item: Event | Operation | None) -> list[Event]:
-    """The events of an operation that are in the history; those of an event are itself."""
+    """Return the recorded events of a piece of evidence. An unanswered operation has only its invocation."""
     if item is None:
         return []
     if isinstance(item, Event):

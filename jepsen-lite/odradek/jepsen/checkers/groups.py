@@ -1,23 +1,20 @@
-"""Groups: a committed offset is what was committed, a zombie commits nothing, and nothing is skipped.
+"""Checks consumer groups: committed offsets are kept, fenced members cannot commit, and no record is skipped.
 
-Decides: what the commits, readings and rebalances of a group prove. Invariants G1 to G3 and G5 of `reliability` 7.2.
+These are invariants G1 to G3 and G5 of tests/sim/README.md. The committed offset of a group and key is a register: a
+read must return the value of a commit that may have been the latest. Such a commit was invoked before the read ended,
+and was not overwritten by a strictly later commit that was acknowledged before the read began. The first record that a
+member receives after an assignment counts as a read too, because it shows the group's offset.
 
-A committed offset of a group and a key is a register: every reading must be the value of some commit that may have been
-the last one, that is: one that was invoked before the reading ended and did not end before another, acknowledged before
-the reading began, was invoked. The first record that a member is given after it was assigned a key is a reading too: it
-shows where the group thought it was.
-
-* committed-offset-regression: a reading, or what a new owner was given first, lies before the commit that counted.
-* commit-lost: a reading finds no offset, or one that was surely replaced since, in place of an acknowledged one.
-* committed-offset-invented: a reading finds an offset that was never committed.
-* failed-commit-visible: a reading finds an offset of which only commits speak that certainly failed.
-* ownership-overlap: member B was assigned a key; after that A, which was assigned it before and was not told that this
-  has ended (or was told that the group had dropped it, and has not joined again), committed it and was acknowledged.
-  A broker does not compare the keys of a commit with the assignment, so a member that commits what it knows it has
-  given back is a fault of the client; only what must be refused by its generation is reported.
+* committed-offset-regression: a read, or a new owner's first record, is below the latest commit.
+* commit-lost: a read finds no offset, or one that was surely replaced since, in place of an acknowledged one.
+* committed-offset-invented: a read finds an offset that was never committed.
+* failed-commit-visible: a read finds an offset whose only commits certainly failed.
+* ownership-overlap: a key was reassigned from member A to B, and a later commit of A was acknowledged. This counts only
+  if A's generation should have been fenced: A had not been told of the revocation, or had lost its membership and not
+  rejoined. Brokers do not check a commit against the assignment, so any other such commit is a client's bug.
 * group-skip: a record between two acknowledged commits of a group that was never given to a member.
 
-What it takes for granted: commits are explicit, one operation each (or part of a transaction: see
+Assumptions: commits are explicit, one operation each (or part of a transaction: see
 `observed.asked_offsets`), for records of polls that have returned; no client seeks; a poll of a member carries
 {"group": group} in `more`; "member" is a name that no other member ever has; the offsets of a group do not expire
 during the run.
@@ -45,7 +42,7 @@ Place = tuple[str, str]
 
 
 class Commit(NamedTuple):
-    """One key of a commit. `end` is NEVER unless it was acknowledged: until then it may still take effect."""
+    """The commit of one key's offset. `end` is NEVER unless it was acknowledged, as it may still take effect."""
 
     start: int
     end: int
@@ -55,7 +52,7 @@ class Commit(NamedTuple):
 
 
 def check(operations: Sequence[Operation], events: Sequence[Event]) -> list[Anomaly]:
-    """`operations` are `history.pair(events)`; assigned and revoked are in the events alone."""
+    """Return the anomalies of groups. `events` has the assignments and revocations, which `operations` lacks."""
     findings = Findings()
     commits, failed = _commits(operations)
     registers = {place: _Register(of_place) for place, of_place in commits.items()}
@@ -69,7 +66,7 @@ def check(operations: Sequence[Operation], events: Sequence[Event]) -> list[Anom
 def _commits(
     operations: Iterable[Operation],
 ) -> tuple[dict[Place, list[Commit]], dict[Place, dict[int, Operation]]]:
-    """Commits that happened or may happen, in the order of their invocations, and those that certainly did not."""
+    """Return the commits that may have taken effect, in invocation order, and those that certainly failed."""
     commits: dict[Place, list[Commit]] = defaultdict(list)
     failed: dict[Place, dict[int, Operation]] = defaultdict(dict)
     for operation in operations:
@@ -99,7 +96,7 @@ def _member(operation: Operation) -> str:
 
 
 class _Register:
-    """The commits of one place, and which of them a reading may find."""
+    """The commits of one group and key, indexed to tell which offsets a read may return."""
 
     def __init__(self, commits: Sequence[Commit]) -> None:
         self._by_offset: dict[int, list[Commit]] = defaultdict(list)
@@ -115,13 +112,13 @@ class _Register:
         self._commits = commits
         self._starts = [commit.start for commit in commits]
         self._longest = max((commit.end - commit.start for commit in done), default=0)
-        self._least_unknown: list[int] = []  # of the commits up to each, those without an end
+        self._least_unknown: list[int] = []  # running minimum of the unacknowledged commits
         for commit in commits:
             before = self._least_unknown[-1] if self._least_unknown else NEVER
             self._least_unknown.append(min(before, commit.offset) if commit.end == NEVER else before)
 
     def last_before(self, time: int) -> Commit | None:
-        """Of the commits that had been acknowledged by then, the one that was invoked last."""
+        """Return the last-invoked commit among those acknowledged before `time`."""
         place = bisect_left(self._ends, time)
         return self._latest[place - 1] if place else None
 
@@ -129,12 +126,12 @@ class _Register:
         return self._by_offset.get(offset, ())
 
     def may_find(self, offset: int, last: Commit | None, end: int) -> bool:
-        """Whether a reading that ended then may find this offset, `last` having counted before it began."""
+        """Return whether a read that began after commit `last` and ended at `end` may return the offset."""
         floor = last.start if last else -1
         return any(commit.start <= end and commit.end >= floor for commit in self.committed(offset))
 
     def least(self, last: Commit, end: int) -> int:
-        """The least offset that a reading which ended then may find, if `last` counted before it began."""
+        """Return the lowest valid offset for a read that began after commit `last` and ended at `end`."""
         place = bisect_right(self._starts, end)
         least = min(last.offset, self._least_unknown[place - 1] if place else NEVER)
         while place and self._starts[place - 1] >= last.start - self._longest:
@@ -220,7 +217,7 @@ def _check_new_owners(
     operations: Iterable[Operation],
     events: Iterable[Event],
 ) -> None:
-    """The first poll that was invoked after the assignment shows where the new owner began."""
+    """Check where each new owner of a key started, as its first poll after the assignment shows."""
     steps: list[tuple[int, Event | Operation]] = list(_rebalances(events))
     if not steps:
         return
@@ -290,7 +287,7 @@ def _walk(
     findings: Findings, place: Place, steps: Sequence[Event | Commit], joins: dict[tuple[str, str], list[int]]
 ) -> None:
     group, key = place
-    owners: dict[str, Event] = {}  # what each believes of itself, the last assigned last
+    owners: dict[str, Event] = {}  # members that believe they own the key, in order of assignment
     dropped: dict[str, tuple[Event, Event]] = {}
     for step in steps:
         if isinstance(step, Event):
@@ -327,7 +324,7 @@ def _any_between(times: Sequence[int], after: int, before: int) -> bool:
     return place < len(times) and times[place] <= before
 
 
-# -- what was given
+# -- skipped records
 
 
 def _check_given(
@@ -371,7 +368,7 @@ def _check_given(
 def _what_is(
     operations: Iterable[Operation], keys: set[str]
 ) -> tuple[dict[str, set[int]], dict[Place, set[int]], dict[str, int]]:
-    """The offsets at which records are known, those that members were given, and where logs are known to begin."""
+    """Return the known record offsets by key, the delivered offsets by group and key, and the log start offsets."""
     known: dict[str, set[int]] = defaultdict(set)
     given: dict[Place, set[int]] = defaultdict(set)
     floors: dict[str, int] = {}
@@ -395,7 +392,7 @@ def _what_is(
 
 
 def _runs(missing: Sequence[int], offsets: Sequence[int]) -> Iterator[tuple[int, int, int]]:
-    """First, last and number of records that follow each other in the log."""
+    """Yield the first offset, last offset and length of each run of consecutive missing records."""
     begin = 0
     for place in range(1, len(missing) + 1):
         if place < len(missing):
@@ -409,7 +406,7 @@ def _runs(missing: Sequence[int], offsets: Sequence[int]) -> Iterator[tuple[int,
 def _speaking_of(
     operations: Iterable[Operation], wanted: set[tuple[str, int]]
 ) -> dict[tuple[str, int], Operation]:
-    """Who sent or read the record at each (key, offset)."""
+    """Return an operation that sent or read the record at each (key, offset)."""
     found: dict[tuple[str, int], Operation] = {}
     if not wanted:
         return found

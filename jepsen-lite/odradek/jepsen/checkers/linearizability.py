@@ -1,16 +1,11 @@
-"""Whether concurrent operations on one object could have happened one at a time, each between its call and its return.
+"""Checks linearizability: whether each operation can have taken effect atomically between its call and its return.
 
-Decides: linearizable or not, or that the search was given up. Does not decide: what the operations mean (`Model`), nor
-how a history is divided into objects: operations on different objects are independent, so each is searched alone
-(`check_objects`).
+This is the search of Wing and Gong (1993), as Lowe (2017) and Porcupine implement it. It places operations one by one,
+earliest call first, and backtracks when it meets the return of an unplaced operation. Each configuration (the placed
+operations and the resulting state) is visited once. An operation without a return may be placed at any time after its
+call, or never.
 
-The search of Wing and Gong (1993) as Lowe (2017) and Porcupine do it: operations are placed one after another, the
-earliest calls first, and taken back where a return is met of one that is not placed; a configuration (which operations
-are placed, and the state that they lead to) is visited once. An operation without a return may be placed at any time
-after its call, or never: nobody knows whether it happened.
-
-Invariant: nothing is called linearizable that was not proven to be. A search that would visit more than `limit`
-configurations ends as unknown.
+A search that would visit more than `limit` configurations ends as unknown, never as linearizable.
 """
 
 from __future__ import annotations
@@ -29,17 +24,17 @@ LIMIT = 300_000
 
 
 class Model(Protocol[S, Op_contra]):
-    """What one object is when nothing happens at the same time."""
+    """The sequential specification of an object."""
 
     @property
     def initial(self) -> S: ...
 
     def step(self, state: S, operation: Op_contra) -> tuple[bool, S]:
-        """Whether the operation with its outcome is possible in that state, and the state after it."""
+        """Return whether the operation and its outcome are possible in the state, and the next state."""
 
 
 class Call(NamedTuple, Generic[Op]):
-    """`end` is NEVER when nobody knows whether it happened. `operation` holds the outcome too, for the model."""
+    """An operation, including its outcome, and its time span. `end` is NEVER if the outcome is unknown."""
 
     start: int
     end: int
@@ -47,8 +42,9 @@ class Call(NamedTuple, Generic[Op]):
 
 
 class Result(NamedTuple):
-    """`explored` configurations. Unless it is linearizable: `longest` are the calls (their places) of the longest
-    order that was found, `blocked` the one that none of the longest orders had a place for.
+    """The verdict of a search, and the number of configurations that it explored.
+
+    Unless linearizable, `longest` is the longest valid order, as indices of calls, and `blocked` the call that ends it.
     """
 
     verdict: Literal["linearizable", "illegal", "unknown"]
@@ -58,7 +54,7 @@ class Result(NamedTuple):
 
 
 class _Timeline:
-    """Calls and returns in the order of time, as a list from which an operation can be lifted and put back.
+    """A linked list of calls and returns in time order, from which an operation can be removed and put back.
 
     Entry 0 is the head; 1 to n are the calls, n + 1 to 2n the returns.
     """
@@ -66,7 +62,7 @@ class _Timeline:
     def __init__(self, calls: Sequence[Call[Op]]) -> None:
         count = len(calls)
         entries = [(call.start, 0, place + 1) for place, call in enumerate(calls)]
-        # At the same instant a call comes first: whatever may overlap does.
+        # At equal times a call sorts before a return, so the two operations count as concurrent.
         entries += [(call.end, 1, count + place + 1) for place, call in enumerate(calls) if call.end < NEVER]
         order = [0, *(entry for _, _, entry in sorted(entries))]
         self.count = count
@@ -95,7 +91,7 @@ class _Timeline:
 
 
 def check(calls: Sequence[Call[Op]], model: Model[S, Op], *, limit: int = LIMIT) -> Result:
-    """Of one object. Calls in any order."""
+    """Search for a linearization of the calls on one object, which may be given in any order."""
     timeline = _Timeline(calls)
     left = sum(call.end < NEVER for call in calls)
     state, placed = model.initial, 0
@@ -109,7 +105,7 @@ def check(calls: Sequence[Call[Op]], model: Model[S, Op], *, limit: int = LIMIT)
             place = entry - 1
             call = calls[place]
             allowed, after = model.step(state, call.operation)
-            # One that nobody saw the end of and that changes nothing need not be placed.
+            # A call with an unknown outcome need not be placed if it changes nothing.
             if allowed and (call.end < NEVER or after != state):
                 configuration = (placed | 1 << place, after)
                 if configuration not in visited:
@@ -141,5 +137,5 @@ def check(calls: Sequence[Call[Op]], model: Model[S, Op], *, limit: int = LIMIT)
 def check_objects(
     objects: Mapping[K, Sequence[Call[Op]]], model: Model[S, Op], *, limit: int = LIMIT
 ) -> dict[K, Result]:
-    """Each object by itself; the limit is that of each."""
+    """Check each object separately, as objects are independent. `limit` applies to each."""
     return {name: check(calls, model, limit=limit) for name, calls in objects.items()}

@@ -1,25 +1,23 @@
-"""Topics as clients create, delete, change and describe them: writes are linearizable, what nodes show is a past.
+"""Checks that changes to topics are linearizable, and that each node describes past states in order.
 
-Decides: what the answers of topic-create, topic-delete and topic-config prove, and which descriptions by a node are
-possible. Values of the operations: see `workloads.metadata`. Each topic name is a register of (does it exist, its id,
-its value of retention.ms). At the beginning of a history no topic exists.
+Each topic name is a register of (exists, id, retention.ms), and no topic exists at the start of a history.
+`workloads.metadata` defines the values of the operations.
 
-Writes go through one controller, refusals too: TOPIC_ALREADY_EXISTS says that the topic existed then, and
-UNKNOWN_TOPIC_OR_PARTITION that it did not. Other failures say nothing and are left out.
+Writes and their refusals go through one controller: TOPIC_ALREADY_EXISTS proves that the topic existed then, and
+UNKNOWN_TOPIC_OR_PARTITION that it did not. Other failures prove nothing and are ignored.
 
-* nonlinearizable-metadata: the writes of a topic cannot have happened one at a time.
-* stale-metadata-refusal: they can, if refusals are taken for lies (a controller that was replaced unawares).
+* nonlinearizable-metadata: the writes of a topic have no linearization.
+* stale-metadata-refusal: they have one only without the refusals, as when a deposed controller still answers.
 * topic-id-reused: two topics were created with one id.
 
-Descriptions come from the image that each node has of the metadata log: it may be behind, and it only goes forward. So
-every description must be a state that existed, and at one node all of them, of all topics, in the order in which they
-came: the point of the log that one shows is not after the point that the next one shows.
+Descriptions come from a node's metadata image, which may lag but never goes back. So each description must show a state
+that existed, and the descriptions of one node, across all topics, must follow the order of the metadata log.
 
-* stale-metadata-read-from-the-future: a state that nothing asked for before the description ended could have made.
-* nonmonotonic-metadata-read: a state that was over before the point that the node had reached.
+* stale-metadata-read-from-the-future: no write invoked before the description ended could have produced the state.
+* nonmonotonic-metadata-read: the state had been overwritten before the point that the node had already reached.
 
-Whether a state was over is judged by acknowledged writes that surely came after the one that made it; what is unknown
-counts in favour of the node. A search that was given up is reported as "gave-up" (see `verdict`).
+A state counts as overwritten only by acknowledged writes that certainly followed the one that produced it. A search
+that reaches its limit is reported as "gave-up" (see `verdict`).
 """
 
 from __future__ import annotations
@@ -44,7 +42,7 @@ _BEFORE_ALL: Final = -1
 
 
 class Topic(NamedTuple):
-    """One topic name. `topic_id` is None when no client was told it."""
+    """The state of one topic name. `topic_id` is None if no client learned it."""
 
     exists: bool = False
     topic_id: str | None = None
@@ -52,7 +50,7 @@ class Topic(NamedTuple):
 
 
 class TopicModel:
-    """What a topic does with one write; operations with the outcome info may have happened."""
+    """The sequential specification of a topic. A write with the outcome info may or may not have happened."""
 
     initial = Topic()
 
@@ -74,12 +72,12 @@ class TopicModel:
 
 
 def told_by(operation: Operation) -> Mapping[str, Any]:
-    """What was asked, and over it what was told."""
+    """Return the fields of the invocation, updated with those of the completion."""
     return {**(operation.invoke.value or {}), **(operation.completion.value or {})}
 
 
 def check(operations: Sequence[Operation], *, limit: int = LIMIT) -> list[Anomaly]:
-    """`limit`: configurations to be visited for each topic."""
+    """Return the anomalies of topic metadata. The search visits at most `limit` configurations for each topic."""
     findings = Findings()
     writes: dict[str, list[Operation]] = defaultdict(list)
     reads: dict[int, list[Operation]] = defaultdict(list)
@@ -169,8 +167,8 @@ def _check_ids(findings: Findings, writes: Mapping[str, Sequence[Operation]]) ->
 
 # -- descriptions
 
-#: What a description can show, and the writes that end such a state when they come after the one that made it. A topic
-#: that is created or changed existed not or existed, so these end more than what they change.
+#: For each kind of state that a description shows, the later writes that prove it over. A creation also proves that the
+#: topic was absent just before, and a change that it was present.
 _ENDED_BY: Final = {
     "absent": ("topic-create", "topic-config"),
     "present": ("topic-create", "topic-delete"),
@@ -179,10 +177,10 @@ _ENDED_BY: Final = {
 
 
 class _Spans:
-    """The writes that may have made a state, in the order of their invocations (None: it was so at the beginning).
+    """The writes that may have produced one state, in invocation order. None stands for the initial state.
 
-    A state is over when a write that ends it and was invoked after the end of the one that made it is done. A write
-    that ends later also has a later end of its state, so the greatest end so far decides about both.
+    The state is over once a write that ends it, invoked after the producing write completed, has completed too. That
+    time grows with the producing write's completion, so one running maximum serves for both.
     """
 
     def __init__(
@@ -199,16 +197,16 @@ class _Spans:
         self._over = [ends.after(end) for end in self._latest]
 
     def earliest(self, floor: int, last: int, until: int) -> int | None:
-        """The place of the first write that may have made what was shown, None if there is none.
+        """Return the index of the first write that may have produced the described state, or None.
 
-        Invoked not after `until`, not over before `floor`, not done before `last`, when one that ends the state and is
-        known to be applied was invoked.
+        It was invoked by `until`, its state lasted until `floor`, and it did not complete before `last`
+        (`_Image.last`).
         """
         place = max(bisect_left(self._over, floor), bisect_left(self._latest, last))
         return place if place < len(self.begins) and self.begins[place] <= until else None
 
     def only(self, place: int, until: int) -> Operation | None:
-        """The write at that place if it is the last one by then, so that it must be the one that is shown."""
+        """Return the write at `place` if no later one was invoked by `until`, so that it must be the one described."""
         is_last = place + 1 == len(self.begins) or self.begins[place + 1] > until
         return self._writes[place] if is_last else None
 
@@ -218,7 +216,7 @@ class _Spans:
 
 
 class _Ends:
-    """Of acknowledged writes: when the first of those that were invoked after a time was done."""
+    """An index of acknowledged writes, which finds the earliest completion of those invoked after a given time."""
 
     def __init__(self, writes: Iterable[Operation]) -> None:
         done = sorted((o.invoke.time, o.completion.time) for o in writes if o.type == "ok")
@@ -236,7 +234,7 @@ class _Ends:
 
 
 class _States:
-    """Of one topic: which writes may have made the state that a description shows."""
+    """The states that one topic may have had, each with the writes that may have produced it."""
 
     def __init__(self, writes: Sequence[Operation]) -> None:
         made: dict[str, list[Operation]] = {f: [] for f in _WRITES}
@@ -259,7 +257,7 @@ class _States:
         self._nothing = _Spans("value", (), ends["value"])
 
     def showing(self, told: Mapping[str, Any]) -> list[tuple[str, _Spans]]:
-        """What a description says, one thing after another, each with the writes that may have made it so."""
+        """Return each claim of a description, with the writes that may have made it true."""
         if not told["exists"]:
             return [("that it does not exist", self.absent)]
         shown = [("that it exists", self.present)]
@@ -278,26 +276,26 @@ def _end(operation: Operation) -> int:
 
 
 class _Image:
-    """How far a node had certainly got, by what it has shown."""
+    """A lower bound on how far a node's metadata image has advanced, derived from its descriptions."""
 
     def __init__(self) -> None:
-        self.floor = _BEFORE_ALL  # it had applied something that was begun at this time
+        self.floor = _BEFORE_ALL  # the node has applied a write that was invoked at this time
         self.proof: Operation | None = None
         self._applied: dict[tuple[str, str], int] = {}
         self._to_come: list[tuple[int, int, Operation, int, Operation | None]] = []
         self._number = 0
 
     def last(self, topic: str, shows: str) -> int:
-        """When the last write was invoked that ends such a state of the topic and was certainly applied."""
+        """Return the invocation time of the last write that was certainly applied and ends such a state."""
         return self._applied.get((topic, shows), _BEFORE_ALL - 1)
 
     def show(self, read: Operation, point: int, write: Operation | None) -> None:
-        """Counts for the descriptions that are asked for when this one is done."""
+        """Record a description. It constrains only the descriptions that are invoked after it completed."""
         self._number += 1
         heapq.heappush(self._to_come, (read.completion.time, self._number, read, point, write))
 
     def go_on(self, time: int) -> None:
-        """A description is asked for at that time."""
+        """Advance the bound by the descriptions that completed before `time`."""
         while self._to_come and self._to_come[0][0] < time:
             _, _, read, point, write = heapq.heappop(self._to_come)
             if point >= self.floor:

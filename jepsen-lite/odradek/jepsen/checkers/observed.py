@@ -1,8 +1,4 @@
-"""What clients were told of records: acknowledged sends and polled records, out of the operations of a history.
-
-Decides: which micro-operations are an acknowledgement and which a reading. Does not decide: what follows from them.
-Everything is one pass over the operations, whatever asks for it.
-"""
+"""Extracts sends, polled records and offset commits from the operations of a history, each in one pass."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ class Sent(NamedTuple):
 
 
 def acknowledged_sends(operations: Iterable[Operation]) -> Iterator[Sent]:
-    """In the order of the operations."""
+    """Yield the records of the ok sends and transactions, in the order of the operations."""
     for operation in operations:
         invoke, completion = operation
         if completion.type == "ok" and (invoke.f == "send" or invoke.f == "txn"):
@@ -33,7 +29,7 @@ def acknowledged_sends(operations: Iterable[Operation]) -> Iterator[Sent]:
 
 
 def acknowledged(operations: Iterable[Operation]) -> dict[str, dict[int, int | None]]:
-    """{key: {value: offset}} of all acknowledged sends."""
+    """Return all acknowledged sends as {key: {value: offset}}."""
     told: dict[str, dict[int, int | None]] = {}
     for _, key, offset, value in acknowledged_sends(operations):
         told.setdefault(key, {})[value] = offset
@@ -41,7 +37,7 @@ def acknowledged(operations: Iterable[Operation]) -> dict[str, dict[int, int | N
 
 
 def asked_sends(operation: Operation) -> Iterator[tuple[str, int]]:
-    """Key and value of every send that an operation asked for, whatever became of it."""
+    """Yield the key and value of each send that an operation invoked, whatever its outcome."""
     if operation.invoke.f in ("send", "txn"):
         for micro in operation.invoke.value or ():
             if micro[0] == "send":
@@ -49,7 +45,7 @@ def asked_sends(operation: Operation) -> Iterator[tuple[str, int]]:
 
 
 def readings(completion: Event) -> Iterator[tuple[str, Sequence[tuple[int, int]]]]:
-    """Key and [[offset, value], ...] of what a completion saw, one poll after the other."""
+    """Yield (key, [[offset, value], ...]) for each poll of a completion."""
     if isinstance(completion.value, (list, tuple)):
         for micro in completion.value:
             if micro[0] == "poll" and len(micro) > 1 and micro[1]:
@@ -57,13 +53,13 @@ def readings(completion: Event) -> Iterator[tuple[str, Sequence[tuple[int, int]]
 
 
 def polled(operation: Operation) -> Iterator[tuple[str, Sequence[tuple[int, int]]]]:
-    """The readings of an operation: of a failed one too, for it was shown; none of what does not read."""
+    """Yield the `readings` of an operation. A failed one counts too, because the client saw its records."""
     if operation.invoke.f in ("poll", "txn"):
         yield from readings(operation.completion)
 
 
 def all_polled(operations: Iterable[Operation]) -> Iterator[tuple[Operation, str, Sequence[tuple[int, int]]]]:
-    """The same for many operations, each with every key that it read."""
+    """Yield (operation, key, records) for everything that the operations polled."""
     for operation in operations:
         f = operation[0].f
         if f == "poll" or f == "txn":
@@ -72,8 +68,9 @@ def all_polled(operations: Iterable[Operation]) -> Iterator[tuple[Operation, str
 
 
 def asked_offsets(operation: Operation) -> Iterator[tuple[str, str, int]]:
-    """Group, key and offset of everything that an operation asked to commit: a commit, or a transaction whose `more`
-    has "offsets": {group: {key: offset}}.
+    """Yield the group, key and offset of everything that a commit or a transaction tried to commit.
+
+    A transaction has them in `more`, as "offsets": {group: {key: offset}}.
     """
     if operation.invoke.f == "commit":
         value = operation.invoke.value
@@ -89,7 +86,7 @@ def asked_offsets(operation: Operation) -> Iterator[tuple[str, str, int]]:
 
 
 def finder_of_sends(operations: Sequence[Operation]) -> Callable[[int], Sequence[Operation]]:
-    """The operations that sent a value. The history is searched at the first question only."""
+    """Return a function that finds the operation that sent a value. It indexes the history at its first call."""
     found: dict[int, Operation] = {}
 
     def find(value: int) -> Sequence[Operation]:

@@ -1,29 +1,29 @@
-"""Whether records are in the order that was promised, to those who send and to those who read.
+"""Checks that consumers read records in order, and that each producer's records are stored in the order sent.
 
-Decides, over an `Analysis`, the anomalies of jepsen.tests.kafka that regard order. Reading:
+The anomalies are those of jepsen.tests.kafka. Reading:
 
     int-poll-skip, int-nonmonotonic-poll   one operation's reads of a key left out an index, or did not go up
     poll-skip, nonmonotonic-poll           the same between the last read of one operation of a process and the first of
                                            its next ok one
 
-Where a reader stands: `assign` forgets the keys that it does not list and starts again where it seeks; `subscribe`,
-`crash`, and an assign that is no ok forget all; a rebalance (`rebalanced` of a poll, `assigned` and `revoked`) forgets
-its keys; so do a fail and an info that had read something, since the reader may go back or not. Within an operation
-the keys of its `rebalanced` are exempt, and those of which it could not decode a record.
+The checker tracks each reader's position. `assign` forgets the keys that it does not list and starts again where it
+seeks; `subscribe`, `crash`, and an assign that is not ok forget all; a rebalance (`rebalanced` of a poll, `assigned`
+and `revoked`) forgets its keys; so do a fail and an info that had read something, since the reader may go back or not.
+Within an operation the keys of its `rebalanced` are exempt, and those of which it could not decode a record.
 
 Sending:
 
-    int-send-skip          between two sends of one operation to a key stands a record of another operation
-    int-nonmonotonic-send  the later of two sends of one operation stands before the earlier
-    nonmonotonic-send      a send of a process stands before an acknowledged send that it had made earlier. Pipelined
+    int-send-skip          another operation's record lies between two sends of one operation to a key
+    int-nonmonotonic-send  the later of two sends of one operation has the lower offset
+    nonmonotonic-send      a send of a process is stored before an acknowledged send that it had made earlier. Pipelined
                            sends are ordered by their invocations, as idempotent producers promise; where the
                            invocation has "ordered": false, only sends that do not overlap are
 
-A send of unknown outcome that turned up must stand behind what was acknowledged before it; it does not bind what comes
-after it, for a request that a client has given up may reach the broker later than the next one.
+A stored send of unknown outcome must follow the sends acknowledged before it. It does not constrain later sends,
+because an abandoned request may reach the broker after the next one.
 
-Fatal: all but int-send-skip, and but poll-skip and nonmonotonic-poll of a reader that subscribes (`verdict.Policy`; the
-data say `via`).
+All are fatal except int-send-skip, and poll-skip and nonmonotonic-poll of a reader that subscribes (`via` in the data;
+see `verdict.Policy`).
 """
 
 from __future__ import annotations
@@ -50,12 +50,12 @@ KINDS: Final = (
     "nonmonotonic-send",
 )
 
-#: So many of the values that were left out are named.
+#: How many skipped values an anomaly lists.
 _NAMED: Final = 10
 
 
 def check(analysis: Analysis) -> list[Anomaly]:
-    """All anomalies of `KINDS`."""
+    """Return the history's anomalies of the kinds in `KINDS`."""
     findings = Findings()
     _Reading(analysis, findings).check()
     _check_inside(analysis, findings)
@@ -65,7 +65,7 @@ def check(analysis: Analysis) -> list[Anomaly]:
 
 @dataclass(slots=True)
 class _Reader:
-    """Where a process stands: by key the last index that it read, and in which event."""
+    """A consumer's positions: for each key, the last index that it read and the event that read it."""
 
     via: str = "assign"
     positions: dict[str, tuple[int, Event]] = field(default_factory=dict)
@@ -76,7 +76,7 @@ class _Reader:
 
 
 class _Reading:
-    """Follows every reader through the history."""
+    """Tracks each consumer's positions through the history, and reports skips and rewinds."""
 
     def __init__(self, analysis: Analysis, findings: Findings) -> None:
         self._analysis = analysis
@@ -154,7 +154,7 @@ class _Reading:
     def _walk(
         self, reader: _Reader, event: Event, log: Log, pairs: Pairs, before: int | None, exempt: bool
     ) -> int | None:
-        """The last index of the pairs; reports steps that are not 1."""
+        """Report each pair whose index does not follow the previous one, and return the last index."""
         start = log.place(pairs[0][0])
         count = len(pairs)
         if (
@@ -199,14 +199,14 @@ class _Reading:
 
 
 def _untold(event: Event) -> bool:
-    """The client may have moved on without a word of what it read."""
+    """Return whether the client may have advanced without recording what it read."""
     if event.type == "fail" and event.f == "poll":
         return False
     return any(micro[0] == "poll" and len(micro) == 1 for micro in event.value or [["poll"]])
 
 
 def _before(log: Log, offset: int) -> int:
-    """The index that a reader has just read, so to speak, when it seeks to an offset."""
+    """Return the index just before an offset, which is a reader's position after seeking to it."""
     return bisect_left(log.offsets, offset) - 1
 
 
@@ -219,7 +219,7 @@ def _first(log: Log, pairs: Pairs) -> int | None:
 
 
 def _check_inside(analysis: Analysis, findings: Findings) -> None:
-    """The sends of one operation among themselves."""
+    """Check the order of the sends within each operation."""
     for number in analysis.several:
         operation = analysis.operations[number]
         if not analysis.committed[number]:
@@ -249,14 +249,14 @@ def _check_inside(analysis: Analysis, findings: Findings) -> None:
 
 @dataclass(slots=True)
 class _Sender:
-    """What a process has sent to one key: the highest acknowledged offset, and what counts later."""
+    """The highest acknowledged offset of one process in one key, and a heap of acknowledgements not yet applied."""
 
     offset: int = -1
     number: int = -1
     waiting: list[tuple[int, int, int]] = field(default_factory=list)
 
     def advance(self, time: int) -> None:
-        """What was acknowledged before that time counts now."""
+        """Apply the acknowledgements that arrived before `time`."""
         while self.waiting and self.waiting[0][0] < time:
             _, offset, number = heapq.heappop(self.waiting)
             if offset > self.offset:
@@ -285,7 +285,7 @@ def _check_senders(analysis: Analysis, findings: Findings) -> None:
                 _report_sender(analysis, findings, send, offset, (sender, operation))
             if completion.type == "ok" or (invoke.f == "send" and send.offset is not None):
                 mine.append((sender, offset))
-        for sender, offset in mine:  # after all: an operation's own sends are another matter (int-)
+        for sender, offset in mine:  # only now: `_check_inside` compares an operation's own sends
             if unordered:
                 heapq.heappush(sender.waiting, (completion.time, offset, number))
             elif offset > sender.offset:
@@ -293,7 +293,7 @@ def _check_senders(analysis: Analysis, findings: Findings) -> None:
 
 
 def _offset(analysis: Analysis, send: Send, number: int) -> int | None:
-    """Where a send stands. A value that stands twice, or that did not need to be there, tells nothing."""
+    """Return the offset of a send, or None if it is unknown or the value is duplicated."""
     log = analysis.logs[send.key]
     if send.value in log.again:
         return None

@@ -1,28 +1,25 @@
-"""Whether the log kept what it was given: nothing lost, doubled, made up, mangled, or shown before its time.
+"""Checks that no record was lost, duplicated, invented, corrupted or read before its commit.
 
-Decides, over an `Analysis`, the anomalies of jepsen.tests.kafka that regard values and offsets:
+The anomalies are those of jepsen.tests.kafka, except for the last two:
 
     inconsistent-offsets  one offset of a key was seen with two values
-    duplicate             one value stands at two offsets of a key (`nonzero`: at two other than 0)
-    lost-write            a value that must be there was passed over: an ok poll saw what stands behind it, and none saw
-                          it; or the reads after the faults saw what stands behind it and did not see it
-    unseen                an acknowledged value that was never polled; or one that was polled and is behind the end of
-                          what the reads after the faults saw
-    G1a                   a poll saw a value whose write did certainly not happen
-    G1b                   a poll saw one of several values that a transaction wrote to a key, and not a later one: it
-                          saw what stands behind both; or the later one was never polled, and a poll saw a value of
-                          the same key whose send began after a record of the transaction had been seen
-    precommitted-read     a transaction polled what it had itself sent
+    duplicate             one value is at two offsets of a key (`nonzero`: at two other than 0)
+    lost-write            no ok poll saw a committed value, though one saw a later offset; or the final reads skipped it
+    unseen                an acknowledged value was never polled, or a polled one is past the end of the final reads
+    G1a                   a poll saw a value whose write certainly failed
+    G1b                   a poll saw one of a transaction's values in a key and skipped a later one; or the later one
+                          was never polled, although a value sent after the transaction became visible was
+    precommitted-read     a transaction polled a value that it had sent itself
+    corrupt-record        a record's bytes differ from those that were sent
+    unexpected            a value was never sent to that key
 
-and two more: `corrupt-record`, a record whose bytes are not those that were sent, and `unexpected`, a value that was
-never sent to that key. A lost value's data say where it was among what its writer sent to the key and what is left:
-prefix, middle, postfix, or whole when nothing is left; a loss in the middle is no matter of interpretation.
+The data of a lost value give its position among its writer's surviving values in the key: prefix, middle, postfix, or
+whole if none survives. A loss in the middle is unambiguous.
 
-Why G1b is sound: the records of a transaction become visible at once, and in a key they stand in the order in which
-they were sent. A poll that went from the first of them to something behind the second, without a rebalance in between,
-had the second on its way. And what was sent after a record of the transaction could be read stands behind all of them.
-(Jepsen names G1b and does not check it.) That no poll ever saw a value counts for as much as for lost-write: a history
-must end with reads of everything, or the polls of a client that died untold may have been the only ones.
+Jepsen names G1b but does not check it. The check is sound because a transaction's records become visible at once, in
+the order sent. A poll that went from the first past the second, without a rebalance, must have seen the second. And a
+record sent after one of them was readable follows them all. Like lost-write, it needs final reads of everything:
+otherwise a value's only reader may be a client that crashed before recording its poll.
 """
 
 from __future__ import annotations
@@ -51,7 +48,7 @@ KINDS: Final = (
 
 
 class _Case(NamedTuple):
-    """An anomaly of some values of a key, before its evidence was looked for."""
+    """An anomaly about some values of a key, whose evidence is not collected yet."""
 
     kind: str
     detail: str
@@ -61,19 +58,19 @@ class _Case(NamedTuple):
 
 
 class _Cases:
-    """What was found about values; of each kind no more than is shown, and the number of all."""
+    """Counts the cases of each kind, so that only the first `MOST` are described."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
 
     def wants(self, kind: str) -> bool:
-        """Counts one more of the kind. Whether it is to be described."""
+        """Count another case of this kind, and return whether to describe it."""
         self.counts[kind] += 1
         return self.counts[kind] <= MOST
 
 
 def check(analysis: Analysis) -> list[Anomaly]:
-    """All anomalies of `KINDS`; every one of them is fatal."""
+    """Return the history's anomalies of the kinds in `KINDS`. All are fatal."""
     findings = Findings()
     wanted = _Cases()
     cases = [
@@ -124,7 +121,7 @@ def _lost(analysis: Analysis, log: Log, wanted: _Cases) -> Iterator[_Case]:
 
 
 def _passed_over(analysis: Analysis, log: Log) -> Iterator[tuple[int, str]]:
-    """Values that must be there and are not, and by which rule: polled, or final."""
+    """Yield each lost value, with the rule that proves the loss: "polled" or "final"."""
     bound = max((log.index[value] for value in log.read), default=-1)
     final = log.finally_read
     final_bound = max((log.index[value] for value in final), default=-1) if final is not None else -1
@@ -145,7 +142,7 @@ def _passed_over(analysis: Analysis, log: Log) -> Iterator[tuple[int, str]]:
 
 
 def _witness(log: Log, value: int, rule: str) -> int | None:
-    """What was read and stands behind it, as near as possible."""
+    """Return the nearest value after a lost one that was read."""
     seen = log.finally_read if rule == "final" else log.read
     start = log.index[value]
     return next((one for one in log.values[start + 1 : start + 10_000] if seen and one in seen), None)
@@ -179,7 +176,7 @@ def _unseen(analysis: Analysis, log: Log, wanted: _Cases) -> Iterator[_Case]:
 
 
 def _parts(analysis: Analysis, log: Log, lost: set[int]) -> dict[int, str]:
-    """Where each lost value stands among all that its writer wrote to the key and what is still there."""
+    """Classify each lost value as prefix, middle, postfix or whole, relative to its writer's surviving values."""
     left = log.finally_read if log.finally_read is not None else log.read
     first: dict[str, int] = {}
     last: dict[str, int] = {}
@@ -245,14 +242,14 @@ def _precommitted(analysis: Analysis, findings: Findings) -> None:
 
 
 class _Group(NamedTuple):
-    """What one transaction wrote to one key: at least two values, in its order."""
+    """The values that one transaction wrote to one key, in order. There are at least two."""
 
     number: int
     values: tuple[int, ...]
 
 
 def _groups(analysis: Analysis) -> dict[str, dict[int, _Group]]:
-    """By key and value."""
+    """Return the `_Group` of each value that has one, by key and value."""
     groups: dict[str, dict[int, _Group]] = {}
     for number in analysis.several:
         operation = analysis.operations[number]
@@ -303,7 +300,7 @@ def _stepped_over(
     pairs: Pairs,
     findings: Findings,
 ) -> None:
-    """One poll saw some values of a transaction and what stands behind another, and not that one."""
+    """Report G1b where one poll saw a value of a transaction and skipped a later one."""
     mine: set[int] | None = None
     for _, value in pairs:
         group = groups.get(value)
@@ -330,7 +327,7 @@ def _never_seen(
     first_seen: Mapping[tuple[str, int], Event],
     findings: Findings,
 ) -> None:
-    """A value was never polled, although one that was sent after its transaction became readable was."""
+    """Report G1b where a value was never polled, although one sent after its transaction became visible was."""
     for key, of_key in groups.items():
         log = analysis.logs[key]
         newest = max(

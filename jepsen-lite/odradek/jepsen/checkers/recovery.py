@@ -1,18 +1,14 @@
-"""How long it took after each fault until every partition acknowledged again.
+"""Measures recovery: the time from each fault until every partition acknowledged records again.
 
-Decides: when a key has recovered from a fault, and which keys count. Does not decide: which time is too long, nor how
-it is shown (`verdict.of_recoveries` has p50, p99 and max of a fault's name).
+A key has recovered when a send that was invoked after the fault's start is acknowledged, and the slowest key gives the
+fault's time. A fault with "majority": true leaves no quorum, so its time counts from its stop. If such a fault comes
+before the recovery from another, its stop counts for that one too.
 
-The time of a fault is that of the slowest key: from the fault's start to the completion of the first acknowledged send
-of the key that was invoked after the start. A fault whose start says "majority": true leaves no majority: nothing can
-be acknowledged before it is healed, so its time is counted from its stop. A key counts if it was written to around that
-time: a send was in flight, or one was invoked within `active_s`. So a time has a floor, the pause between two sends of
-a key; and a fault that comes before the last one is over has some of that one's time, which `overlaps` says.
-If a later fault takes the majority away before the recovery, the time is counted from the stop of that one.
+A key counts only if a send was in flight or was invoked within `active_s`. So the pause between two sends of a key is a
+floor on the time. Overlapping faults share some of their time (`overlaps`).
 
-Senders fill their windows and then invoke nothing more, so a send without an answer is tried for as long as its client
-goes on: until the load ends (phase "stopping", or "healing" in histories without it), or, when another client took the
-place of its own, until the last event of its process.
+A sender with a full window invokes nothing more. So an unanswered send counts as retried until the load ends (phase
+"stopping", or "healing" in histories without it), or until its client's last event if that client was replaced.
 """
 
 from __future__ import annotations
@@ -30,12 +26,11 @@ NS = 1_000_000_000
 
 
 class FaultRecovery(NamedTuple):
-    """A fault and what followed; times of CLOCK_MONOTONIC in ns.
+    """A fault and the recovery from it. Times are CLOCK_MONOTONIC in ns.
 
-    `start` and `stop` are those of the fault (stop None: it was never healed), `since` is the one that counts.
-    `recovered` is None when some key that was written to was not acknowledged any more; `key` is then that key, else
-    the slowest; "" when no key counted. `overlaps`: another fault was active between `since` and `recovered`. `tried`
-    is until when that key was written to in vain, or when a send of it was last invoked.
+    `stop` is None if the fault was never healed. Recovery is measured from `since`. `key` is the slowest key, or "" if
+    no key counted, and `recovered` is None if that key was never acknowledged again. `tried` is the last time at which
+    a send to it was attempted. `overlaps` says that another fault was active between `since` and `recovered`.
     """
 
     number: int
@@ -51,7 +46,7 @@ class FaultRecovery(NamedTuple):
 
     @property
     def seconds(self) -> float | None:
-        """None when it did not recover, or nothing was written."""
+        """The recovery time, or None if there was no recovery or nothing was written."""
         return (self.recovered - self.since) / NS if self.recovered is not None and self.key else None
 
 
@@ -68,10 +63,10 @@ class _Sends:
     """The sends of one key in the order of their invocations."""
 
     def __init__(self, operations: Sequence[Operation], given_up: Mapping[str, int]) -> None:
-        """`given_up`: until when a process tries what has no answer."""
+        """Index the sends. `given_up` has the time at which each process stops retrying."""
         self._starts = [operation.invoke.time for operation in operations]
-        self._in_flight_until: list[int] = []  # the latest answer to any of those up to here
-        self._in_vain_until: list[int] = []  # the same of those that were not acknowledged
+        self._in_flight_until: list[int] = []  # running maximum of the completion times
+        self._in_vain_until: list[int] = []  # the same for unacknowledged sends
         latest = in_vain = 0
         for operation in operations:
             until = operation.completion.time
@@ -85,7 +80,7 @@ class _Sends:
         acknowledged = [operation for operation in operations if operation.type == "ok"]
         self._acknowledged = [operation.invoke.time for operation in acknowledged]
         self._answers = sorted(operation.completion.time for operation in acknowledged)
-        self._first_answer: list[int] = []  # of all from here on
+        self._first_answer: list[int] = []  # the earliest acknowledgement from each send on
         first = NEVER
         for operation in reversed(acknowledged):
             first = min(first, operation.completion.time)
@@ -100,11 +95,11 @@ class _Sends:
 
     @property
     def tried(self) -> int:
-        """When the last one was invoked, or until when one was tried that was not acknowledged; 0 without any."""
+        """The last time at which a send was invoked or an unacknowledged one was retried, or 0 without sends."""
         return max(self._starts[-1], self._in_vain_until[-1]) if self._starts else 0
 
     def is_stuck(self, since: int, patience: int) -> bool:
-        """Whether none was acknowledged for so long after `since`, though some were tried."""
+        """Return whether sends were attempted but none was acknowledged within `patience` after `since`."""
         place = bisect_right(self._answers, since)
         if place == len(self._answers):
             return self.tried >= since + patience
@@ -114,7 +109,7 @@ class _Sends:
         )
 
     def acknowledged_after(self, time: int) -> int | None:
-        """When the first answer came to a send that was invoked at `time` or later."""
+        """Return the earliest acknowledgement time of the sends that were invoked at `time` or later."""
         place = bisect_left(self._acknowledged, time)
         return self._first_answer[place] if place < len(self._first_answer) else None
 
@@ -122,7 +117,7 @@ class _Sends:
 def measure(
     operations: Iterable[Operation], events: Iterable[Event], *, active_s: float = 2.0
 ) -> list[FaultRecovery]:
-    """One for each fault that was started (and, if it leaves no majority, healed), in the order of starts.
+    """Return the recovery from each fault, in start order. An unhealed fault that leaves no majority is omitted.
 
     `operations` are in the order of their invocations, as `history.pair` has them.
     """
@@ -149,8 +144,10 @@ def measure(
 
 
 def stuck(operations: Iterable[Operation], events: Iterable[Event], *, patience_s: float = 10.0) -> list[str]:
-    """Keys that acknowledged nothing for so long after the last of all faults was healed, though they were written to.
-    Some of them have been acknowledged while the fault lasted, so that they count as recovered from it."""
+    """Return the keys that were written to but acknowledged nothing for `patience_s` after the last fault healed.
+
+    `unrecovered` misses such a key if it acknowledged a send while the fault lasted.
+    """
     events = list(events)
     faults = _faults(events)
     if not faults or any(fault.stop is None for fault in faults):
@@ -172,12 +169,13 @@ def _by_key(operations: Iterable[Operation], events: Sequence[Event]) -> dict[st
     return {key: _Sends(of_key, given_up) for key, of_key in by_key.items()}
 
 
-#: Names of processes: "x", then "x.1" in its place; "x-2" of several in one, then "x.1-2"; "x+1" after a teardown.
+#: Process names: "x", and "x.1" for its replacement; "x-2" and "x.1-2" for one of several clients in a process; "x+1"
+#: after a teardown.
 _NAME = re.compile(r"(?P<first>.*?)(?:\.(?P<incarnation>\d+))?(?P<part>-\d+)?(?:\+(?P<lives>\d+))?")
 
 
 def _given_up(events: Sequence[Event]) -> dict[str, int]:
-    """By process: until when it tries what has no answer."""
+    """Return the time at which each process stops retrying its unanswered sends."""
     phases: dict[str, int] = {}
     last: dict[str, int] = {}
     for event in events:
@@ -216,7 +214,7 @@ def _faults(events: Iterable[Event]) -> list[_Fault]:
 
 
 def _slowest(sends: Mapping[str, _Sends], since: int, within: int) -> tuple[int | None, str]:
-    """When the last of the keys that count had recovered, and which it was."""
+    """Return when the slowest active key recovered (None if never), and that key."""
     latest, slowest = since, ""
     for key, of_key in sends.items():
         if of_key.is_active(since, within):
@@ -229,7 +227,7 @@ def _slowest(sends: Mapping[str, _Sends], since: int, within: int) -> tuple[int 
 
 
 def by_name(measured: Iterable[FaultRecovery]) -> dict[str, list[float]]:
-    """{name: [seconds]} of the faults that were recovered from."""
+    """Return the recovery times in seconds by fault name, omitting faults without a recovery."""
     times: dict[str, list[float]] = defaultdict(list)
     for recovery in measured:
         if recovery.seconds is not None:
@@ -238,10 +236,9 @@ def by_name(measured: Iterable[FaultRecovery]) -> dict[str, list[float]]:
 
 
 def unrecovered(measured: Sequence[FaultRecovery], *, patience_s: float = 10.0) -> list[FaultRecovery]:
-    """Those after which some key was never acknowledged again, though it was written to for so long after the last of
-    all faults was healed.
+    """Return the faults after which some key was never acknowledged again.
 
-    What was cut short by the end of the run, or by the next fault, proves nothing and is left out.
+    Sends must have been attempted for `patience_s` after the last fault healed: a shorter wait proves nothing.
     """
     if any(recovery.stop is None for recovery in measured):
         return []

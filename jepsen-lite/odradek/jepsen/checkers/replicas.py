@@ -1,12 +1,11 @@
-"""What the replicas of a partition hold when all is over, compared byte for byte and with what was acknowledged.
+"""Compares the replicas of each partition after a run, with each other and with the acknowledged records.
 
-Decides: which difference between replicas is a fault. Does not decide: how a replica is read (`readback`), nor what
-consumers saw. Invariants that are checked: P1 and P7 of `reliability` 7.2 (replicas are the same below the smaller of
-their ends, batch by batch), I1 and I2 (a producer's sequence is stored once, and rises), contiguous offsets.
+Offsets must be contiguous, and these invariants of tests/sim/README.md must hold: P1 and P7 (replicas have the same
+bytes up to the shorter one's end), I1 and I2 (a producer's sequence numbers are stored once and in order).
 
-What it takes for granted: clients have stopped, the cluster was healed and in sync, and only then the nodes were
-stopped. So a replica in sync must hold every acknowledged record, and two in sync must not differ. One that is not in
-sync may end earlier and may hold what was never acknowledged; only its damage is reported.
+Assumes that the clients had stopped and the cluster was healed and in sync before the nodes stopped. So in-sync
+replicas must hold every acknowledged record and must not differ. Any other replica may end earlier or hold
+unacknowledged records, and is checked only for damage.
 
 Kinds: replica-divergence, replica-behind, replica-missing-record, replica-duplicate, replica-gap, replica-order,
 replica-corrupt, replica-torn-tail, replica-sequence.
@@ -24,13 +23,13 @@ from odradek.jepsen.checkers.anomaly import Anomaly
 from odradek.jepsen.checkers.findings import Findings
 from odradek.jepsen.history import Operation
 
-#: So many differences of one pair of replicas are reported; all are counted.
+#: How many differences of one pair of replicas are reported. All are counted.
 _PER_PAIR: Final = 10
 _SEQUENCES: Final = 1 << 31
 
 
 class Batch(NamedTuple):
-    """One batch as it lies in a log; `digest` is a hash of all its bytes, its base offset and leader epoch included."""
+    """The header of a stored batch. `digest` hashes all its bytes, including the base offset and leader epoch."""
 
     base_offset: int
     last_offset: int
@@ -43,7 +42,7 @@ class Batch(NamedTuple):
 
 
 class Flaw(NamedTuple):
-    """Bytes that are no batch, or a batch that does not fit where it is."""
+    """A defect in a log: bytes that are not a valid batch, or a batch at the wrong offset."""
 
     kind: Literal["torn", "corrupt", "record", "gap", "order"]
     offset: int
@@ -52,9 +51,9 @@ class Flaw(NamedTuple):
 
 @dataclass(slots=True)
 class Replica:
-    """One log: its batches in columns, because there may be a million, and its records.
+    """The batches and records of one replica, stored in columns because there may be a million.
 
-    `clean`: the node was stopped in order. `end`: the offset after the last record.
+    `clean` says that the node shut down cleanly. `end` is the log end offset.
     """
 
     log_start: int = 0
@@ -73,7 +72,6 @@ class Replica:
     flaws: list[Flaw] = field(default_factory=list)
 
     def add(self, batch: Batch) -> None:
-        """The next batch of the log."""
         self.bases.append(batch.base_offset)
         self.lasts.append(batch.last_offset)
         self.leader_epochs.append(batch.leader_epoch)
@@ -85,7 +83,7 @@ class Replica:
         self.end = batch.last_offset + 1
 
     def __len__(self) -> int:
-        """The number of batches."""
+        """Return the number of batches."""
         return len(self.bases)
 
     def batch(self, place: int) -> Batch:
@@ -121,7 +119,7 @@ def check(
     compacted: Collection[str] = (),
     find_sends: FindSends = _no_sends,
 ) -> list[Anomaly]:
-    """All anomalies of the replicas {node: {key: replica}}.
+    """Return the anomalies of the replicas, which are given as {node: {key: replica}}.
 
     `acknowledged`: {key: {value: offset or None}}. `in_sync`: the nodes that must hold all of a key; without it, or
     without the key in it, all that have a replica of it. `starts`: below that offset of a key records may be gone
@@ -170,9 +168,9 @@ def _check_alone(
 
 
 def _check_sequences(findings: Findings, key: str, node: int, replica: Replica) -> None:
-    """Of one producer and epoch every batch begins after the last sequence stored, in the order of offsets.
+    """Check that the sequence numbers of each producer and epoch increase with the offsets.
 
-    How far after is left open: a broker may forget a producer that was silent for long and take up where it goes on.
+    Gaps are allowed: a broker may expire an idle producer and then accept any sequence number.
     """
     last: dict[tuple[int, int], int] = {}
     producers = zip(replica.producer_ids, replica.producer_epochs, replica.sequences)
@@ -181,7 +179,7 @@ def _check_sequences(findings: Findings, key: str, node: int, replica: Replica) 
             continue
         name = (producer, epoch)
         before = last.get(name)
-        # The numbers are a circle: less than half of it ahead is after.
+        # Sequence numbers wrap around: one that is less than half the range ahead is later.
         if before is not None and not 0 < (sequence - before) % _SEQUENCES < _SEQUENCES // 2:
             findings.add(
                 "replica-sequence",
@@ -200,11 +198,11 @@ def _check_sequences(findings: Findings, key: str, node: int, replica: Replica) 
         last[name] = (sequence + replica.lasts[place] - replica.bases[place]) % _SEQUENCES
 
 
-# -- one beside the other
+# -- replicas against each other
 
 
 def _compare(findings: Findings, key: str, held: Mapping[int, Replica]) -> None:
-    """Each with the longest: what two others differ in, one of them does not share with the longest."""
+    """Compare each replica with the longest. If any two differ, one of them differs from the longest."""
     if len(held) < 2:
         return
     first = max(held, key=lambda node: (held[node].end, -node))
@@ -214,7 +212,7 @@ def _compare(findings: Findings, key: str, held: Mapping[int, Replica]) -> None:
 
 
 def _span(replica: Replica, low: int, high: int) -> tuple[int, int]:
-    """The places of the batches that hold an offset in [low, high)."""
+    """Return the index range of the batches that hold an offset in [low, high)."""
     return bisect_left(replica.lasts, low), bisect_left(replica.bases, high)
 
 
@@ -266,7 +264,7 @@ def _difference(left_node: int, left: Batch | None, right_node: int, right: Batc
     return f"nodes {left_node} and {right_node} differ in {', '.join(fields) or 'bytes of the header'}"
 
 
-# -- beside what was acknowledged
+# -- replicas against acknowledged records
 
 
 def _count(
@@ -314,7 +312,7 @@ def _absent(told: Mapping[int, int], places: Mapping[int, int]) -> dict[int, int
 
 
 def _gone(lacking: Mapping[int, Mapping[int, int]], places: Mapping[int, Mapping[int, int]]) -> set[int]:
-    """Values that stand nowhere at all, not even at another offset."""
+    """Return the values that no replica holds at any offset."""
     fewest = min(lacking.values(), key=len)
     return {value for value in fewest if not any(value in there for there in places.values())}
 
@@ -330,7 +328,7 @@ def _tell_missing(
     places: Mapping[int, int],
     find_sends: FindSends,
 ) -> None:
-    """A replica in sync lacks these (offset, value): past its end it is behind, before it something is lost."""
+    """Report the (offset, value) pairs that an in-sync replica lacks: as behind if past its end, else as missing."""
     key, node, end = where
     after = [(offset, value) for offset, value in lacking if offset >= end and value not in places]
     if after:

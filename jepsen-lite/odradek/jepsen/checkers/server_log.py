@@ -1,7 +1,6 @@
-"""What a server must never write into its log: an exception that nobody caught, a broken invariant.
+"""Finds uncaught exceptions and failed assertions in the logs of the nodes.
 
-Decides: which lines are a crash. Does not decide: which file is whose. A failed assertion is a failure even if the
-history is clean (reliability: Jepsen scans Redpanda's logs for the same reason).
+They make a run invalid even if its history is clean. Jepsen scans Redpanda's logs in the same way.
 """
 
 from __future__ import annotations
@@ -22,11 +21,10 @@ _MOST = 20
 
 
 def crashes(node: int, lines: Iterable[str], allowed: Iterable[str] = ()) -> list[Anomaly]:
-    """`server-crash` for each place in a node's log. The first 20 are kept; then the last one of them says in its data
-    how many there were ("of").
+    """Return a `server-crash` for each of the first 20 crashes in a node's log.
 
-    `allowed` are patterns of faults that a test asked for (a disk that fails is reported with its traceback): a
-    place whose last line, the exception itself, matches one is left out.
+    A crash is ignored if its last line, the exception, matches a pattern in `allowed`. Injected faults such as a
+    failing disk are logged with a traceback.
     """
     patterns = [re.compile(pattern) for pattern in allowed]
     found: list[Anomaly] = []
@@ -42,7 +40,7 @@ def crashes(node: int, lines: Iterable[str], allowed: Iterable[str] = ()) -> lis
 
 
 def counted(found: list[Anomaly], count: int) -> list[Anomaly]:
-    """The same; if there were more than are kept, the last one says so."""
+    """Return `found`, with the total `count` in its last anomaly's data ("of") if some were dropped."""
     if count > len(found) > 0:
         found[-1] = found[-1]._replace(data={**found[-1].data, "of": count})
     return found
@@ -62,5 +60,5 @@ def _places(lines: list[str]) -> Iterator[list[str]]:
 
 
 def _belongs(line: str) -> bool:
-    """Lines of a traceback are indented, empty or chain to another; the exception itself ends it."""
+    """Return whether the line continues a traceback: it is indented or empty, or begins a chained traceback."""
     return line.startswith((" ", "\t")) or not line.strip() or "Traceback" in line

@@ -1,8 +1,8 @@
-"""Transactions are there as a whole or not at all, over partitions and committed offsets.
+"""Checks that transactions are atomic across partitions and committed offsets.
 
-Decides: which parts of a transaction readers have seen, and whether the parts agree. Invariant I4 of `reliability` 7.2.
-A txn may send to several keys and commit offsets: `more` has "offsets": {group: {key: offset}} (of the invocation or
-of a so-far event, so that a transaction without an answer has them too). Readers read committed records only.
+This is invariant I4 of tests/sim/README.md. A txn may send to several keys and commit offsets: `more` has "offsets":
+{group: {key: offset}} (of the invocation or of a so-far event, so that a transaction without an answer has them too).
+Readers read committed records only.
 
 * torn-transaction: one part is visible, another one is not, and by the final reads it should be.
 * aborted-visible: a record of a transaction that certainly did not happen was read.
@@ -12,7 +12,7 @@ reads (`more` has "final": true) have read its key past it. A transaction whose 
 not, but as a whole. Committed offsets are visible if the last reading of the group found just them and no other
 operation had committed them; they are missing if it found a lower one (or none) that no other commit explains.
 
-What it takes for granted: the final reads of a key that they show went to its end (give `complete` otherwise), and were
+Assumes that the final reads reached the end of each key that they show (otherwise pass `complete`), and were
 made when every open transaction had been committed or aborted. Readers of several partitions in the middle of a run may
 see one part before the other: Kafka does not promise snapshots, so that is no anomaly.
 """
@@ -32,7 +32,7 @@ Place = tuple[str, str]
 
 
 class _Part(NamedTuple):
-    """One send or one committed offset of a transaction; `visible` None: the history does not say."""
+    """One send or committed offset of a transaction. `visible` is None if the history does not tell."""
 
     name: str
     visible: bool | None
@@ -47,7 +47,7 @@ class _Commit(NamedTuple):
 
 
 class _Seen:
-    """What readers have seen of the values that transactions sent, and how far the final reads went."""
+    """The readers of each value that a transaction sent, and how far the final reads went."""
 
     def __init__(self, operations: Sequence[Operation], complete: Collection[str] | None) -> None:
         values = {value for txn in operations if txn.invoke.f == "txn" for _, value in asked_sends(txn)}
@@ -63,11 +63,11 @@ class _Seen:
         self._complete = complete
 
     def reader(self, value: int, txn: Operation) -> Operation | None:
-        """Another operation that has read it."""
+        """Return an operation other than `txn` that read the value."""
         return next((reader for reader in self.readers.get(value, ()) if reader is not txn), None)
 
     def passed(self, key: str, offset: int | None) -> bool:
-        """Whether the final reads would have shown a record of the key, at that offset if it is known."""
+        """Return whether the final reads would have shown a record of the key, at that offset if it is known."""
         if self._complete is not None:
             return key in self._complete
         return key in self._ends and (offset is None or offset < self._ends[key])
@@ -77,11 +77,11 @@ class _Seen:
 
 
 def check(operations: Sequence[Operation], *, complete: Collection[str] | None = None) -> list[Anomaly]:
-    """`complete`: keys that the final reads have read to their ends; None: all that they show."""
+    """Return the anomalies of atomicity. `complete` has the keys read to their end, by default all in final reads."""
     findings = Findings()
     seen = _Seen(operations, complete)
     commits, readings = _offsets(operations)
-    for place, of_place in readings.items():  # only the commits of what was read last can explain it
+    for place, of_place in readings.items():  # only commits of the offset last read can explain that read
         commits[place] = [commit for commit in commits[place] if commit.offset == of_place[-1][0]]
     txns = [operation for operation in operations if operation.invoke.f == "txn"]
     told: dict[int, int | None] = {value: offset for _, _, offset, value in acknowledged_sends(txns)}
@@ -142,7 +142,7 @@ def _part_of_send(txn: Operation, key: str, value: int, offset: int | None, seen
 def _offsets(
     operations: Iterable[Operation],
 ) -> tuple[dict[Place, list[_Commit]], dict[Place, list[tuple[int | None, Operation]]]]:
-    """All commits that may have happened, and the readings, in the order of their invocations."""
+    """Return the commits that may have happened and the reads of committed offsets, in invocation order."""
     commits: dict[Place, list[_Commit]] = defaultdict(list)
     readings: dict[Place, list[tuple[int | None, Operation]]] = defaultdict(list)
     for operation in operations:
@@ -165,7 +165,7 @@ def _part_of_offset(
     commits: Sequence[_Commit],
     readings: Sequence[tuple[int | None, Operation]],
 ) -> _Part:
-    """By the last reading, if that came after the transaction."""
+    """Decide whether a transaction's offset is visible from the group's last read, if that came after it."""
     name = f"offset {offset} of {place[1]} for {place[0]}"
     if not readings:
         return _Part(name, None, None)

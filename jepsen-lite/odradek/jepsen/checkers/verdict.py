@@ -1,16 +1,12 @@
-"""Whether a run was valid, and how its verdict reads.
+"""Decides whether a run is valid, invalid or unknown, and formats the verdict as JSON and as text.
 
-Decides: which anomalies end a run as invalid, what makes its outcome unknown, and how a verdict reads as JSON and as
-the last lines of a run. Does not decide: what an anomaly is (the checkers), nor how a report looks (`report`).
+As in jepsen.tests.kafka (`allowed-error-types`), every anomaly is fatal except int-send-skip and G0 (Kafka does not
+isolate the writes of transactions), G1c with a write-write edge, and poll-skip and nonmonotonic-poll of consumers that
+subscribe. An anomaly's data override the policy: a reader's "via" ("assign" or "subscribe") and a cycle's "pure" (no
+write-write edge). G1c-realtime and G1c-process have no write-write edges here, so they are fatal. Metrics never are.
 
-The table of fatal anomalies is that of jepsen.tests.kafka (`allowed-error-types`): everything is fatal but
-int-send-skip and G0 (writes of Kafka's transactions are not isolated), G1c with a write-write edge in it, and, for
-clients that subscribe, poll-skip and nonmonotonic-poll. An anomaly's own data count for more than the policy: "via"
-("assign" or "subscribe") of a reader, "pure" (no write-write edge) of a cycle. G1c-realtime and G1c-process have no
-write-write edges here (`cycles`), and are fatal. Metrics are never fatal.
-
-A run is valid only if it shows something: fewer records, commits or faults than asked for, a key not read to its end,
-or a checker that gave up make it unknown. Whatever is found is worse than what is unknown.
+A run without a fatal anomaly is unknown if it proves too little: it has fewer records, commits or faults than required,
+a key was not read to its end, or a checker gave up.
 """
 
 from __future__ import annotations
@@ -37,20 +33,20 @@ ALLOWED_WITH_SUBSCRIBE = frozenset({"poll-skip", "nonmonotonic-poll"})
 ALLOWED_WITH_WRITE_EDGES = frozenset({"G1c"})
 METRICS = frozenset({"realtime-lag", "consume-counts", "recovery", "availability"})
 
-#: Of one kind of anomaly, and of one anomaly's evidence, so many are kept in JSON; `counts` has them all.
+#: How many anomalies of a kind, and events of an anomaly, the JSON keeps. `counts` has the totals.
 MOST_ANOMALIES = 100
 MOST_EVENTS = 50
 
 
 @dataclass(frozen=True)
 class Policy:
-    """How the clients read, and which edges the cycles were sought over."""
+    """The rule for fatal anomalies, given whether consumers subscribe and whether cycles have write-write edges."""
 
     subscribe: bool = False
     write_edges: bool = True
 
     def is_fatal(self, anomaly: Anomaly) -> bool:
-        """A checker that gave up is not fatal, but see `judge`."""
+        """Return whether the anomaly makes a run invalid. "gave-up" does not: `judge` makes that run unknown."""
         data = anomaly.data if isinstance(anomaly.data, Mapping) else {}
         if anomaly.kind in ALLOWED_WITH_SUBSCRIBE:
             return bool(data["via"] != "subscribe") if "via" in data else not self.subscribe
@@ -61,7 +57,7 @@ class Policy:
 
 @dataclass(frozen=True)
 class Asked:
-    """The least that a run must have done before it proves anything; `faults` counts by kind, as planned."""
+    """The minimum of records and faults that a valid run needs. `faults_by_kind` has the planned counts."""
 
     acknowledged: int = 1
     transactions: int = 0
@@ -72,7 +68,7 @@ class Asked:
 
 
 class Capability(NamedTuple):
-    """What this machine can do or cannot, and why not."""
+    """A feature that the machine has or lacks, with the reason if it lacks it."""
 
     name: str
     present: bool
@@ -81,11 +77,11 @@ class Capability(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class RunFacts:
-    """What a run was and did. Times of `recoveries` in seconds; `availability` is a share from 0 to 1.
+    """The configuration and statistics of a run. `recoveries` are in seconds, and `availability` is from 0 to 1.
 
-    `operations` counts by f and type; `faults` those that were started, by name; `unread_keys` are keys that no final
-    read reached the end of; `lost_bytes` are those that power cuts took, None when not counted; `answers_lost` those of
-    producers, on purpose, None when they had to lose none; `more` holds further facts, as name and text.
+    `operations` counts by f and type, and `faults` counts started faults by name. `unread_keys` were not read to their
+    end. `lost_bytes` were discarded by power cuts (None if not counted). `answers_lost` are responses to producers that
+    were dropped on purpose (None if none had to be). `more` has further facts as name and text.
     """
 
     seed: int
@@ -113,12 +109,12 @@ class RunFacts:
 
     @property
     def transactions(self) -> int:
-        """Those whose commit was acknowledged."""
+        """The number of transactions whose commit was acknowledged."""
         return self.operations.get("txn", {}).get("ok", 0)
 
 
 class Recovery(NamedTuple):
-    """Of all faults of one name, in seconds."""
+    """A summary of recovery times: their number, and quantiles in seconds."""
 
     times: int
     p50: float
@@ -127,7 +123,7 @@ class Recovery(NamedTuple):
 
 
 class Promise(NamedTuple):
-    """Something that a run had to do or to show. A run that did not keep one proves nothing."""
+    """A requirement on a run, such as a minimum of faults. A run that misses one cannot be valid."""
 
     name: str
     kept: bool
@@ -144,7 +140,7 @@ class Finding(NamedTuple):
 
 @dataclass(frozen=True)
 class Verdict:
-    """`checkers` are the names of all that ran, also of those that found nothing."""
+    """The result of a run. `checkers` names all checkers that ran, including those that found nothing."""
 
     valid: Valid
     facts: RunFacts
@@ -158,12 +154,11 @@ class Verdict:
 
     @property
     def exit_code(self) -> int:
-        """0 valid, 1 invalid, 2 unknown."""
         return {True: 0, False: 1, "unknown": 2}[self.valid]
 
     @property
     def counts(self) -> Mapping[str, int]:
-        """Anomalies by kind, fatal or not, with those that a checker has counted and not kept."""
+        """The number of anomalies of each kind, fatal or not, including those that were counted but not kept."""
         return totals(self.findings)
 
     @property
@@ -172,7 +167,7 @@ class Verdict:
 
     @property
     def reasons(self) -> Sequence[str]:
-        """Why a verdict is unknown, whatever else it is."""
+        """The reasons why the run proves too little. An invalid run may have some too."""
         gave_up = [
             f"checker {finding.checker} gave up: {finding.anomaly.detail}"
             for finding in self.findings
@@ -191,7 +186,7 @@ class Verdict:
         return "gave up" if any(finding.anomaly.kind == GAVE_UP for finding in found) else "passed"
 
     def to_json(self) -> dict[str, Any]:
-        """What verdict.json holds; see `MOST_ANOMALIES`."""
+        """Return the content of verdict.json, with at most `MOST_ANOMALIES` of each kind."""
         facts = self.facts
         return {
             "valid": self.valid,
@@ -226,11 +221,11 @@ class Verdict:
         }
 
     def lines(self) -> list[str]:
-        """The last lines of a run, the verdict first."""
+        """Return the lines that a run prints at its end, the verdict first."""
         return [f"{self.word.upper()}: {self.summary()}", *(f"  {line}" for line in self._details())]
 
     def summary(self) -> str:
-        """One sentence: what the run went through and what came of it."""
+        """Return one sentence on the run's load, faults and result."""
         facts = self.facts
         faults = counted(sum(facts.faults.values()), "fault")
         commits = f"{counted(facts.transactions, 'committed transaction')}, " if facts.transactions else ""
@@ -275,7 +270,7 @@ class Verdict:
 
 
 def judge(results: Mapping[str, Sequence[Anomaly]], policy: Policy, facts: RunFacts) -> Verdict:
-    """The verdict over what each checker, by its name, has reported."""
+    """Return the verdict for `results`, which has the anomalies by the name of their checker."""
     findings = [
         Finding(checker, anomaly, policy.is_fatal(anomaly))
         for checker, anomalies in results.items()
@@ -291,7 +286,7 @@ def judge(results: Mapping[str, Sequence[Anomaly]], policy: Policy, facts: RunFa
 
 
 def promises_of(facts: RunFacts) -> list[Promise]:
-    """What was asked for, beside what was done. What was not asked for is not promised."""
+    """Return each requirement that applies to the run, and whether it was met."""
     asked = facts.asked
     least = [
         ("acknowledged records", facts.acknowledged, asked.acknowledged),
@@ -317,8 +312,8 @@ def promises_of(facts: RunFacts) -> list[Promise]:
             )
         )
     if facts.lost_bytes is not None and facts.flavour == "odradek" and facts.power_cuts >= 2:
-        # A node under load always has something that is not synced yet. If nothing was lost, the kernel wrote it back
-        # by itself: the setting that keeps it from that was changed underneath, and the cuts proved nothing.
+        # A node under load always has unsynced data. If none was lost, something turned the kernel's writeback on
+        # again, and the power cuts proved nothing.
         promises.append(
             Promise(
                 LOST_BYTES,
@@ -340,7 +335,7 @@ def promises_of(facts: RunFacts) -> list[Promise]:
 
 
 def count_operations(operations: Iterable[Operation]) -> dict[str, dict[str, int]]:
-    """By f and type; see `history.pair`."""
+    """Count the operations by f and by the type of their completion."""
     counts: dict[str, Counter[str]] = {}
     for (f, kind), count in Counter((o.invoke.f, o.completion.type) for o in operations).items():
         counts.setdefault(f, Counter())[kind] += count
@@ -348,7 +343,7 @@ def count_operations(operations: Iterable[Operation]) -> dict[str, dict[str, int
 
 
 def count_acknowledged(operations: Iterable[Operation]) -> int:
-    """Records whose send, alone or within a transaction, was answered with ok."""
+    """Count the records whose send, alone or in a transaction, completed with ok."""
     count = 0
     for asked, told in operations:
         if told.type == "ok" and asked.f in ("send", "txn"):
@@ -359,20 +354,20 @@ def count_acknowledged(operations: Iterable[Operation]) -> int:
 
 
 def quantile(sorted_values: Sequence[float], share: float) -> float:
-    """By nearest rank: a value that was measured, never one between two."""
+    """Return a quantile by nearest rank, without interpolation."""
     assert sorted_values, "a quantile of nothing"
     rank = -(-len(sorted_values) * share // 1)
     return sorted_values[max(0, min(len(sorted_values), int(rank)) - 1)]
 
 
 def of_recoveries(times: Iterable[float]) -> Recovery:
-    """The summary of times in seconds; at least one."""
+    """Summarize one or more recovery times in seconds."""
     ordered = sorted(times)
     return Recovery(len(ordered), quantile(ordered, 0.5), quantile(ordered, 0.99), ordered[-1])
 
 
 def first_of_each_kind(findings: Iterable[Finding], most: int) -> list[Finding]:
-    """At most so many of each kind, in their order."""
+    """Return the first `most` findings of each kind, in their order."""
     seen: Counter[str] = Counter()
     kept = []
     for finding in findings:
@@ -383,7 +378,7 @@ def first_of_each_kind(findings: Iterable[Finding], most: int) -> list[Finding]:
 
 
 def totals(findings: Iterable[Finding]) -> Counter[str]:
-    """How many there are of each kind. A checker that keeps only some says in their data how many there were ("of")."""
+    """Count the findings of each kind. If a checker kept only some, its total is in their data, as "of"."""
     kept: Counter[tuple[str, str]] = Counter()
     said: dict[tuple[str, str], int] = {}
     for checker, anomaly, _ in findings:
@@ -398,7 +393,7 @@ def totals(findings: Iterable[Finding]) -> Counter[str]:
 
 
 def counted(number: int, noun: str) -> str:
-    """1 fault, 2,000 faults."""
+    """Format a number with its noun: "1 fault", "2,000 faults"."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 

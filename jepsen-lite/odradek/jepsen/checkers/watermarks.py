@@ -1,14 +1,10 @@
-"""High watermarks and log starts only grow, as clients see them, and whatever was seen or acknowledged lies below.
-
-Decides: which readings of watermarks contradict what was known before they began. Does not decide: whether the log
-holds what it should (`replicas`, `queue`).
+"""Checks that high watermarks and log start offsets never go back, and that known records lie below the watermark.
 
 A reading is {key: [log start, high watermark]}, with the leader epoch of the answering node as a third where known; the
 log start is null where it is not.
 
-What it takes for granted: one client does not go back to an older leader, unless the leader epochs say so. Kafka
-promises no more: a leader that was replaced and does not know it yet may tell another client a high watermark that is
-behind the new leader's. So what holds by default is what holds for any such system:
+Assumes that a client does not go back to an older leader, unless the leader epochs show it. Kafka promises no more: a
+deposed leader may still give another client a stale high watermark. So the default checks are:
 
 * watermark-regression: a high watermark is below one that the same process had read before, or below the end of what
   it had polled itself; or, of readings with leader epochs, below one that any process had read before of this or an
@@ -36,7 +32,7 @@ from odradek.jepsen.history import NEVER, Operation
 
 
 class _Seen(NamedTuple):
-    """From `time` on it is known that a watermark is at least `least`, by what a leader of that epoch said."""
+    """A lower bound on a watermark, known from `time` on, with the epoch of the leader that gave it."""
 
     time: int
     least: int
@@ -53,7 +49,7 @@ class _Reading(NamedTuple):
 
 
 class _Known:
-    """What is known at a time: the greatest bound of all that were seen before."""
+    """An index of lower bounds, which finds the greatest one known before a given time."""
 
     def __init__(self, seen: Iterable[_Seen]) -> None:
         ordered = sorted(seen, key=lambda item: item.time)
@@ -72,7 +68,7 @@ class _Known:
 def check(
     operations: Sequence[Operation], *, final: Mapping[str, int] | None = None, realtime: bool = False
 ) -> list[Anomaly]:
-    """`final`: {key: high watermark} after the last operation."""
+    """Return the anomalies of watermarks. `final` has each key's high watermark after the last operation."""
     findings = Findings()
     readings = [
         _Reading(key, told[0], told[1], told[2] if len(told) > 2 else None, operation)
@@ -105,7 +101,7 @@ Scope = tuple[str, str]
 
 
 def _records(operations: Iterable[Operation], *, by_process: bool) -> dict[Scope, list[_Seen]]:
-    """What records prove, by process ("" for all) and key: a record that was polled or acknowledged is below."""
+    """Return the lower bounds that polled and acknowledged records prove, by process ("" for all) and key."""
     seen: dict[Scope, list[_Seen]] = defaultdict(list)
     for operation, key, pairs in all_polled(operations):
         if pairs and operation.completion.time < NEVER:
@@ -139,7 +135,7 @@ def _check_scope(
 
 
 def _check_leaders(findings: Findings, readings: Iterable[_Reading]) -> None:
-    """Of all processes; those of one process are compared already."""
+    """Compare readings with leader epochs across processes. `_check_scope` compares those within a process."""
     by_key: dict[str, list[_Reading]] = defaultdict(list)
     for reading in readings:
         by_key[reading.key].append(reading)
@@ -151,7 +147,7 @@ def _check_leaders(findings: Findings, readings: Iterable[_Reading]) -> None:
 def _check_readings(
     findings: Findings, readings: Sequence[_Reading], suffix: str, *, of_others: bool = False
 ) -> None:
-    """High watermarks and log starts of one key, each with what was read before."""
+    """Compare each high watermark and log start offset of one key with those read before it."""
     highs = _Known(
         _Seen(reading.operation.completion.time, reading.high, reading.operation, reading.epoch)
         for reading in readings
@@ -174,7 +170,7 @@ def _compare(
     if known is None or told >= known.least:
         return
     if reading.epoch is not None and known.epoch is not None and reading.epoch < known.epoch:
-        return  # a leader that was replaced, and does not know it
+        return  # a deposed leader that does not know it yet
     if of_others and known.operation.invoke.process == reading.operation.invoke.process:
         return
     proof = known.operation

@@ -1,4 +1,4 @@
-"""Whether share groups treated each record as promised. `records` has the shape of the history.
+"""Checks that share groups treated each record as promised. `records` has the shape of the history.
 
 A record is delivered only if it was sent, matches the group's bindings, is committed and is due. Everything that
 follows must be a path through the states of `model`. A history is judged as a whole, after its dead letters were read.
@@ -71,7 +71,7 @@ def _check_retention(history: ShareHistory, around: Surroundings, findings: Find
 
 
 class _SharePartition:
-    """The records of one partition in one group."""
+    """Checks the records of one partition in one share group."""
 
     def __init__(
         self, history: ShareHistory, around: Surroundings, findings: Findings, group: str, key: str
@@ -95,7 +95,7 @@ class _SharePartition:
             if redrive.invoke.value["key"] == key and redrive.type != "fail"
         ]
         looks = [one for one in history.confirmed("counts", group) if one.invoke.value["key"] == key]
-        # Before the last look everything was redriven. What it shows as dead, retention must have removed.
+        # Everything was redriven before the last count, so retention must have removed what that shows as dead.
         self._empty = [
             self._step(
                 EMPTY_BUT_DEAD if look.completion.value["dead"] and look is not looks[-1] else EMPTY, look

@@ -36,7 +36,7 @@ DELIVER, REDRIVE, EMPTY, EMPTY_BUT_DEAD = "deliver", "redrive", "empty", "empty 
 
 
 class Rule(Enum):
-    """A promise, by the anomaly that breaks it. A history is named after the first one without which it is legal."""
+    """A rule of share groups, with its anomaly. The first rule whose waiver makes a history legal names the anomaly."""
 
     LOST = "share-lost", "was still unfinished when the group had nothing left"
     EARLY_RETRY = "share-early-retry", "was delivered again before its back-off had ended"
@@ -61,17 +61,17 @@ class Step(NamedTuple):
     is_certain: bool = True
     member: str = ""
     number: int = 0
-    """Of a delivery: its count."""
+    """The delivery count of a delivery."""
     lock: int = 0
-    """Of a delivery or a renewal: how long the lock lasts."""
+    """The lock duration of a delivery or a renewal."""
     session_end: int = 0
-    """Of a delivery: from when on its session may be closed."""
+    """The earliest time at which a delivery's session may have closed."""
     is_overdue: bool = False
-    """Of a delivery: every clock was past the record's expiry."""
+    """Whether every clock was past the record's expiry at a delivery."""
     delay_ms: int | None = None
-    """Of a release: what takes the place of the group's back-off."""
+    """The delay of a release, which replaces the group's back-off."""
     may_be_silent: bool = False
-    """Of an acknowledgement: it succeeds without effect if the record is finished."""
+    """Whether an acknowledgement succeeds without effect if the record is finished."""
 
 
 class LostFetch(NamedTuple):
@@ -82,7 +82,7 @@ class LostFetch(NamedTuple):
 
 
 class Case(NamedTuple):
-    """One record in one group. `ready`, `expires` and `removable` are the first times at which that may be so."""
+    """The input of a search: one record in one group. `ready`, `expires` and `removable` are earliest times."""
 
     rules: GroupRules
     steps: Sequence[Step]
@@ -99,22 +99,22 @@ class _State(NamedTuple):
     until: int
     """When the lock or the back-off ends."""
     lost: int = 0
-    """The lost fetches before this one are used or over."""
+    """The index of the first lost fetch that may still acquire the record."""
     phase: int = AVAILABLE
     holder: str | None = None
-    """None for whoever has sent a lost fetch."""
+    """The member that holds the record, or None if a lost fetch acquired it."""
     session_end: int = 0
     deliveries: int = 0
     stored: int = 0
-    """The deliveries that no reload takes back."""
+    """The persisted delivery count, which survives a reload."""
     is_redriven: bool = False
     deaths: tuple[Letter, ...] = ()
     taken: int = 0
-    """A bit for each step."""
+    """A bit mask of the steps taken."""
 
 
 class Search:
-    """Looks for a legal path, with one rule `waived` or none."""
+    """A depth-first search for a legal path through one record's states, optionally with one rule `waived`."""
 
     def __init__(self, case: Case, surroundings: Surroundings, waived: Rule | None = None) -> None:
         self._case = case

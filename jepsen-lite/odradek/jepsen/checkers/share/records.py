@@ -52,7 +52,7 @@ class Delivery(NamedTuple):
 
 
 class Letter(NamedTuple):
-    """Why a record is dead, and after how many deliveries. Those of an expired record count as 0."""
+    """A dead letter's reason and delivery count. The count of an expired record is taken as 0."""
 
     reason: str
     deliveries: int
@@ -60,7 +60,7 @@ class Letter(NamedTuple):
 
 @dataclass
 class Fate:
-    """What one group did with one record. Each list is in the order of the invocations."""
+    """The deliveries, acknowledgements and dead letters of one record in one group, in invocation order."""
 
     deliveries: list[Delivery] = field(default_factory=list)
     acks: list[tuple[Operation, str]] = field(default_factory=list)
@@ -79,7 +79,7 @@ class SharedRecord:
     headers: Mapping[str, Any]
     timestamp: int | None
     fates: dict[str, Fate] = field(default_factory=lambda: defaultdict(Fate))
-    """By group."""
+    """The record's fate in each group."""
 
     def __str__(self) -> str:
         return f"offset {self.offset} of {self.key}"
@@ -89,12 +89,12 @@ class SharedRecord:
         return self.key.rpartition("/")[0]
 
     def due_ms(self, timestamp: int) -> int:
-        """Return 0 if it is not delayed."""
+        """Return the wall time at which the record is due, or 0 if it is not delayed."""
         delay_ms: int = self.headers.get("delay_ms", 0)
         return timestamp + delay_ms if delay_ms else int(self.headers.get("deliver_at", 0))
 
     def expiry_ms(self, timestamp: int) -> int:
-        """Return 0 if it never expires."""
+        """Return the wall time at which the record expires, or 0 if it never does."""
         ttl_ms: int = self.headers.get("ttl_ms", 0)
         return (
             max(self.due_ms(timestamp), timestamp) + ttl_ms if ttl_ms else self.headers.get("expires_at", 0)
@@ -112,7 +112,7 @@ class ShareHistory:
         self.groups: dict[str, GroupRules] = {}
         self.retention_ms: dict[str, int] = {}
         self.records: dict[str, dict[int, SharedRecord]] = defaultdict(dict)
-        """By key and offset."""
+        """The records by key and offset."""
         self.strangers: list[tuple[Event, str]] = []
         self.has_letters: set[str] = set()
         """The groups whose dead letters were read."""
@@ -136,13 +136,13 @@ class ShareHistory:
             elif event.f == "share-letters":
                 self._add_letters(event)
         self.log_starts: dict[str, int] = defaultdict(int)
-        """By key: the highest that was seen."""
+        """The highest log start offset seen for each key."""
         for _, told in self.confirmed("log-start"):
             for key, offset in told.value.items():
                 self.log_starts[key] = max(offset, self.log_starts[key])
 
     def all(self, f: str, group: str | None = None) -> list[Operation]:
-        """Return the operations of one kind, without the prefix of its name."""
+        """Return the operations of kind `f`, which is given without the prefix "share-"."""
         return [one for one in self._by_f[f] if group is None or one.invoke.value["group"] == group]
 
     def confirmed(self, f: str, group: str | None = None) -> list[Operation]:
@@ -161,7 +161,7 @@ class ShareHistory:
         return NEVER if commit is None else commit.invoke.time
 
     def is_owed(self, record: SharedRecord, group: str) -> bool:
-        """Whether the group must get the record, as it matches and was certainly not aborted."""
+        """Return whether the group must get the record, as it matches and was certainly not aborted."""
         fate, transaction = record.fates[group], record.send.invoke.value["transaction"]
         if not self.may_get(record, group):
             return False
@@ -231,7 +231,7 @@ class ShareHistory:
 
 
 def _matches(pattern: Sequence[str], words: Sequence[str]) -> bool:
-    """A matcher of its own, so that the broker's is not compared with itself."""
+    """Return whether a route matches a binding. The broker's matcher is not reused, so that its bugs show."""
     if not pattern:
         return not words
     if pattern[0] == "#":

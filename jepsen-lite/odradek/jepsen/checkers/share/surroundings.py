@@ -1,4 +1,4 @@
-"""What the checker of share groups must know and no client is told: the nodes' clocks, and when locks were lost.
+"""Facts that the checker of share groups needs and no client sees: the nodes' clocks, and when locks were lost.
 
 Times are ns of the history. Wall times are ms since 1970.
 """
@@ -14,14 +14,14 @@ MS: Final = 1_000_000
 
 
 class Window(NamedTuple):
-    """A time between two others."""
+    """A time interval."""
 
     begin: int
     end: int
 
 
 class ClockSpan(NamedTuple):
-    """From `begin` to `end`, the wall clock of some node may be `offset_ms` ahead of the history's clock."""
+    """An interval in which some node's wall clock may be `offset_ms` ahead of the history's clock."""
 
     begin: int
     end: int
@@ -29,7 +29,7 @@ class ClockSpan(NamedTuple):
 
 
 class Surroundings(NamedTuple):
-    """Of one run. `clocks` must cover all of its time.
+    """The clocks and state reloads of one run. `clocks` must cover the whole run.
 
     `reloads(group, key)`: when a leader may have read the state of that share partition anew, in ascending order.
     `lateness`: how long after it was sent a request without an answer may still be carried out.

@@ -1,4 +1,4 @@
-"""What concerns all records of a share partition: its counts, and the order of priorities and tenants.
+"""Checks a share partition as a whole: its counts, and the delivery order of priorities and tenants.
 
 Both are judged at the end of a run, when one client works alone. It accepts every record in the end, so the later
 history shows what was unfinished at each count, and what was waiting at each fetch.
@@ -26,14 +26,14 @@ def open_records(counts: Mapping[str, int]) -> int:
 
 
 def is_there(record: SharedRecord, group: str, time: int) -> bool:
-    """Whether the record was certainly in the log by then."""
+    """Return whether the record was certainly in the log before `time`."""
     if record.send.type == "ok":
         return record.send.completion.time < time
     return any(one.fetch.completion.time < time for one in record.fates[group].deliveries)
 
 
 def may_be_delayed(record: SharedRecord, around: Surroundings, begin: int, end: int) -> bool:
-    """Whether it may not have been due at some time between the two."""
+    """Return whether the record may still have been delayed at some time from `begin` to `end`."""
     if record.timestamp is None:
         return record.due_ms(1) > 0
     return record.due_ms(record.timestamp) > around.lowest_ms(begin, end)
@@ -85,7 +85,7 @@ def _check_counts(history: ShareHistory, around: Surroundings, findings: Finding
 
 
 def _states(record: SharedRecord, history: ShareHistory, around: Surroundings, look: Operation) -> set[str]:
-    """Return as what the record may have been counted."""
+    """Return the states in which the operation `look` may have counted the record."""
     group, begin, end = look.invoke.value["group"], look.invoke.time, look.completion.time
     fate = record.fates[group]
     later = [one.fetch.invoke.time for one in fate.deliveries if one.fetch.invoke.time >= end]
