@@ -1,8 +1,7 @@
-"""What this machine can do for a run, tried out: nothing is believed because a tool is installed.
+"""Probes which features this machine offers to a run.
 
-Decides: how each capability is tried, and what is said when it is missing. Does not decide: what needs it (the kinds of
-`nemesis` name what they need), nor whether a run without it is worth anything.
-Invariants: a probe leaves nothing behind; all of them together take less than a second on an idle machine.
+Each feature is tried, because an installed tool may still not work. A probe leaves nothing behind, and all probes
+together take less than a second on an idle machine.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ table ip odk_probe {
 
 
 class Capability(NamedTuple):
-    """`detail` is what was found, or why it is missing; `use` is what a run needs it for."""
+    """The result of one probe. `detail` is what was found or why it is missing, and `use` is what needs it."""
 
     name: str
     present: bool
@@ -48,11 +47,11 @@ class Capability(NamedTuple):
 
 
 class Missing(Exception):
-    """A probe found that the machine cannot do it; the message says why."""
+    """The machine lacks the probed feature; the message says why."""
 
 
 class Capabilities:
-    """What was found, in the order of the probes."""
+    """The results of all probes, in order."""
 
     def __init__(self, found: Sequence[Capability]) -> None:
         self._found = {one.name: one for one in found}
@@ -63,19 +62,19 @@ class Capabilities:
 
     @property
     def names(self) -> frozenset[str]:
-        """Of what is present."""
+        """The names of the capabilities that are present."""
         return frozenset(name for name, one in self._found.items() if one.present)
 
     def detail(self, name: str) -> str:
-        """What was found (a path, a version), or why it is missing."""
+        """Return what the probe found (a path, a version), or why the capability is missing."""
         return self._found[name].detail
 
     def unable(self) -> str | None:
-        """Why no cluster can be run here at all, or None when one can."""
+        """Return why this machine cannot run a cluster, or None if it can."""
         return self._reason(ESSENTIAL) or None
 
     def lines(self, needs: Mapping[str, Collection[str]] | None = None) -> list[str]:
-        """For people, one line for each capability; a missing one names what is skipped because of it."""
+        """Return a line of text for each capability. A missing one lists the faults that are skipped without it."""
         width = max(map(len, self._found), default=0)
         lines = []
         for name, one in self._found.items():
@@ -87,7 +86,7 @@ class Capabilities:
         return lines
 
     def _reason(self, wanted: Collection[str]) -> str:
-        """Why not all of these are there; empty when they are. What was never probed is missing too."""
+        """Return why some of these capabilities are missing, or "" if none is. An unprobed one counts as missing."""
         unknown = [name for name in wanted if name not in self._found]
         absent = [one for name, one in self._found.items() if name in wanted and not one.present]
         return "; ".join(
@@ -96,7 +95,7 @@ class Capabilities:
 
 
 def probe(folder: Path | None = None) -> Capabilities:
-    """Try all. `folder` is where a run's things would lie: its free space counts."""
+    """Run all probes. Free space is measured in `folder`, where the run will keep its files."""
     place = folder or Path(tempfile.gettempdir())
     place.mkdir(parents=True, exist_ok=True)
     found = [_try("root", "every run", _root), _try("tools", "every run", _tools)]
@@ -113,7 +112,7 @@ def probe(folder: Path | None = None) -> Capabilities:
 
 
 def libfaketime() -> Path | None:
-    """The library to preload, wherever the distribution put it."""
+    """Return the path of libfaketime, or None if it is not installed."""
     places = [
         *Path("/usr/lib").glob("*-linux-*"),
         Path("/usr/lib"),
@@ -157,7 +156,7 @@ def _probes_as_root(scratch: _Scratch) -> list[Capability]:
 
 @contextlib.contextmanager
 def _scratch(place: Path) -> Iterator[_Scratch]:
-    """Claimed like a run, so that others leave it alone, and take it away should this process die."""
+    """Provide network names and a folder, claimed like a run's so that a sweep removes them only after a crash."""
     tag = f"probe{os.getpid()}"
     folder = Path(tempfile.mkdtemp(prefix="odk-probe-", dir=place))
     try:
@@ -295,7 +294,7 @@ def _kafka() -> str:
 
 
 def _said(argv: Sequence[str], stdin: str = "", environment: Mapping[str, str] | None = None) -> str:
-    """What the program wrote. Raises Missing with what it complained about, or when it is not there."""
+    """Run a program and return its output. Raises Missing if it fails or is not installed."""
     try:
         done = subprocess.run(
             argv,

@@ -1,11 +1,7 @@
-"""The cluster under test: nodes in namespaces on images, and what is asked of it.
+"""Sets up, queries and tears down the cluster under test.
 
-Decides: where a run's things lie, their set-up and their end, and how the state of the cluster is looked up. Does not
-decide: how a node is run (`node`), nor what happens to the cluster.
-Invariants: `cluster` leaves nothing on the machine, whatever ends it, but for the logs and settings of the nodes.
-
-Nodes are asked from within their own namespaces, as an operator logged in there would: faults of the network between
-nodes and clients, and the proxy, do not reach these questions.
+However a run ends, `cluster` leaves only the nodes' logs and settings on the machine. Nodes are queried from inside
+their own network namespaces, so network faults and the proxy do not affect these queries.
 """
 
 from __future__ import annotations
@@ -31,9 +27,9 @@ from odradek.proto.kafka.schema import Message
 _POLL_S = 0.02
 _APART_S = 0.5
 _ANSWER_S = 1.0
-_FIRST_ANSWER_S = 5.0  # of a node that has just started, when all start at once on few cores
+_FIRST_ANSWER_S = 5.0  # nodes answer slowly when all start at once on few cores
 _METADATA, _QUORUM, _CREATE = 7, 0, 5
-#: Answers to CreateTopics after which to ask again: nobody has tried yet, or nobody knows.
+#: The retriable errors of CreateTopics.
 _ASK_AGAIN = {
     ErrorCode.NOT_CONTROLLER,
     ErrorCode.REQUEST_TIMED_OUT,
@@ -43,11 +39,11 @@ _ASK_AGAIN = {
 
 
 class TopicRefused(ValueError):
-    """The cluster does not create that topic; the message holds its answer."""
+    """The cluster refused to create a topic; the message has its error."""
 
 
 class ServerCluster:
-    """All nodes, and the hosts of clients and proxy."""
+    """The cluster under test: its nodes, and the hosts of the clients and of the proxy."""
 
     def __init__(
         self, flavour: Flavour, net: network.Network, nodes: Mapping[int, ServerNode], controllers: int = 0
@@ -73,30 +69,30 @@ class ServerCluster:
 
     @property
     def flavour(self) -> str:
-        """odradek or kafka."""
+        """The kind of broker: odradek or kafka."""
         return self._flavour.name
 
     @property
     def ports(self) -> Mapping[str, int]:
-        """By listener, the same at every node that has it: CLIENT, INTERNAL, CONTROLLER, and GRPC if there is one."""
+        """The port of each listener, the same on all nodes: CLIENT, INTERNAL, CONTROLLER, and GRPC if there is one."""
         return self._flavour.ports
 
     @property
     def bootstrap(self) -> str:
-        """HOST:PORT,... of the CLIENT listeners of all brokers."""
+        """The addresses of all brokers' CLIENT listeners, as HOST:PORT,..."""
         return ",".join(f"{self.nodes[node].address}:{self.ports[CLIENT]}" for node in self.roles.brokers)
 
     @property
     def grpc(self) -> str:
-        """HOST:PORT,... of the gRPC listeners; empty when there are none."""
+        """The addresses of the gRPC listeners as HOST:PORT,..., or "" if there are none."""
         if GRPC not in self.ports:
             return ""
         return ",".join(f"{self.nodes[node].address}:{self.ports[GRPC]}" for node in self.roles.brokers)
 
-    # -- what is done
+    # -- actions
 
     def start(self, timeout_s: float = 180.0) -> float:
-        """Start all nodes at once and wait until they serve; returns the seconds it took (JVMs on few cores: many)."""
+        """Start all nodes, wait until they serve, and return the seconds taken. JVMs on few cores need many."""
         started = time.monotonic()
         for node in self.nodes.values():
             node.spawn()
@@ -115,7 +111,7 @@ class ServerCluster:
         configs: Mapping[str, str] | None = None,
         timeout_s: float = 30.0,
     ) -> None:
-        """Create a topic, and wait until all nodes that answer name leaders of all its partitions.
+        """Create a topic, and wait until every responding broker knows a leader for each partition.
 
         Raises TopicRefused, TimeoutError. A topic of that name that is already there is an error only at the first try.
         """
@@ -138,7 +134,7 @@ class ServerCluster:
             lambda: f"no leaders of {topic} everywhere",
         )
 
-    # -- what is asked
+    # -- queries
 
     def ask(
         self,
@@ -148,12 +144,12 @@ class ServerCluster:
         expected: type[requests.M],
         timeout_s: float = _ANSWER_S,
     ) -> requests.M:
-        """Any Kafka request to one node. Raises OSError when there is no answer in time."""
+        """Send a Kafka request to one node and return the response. Raises OSError if none arrives in time."""
         namespace, address = self.nodes[node].namespace, self.address_of(node)
         return requests.ask(namespace, address, message, version, expected, timeout_s, self.ca)
 
     def address_of(self, node: int) -> tuple[str, int]:
-        """Where an operator asks that node."""
+        """Return the address for admin requests to a node."""
         return self.nodes[node].address, self.ports[CLIENT if node in self.roles.brokers else CONTROLLER]
 
     def ask_all(
@@ -164,7 +160,7 @@ class ServerCluster:
         nodes: Iterable[int] | None = None,
         timeout_s: float = _ANSWER_S,
     ) -> dict[int, requests.M]:
-        """The answers of all brokers (or of those nodes), asked at once. One that is down or silent has none."""
+        """Send a request to all brokers, or to `nodes`, in parallel. Return the responses that arrive, by node."""
 
         def one(node: int) -> requests.M | None:
             with contextlib.suppress(OSError):
@@ -180,30 +176,30 @@ class ServerCluster:
         return {node: answer for node, answer in answers.items() if answer is not None}
 
     def view(self, topics: Sequence[str]) -> dict[int, dict[str, requests.Seen]]:
-        """By node that answers: the partitions of these topics by key, as it sees them."""
+        """Return each responding broker's view of the partitions of these topics, by node and key."""
         answers = self.ask_all(requests.metadata_request(topics), _METADATA, MetadataResponse)
         return {node: requests.seen(answer) for node, answer in answers.items()}
 
     def leader_of(self, key: str) -> int | None:
-        """The node that leads a "topic/partition", as any node says that answers; None when none does."""
+        """Return the leader of a "topic/partition" in the newest view of any broker, or None if it has none."""
         views = self.view([key.rpartition("/")[0]]).values()
         found = requests.newest(view[key] for view in views if key in view)
         return None if found is None or found.leader < 0 else found.leader
 
     def controller(self) -> int | None:
-        """The leader of the metadata quorum, or None if no node names one."""
+        """Return the leader of the metadata quorum, or None if no node names one."""
         answers = self.ask_all(
             requests.quorum_request(), _QUORUM, DescribeQuorumResponse, self.roles.controllers
         )
         return requests.quorum_leader(answers.values())
 
     def _all_led(self, topics: Mapping[str, int]) -> bool:
-        """As every node says that answers; False when none does."""
+        """Return whether every responding broker knows leaders for all partitions. False if none responds."""
         views = self.view(list(topics))
         return bool(views) and all(requests.all_in_sync(view, topics, 1) for view in views.values())
 
     def in_sync(self, topics: Mapping[str, int], size: int) -> bool:
-        """Whether every broker says that all replicas are in sync. False when one of them does not answer."""
+        """Return whether every broker responds and reports an ISR of at least `size` for each partition."""
         return self._whole_view(topics, size) is not None
 
     def _whole_view(
@@ -216,10 +212,9 @@ class ServerCluster:
         )
 
     def await_in_sync(self, topics: Mapping[str, int], size: int, timeout_s: float = 60.0) -> None:
-        """Until all nodes serve and say so, twice and half a second apart the same.
+        """Wait until all nodes serve and report full ISRs, in two identical views half a second apart.
 
-        One look may still show what was before a fault. Raises TimeoutError with what the nodes say, at once when a
-        node has ended.
+        A single view may predate a fault. Raises TimeoutError with the nodes' views, or at once if a node has exited.
         """
         deadline = time.monotonic() + timeout_s
         self.await_serving(timeout_s=timeout_s)
@@ -234,8 +229,10 @@ class ServerCluster:
         self._until(look, deadline, lambda: str(self.view(list(topics))))
 
     def await_serving(self, nodes: Sequence[int] | None = None, timeout_s: float = 60.0) -> None:
-        """Waits until the nodes serve, and raises TimeoutError at once when one has ended. A node that is only a
-        controller serves when it answers and has the log of the quorum."""
+        """Wait until the nodes serve. Raises TimeoutError, at once if one has exited.
+
+        A node that is only a controller serves when it responds and has caught up with the quorum's log.
+        """
         left = set(self.nodes if nodes is None else nodes)
         wanted = left & set(self.roles.brokers)
 
@@ -288,10 +285,9 @@ class ServerCluster:
 def cluster(
     flavour: Flavour, nodes: int, folder: Path, tag: str, image_mib: int = 128, controllers: int = 0
 ) -> Iterator[ServerCluster]:
-    """A cluster that is set up and not started, with its things in `folder`/node<id>; at the end it is taken down.
+    """Set up a cluster in `folder`/node<id> without starting it, and tear it down on exit.
 
-    Logs and settings stay, images go. Raises TagTaken when a living run uses the tag, OSError when the machine does not
-    do its part.
+    Logs and settings stay; disk images are deleted. Raises TagTaken if a live run uses the tag, and OSError.
     """
     made: list[ServerNode] = []
     with claimed_network(nodes, folder, tag) as net:
@@ -313,7 +309,7 @@ def cluster(
 
 @contextlib.contextmanager
 def claimed_network(nodes: int, folder: Path, tag: str) -> Iterator[network.Network]:
-    """The namespaces of a cluster with nothing in them, after a sweep; what is made below the folder goes too."""
+    """Sweep dead runs and create a cluster's namespaces. On exit, remove them and the images below `folder`."""
     leftovers.sweep()
     control_groups.sweep()
     net = network.plan(tag, nodes)

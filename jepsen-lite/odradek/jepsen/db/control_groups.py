@@ -1,9 +1,6 @@
-"""Control groups for CPU time: where they can be made, how they are called, and how they go away.
+"""Finds, names and removes the control groups (cgroups) that limit CPU time.
 
-Decides: the names of ours, which hold the id of the process that made them, and which of them belong to nobody. Does
-not decide: what is in a group and with which limits (`nemesis.cpu`).
-Invariants: a group of a living process is never touched by others; what is in a group that goes away lives on in its
-parent.
+A group's name holds the id of the process that created it, so a sweep never touches the group of a live process.
 """
 
 from __future__ import annotations
@@ -19,7 +16,7 @@ _REMOVAL_S = 2.0
 
 
 def cgroup_folder(mounts: str) -> Path | None:
-    """Where groups with a limit of CPU time can be made, from the text of /proc/mounts: v1 with cpu before v2."""
+    """Return the mount point of the cpu cgroups, from the text of /proc/mounts. Version 1 is preferred to 2."""
     mounted = [line.split(" ")[1:4] for line in mounts.splitlines()]
     first = [
         Path(point) for point, kind, options in mounted if kind == "cgroup" and "cpu" in options.split(",")
@@ -29,19 +26,19 @@ def cgroup_folder(mounts: str) -> Path | None:
 
 
 def group_name(purpose: str) -> str:
-    """Of this process, so that runs beside each other have groups of their own."""
+    """Return a group name with this process's id, so that concurrent runs do not share groups."""
     return f"odradek-jepsen-{os.getpid()}-{purpose}"
 
 
 def members(group: Path) -> list[str]:
-    """The ids of the processes in it; none when there is no such group."""
+    """Return the ids of a group's processes, or [] if the group does not exist."""
     with contextlib.suppress(FileNotFoundError):
         return (group / "cgroup.procs").read_text().split()
     return []
 
 
 def remove(group: Path) -> None:
-    """What is in there (a process that a paused or dying node leaves) goes to the parent first. Raises OSError."""
+    """Move a group's remaining processes to its parent, and remove the group. Raises OSError."""
     deadline = time.monotonic() + _REMOVAL_S
     while True:
         for pid in members(group):
@@ -59,7 +56,7 @@ def remove(group: Path) -> None:
 
 
 def sweep(root: Path | None = None) -> list[str]:
-    """Take away the groups of processes that are dead; returns their names. `root` is where groups are made."""
+    """Remove the groups of dead processes below `root`, and return their names."""
     root = root or cgroup_folder(Path("/proc/mounts").read_text())
     swept = []
     for group in sorted(root.iterdir()) if root is not None else ():

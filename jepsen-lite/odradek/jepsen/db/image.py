@@ -1,12 +1,9 @@
-"""A node's own file system: ext4 on a loop device over one sparse file, whose power can be cut.
+"""A node's disk: ext4 on a loop device over a sparse file, set up so that power cuts can be simulated.
 
-Decides: how the file system is made and mounted so that what was not synced stays out of the file; how the file is
-copied at one instant; that nobody holds it after an unmount; that the kernel does not write back by itself in a run.
-Does not decide: when power is cut, nor what of the unsynced bytes survives it (`nemesis.power`, `nemesis.torn_tails`).
-Invariants: the file holds exactly what the file system was made to write (fsync, or an unmount). A mount is never
-detached lazily: an old file system that lives on under the new one would take the node's writes with it.
-Limits: the journal of ext4 is one for all files, so a sync of any file makes all finished directory changes durable.
-Source: reliability.md 4.2; ioctl EXT4_IOC_SHUTDOWN (fs/ext4/ioctl.c).
+The file holds only what fsync or an unmount has written, because the kernel's own writeback is off during a run.
+A mount is never detached lazily: the old file system would live on under the new one and take the node's writes.
+Limit: ext4 has one journal for all files, so a sync of any file makes all finished directory changes durable.
+Source: ioctl EXT4_IOC_SHUTDOWN (fs/ext4/ioctl.c).
 """
 
 from __future__ import annotations
@@ -33,14 +30,14 @@ UNMOUNT_TIMEOUT_S = 10.0
 COPY_TIMEOUT_S = 10.0
 POLL_S = 0.01
 
-#: What the kernel is told of dirty pages while a run lasts: no flusher wakes up, and no page is too old.
+#: The kernel's writeback settings during a run: no flusher wakes up, and no dirty page expires.
 QUIET = {"dirty_writeback_centisecs": "0", "dirty_expire_centisecs": "360000"}
 STATE_FOLDER = Path("/run/odradek-jepsen")
 SETTINGS_FOLDER = Path("/proc/sys/vm")
 
 
 class Progress(NamedTuple):
-    """Writes that a block device has done, and requests under way."""
+    """A block device's counters of completed writes and of requests in flight."""
 
     writes: int
     sectors: int
@@ -49,13 +46,13 @@ class Progress(NamedTuple):
 
 
 def parse_progress(stat: str) -> Progress:
-    """Of /sys/block/NAME/stat (Documentation/block/stat.rst)."""
+    """Parse the text of /sys/block/NAME/stat (Documentation/block/stat.rst)."""
     fields = [int(word) for word in stat.split()]
     return Progress(fields[4], fields[6], fields[11] if len(fields) > 11 else 0, fields[8])
 
 
 def format_command(file: Path) -> list[str]:
-    """Everything is initialised now, so that no kernel thread writes later; nothing is kept back for root."""
+    """Return the mkfs command. It reserves no blocks, and disables lazy initialisation, which would write later."""
     options = ["-b", "4096", "-m", "0", "-N", "8192", "-J", "size=4"]
     return [
         "mkfs.ext4", "-q", "-F", *options, "-E", "lazy_itable_init=0,lazy_journal_init=0", str(file)
@@ -83,20 +80,20 @@ class LoopImage:
         return os.path.ismount(self._mount_point)
 
     def create(self) -> None:
-        """An empty file system, not mounted, and the folder to mount it on."""
+        """Create an empty file system and its mount point, without mounting it."""
         self._file.parent.mkdir(parents=True, exist_ok=True)
         self._mount_point.mkdir(parents=True, exist_ok=True)
         self.make_anew()
 
     def mount(self) -> None:
-        """Replays the journal. Raises OSError."""
+        """Mount the file system, which replays its journal. Raises OSError."""
         if not self.mounted:
             _run(["mount", "-t", "ext4", "-o", MOUNT_OPTIONS, str(self._file), str(self._mount_point)])
 
     def unmount(self) -> None:
-        """Writes what is dirty, except after `fail`, and waits until the loop device has let the file go.
+        """Unmount, and wait until the loop device releases the file. Dirty pages are written, except after `fail`.
 
-        Raises OSError (EBUSY), with the processes that hold it in its text, when somebody does so for 10 s.
+        Raises OSError (EBUSY) if processes hold the file system for 10 s. The message names them.
         """
         if not self.mounted:
             return
@@ -109,9 +106,9 @@ class LoopImage:
             raise OSError(errno.EBUSY, text, str(self._mount_point))
 
     def copy_to(self, target: Path) -> None:
-        """The bytes of the device at one instant: a copy during which the device wrote is made again.
+        """Write a sparse point-in-time copy of the device. The copy is repeated if the device wrote meanwhile.
 
-        Sparse. Raises OSError (EBUSY) when the device writes without a pause for 10 s.
+        Raises OSError (EBUSY) if the device writes for 10 s without a pause.
         """
         deadline = time.monotonic() + COPY_TIMEOUT_S
         while True:
@@ -125,14 +122,14 @@ class LoopImage:
             time.sleep(POLL_S)
 
     def replace_by(self, source: Path) -> None:
-        """The file system becomes that copy, which is moved here: `source` is gone. Raises OSError when mounted."""
+        """Replace the image by moving the file `source` into its place. Raises OSError if it is mounted."""
         self._require_unmounted()
-        # Why first: a rename over it would have the host write all of it to disk.
+        # Unlink first: renaming over an existing file makes the host flush the whole image.
         self._file.unlink(missing_ok=True)
         shutil.move(source, self._file)
 
     def fail(self) -> None:
-        """Every call fails with EIO until unmounted; what was not synced is lost then. Nothing when not mounted."""
+        """Shut the file system down if mounted: calls fail with EIO until the unmount, and unsynced data is lost."""
         if not self.mounted:
             return
         descriptor = os.open(self._mount_point, os.O_RDONLY | os.O_DIRECTORY)
@@ -142,7 +139,7 @@ class LoopImage:
             os.close(descriptor)
 
     def make_anew(self) -> None:
-        """An empty file system in its place; it must not be mounted."""
+        """Replace the image with an empty file system. It must not be mounted."""
         self._require_unmounted()
         self._file.unlink(missing_ok=True)
         with self._file.open("xb") as file:
@@ -154,14 +151,14 @@ class LoopImage:
             raise OSError(errno.EBUSY, "is mounted", str(self._mount_point))
 
     def _progress(self) -> Progress | None:
-        """None when not mounted: then nobody writes."""
+        """Return the device's counters, or None if the image is not mounted and so has no writer."""
         if not self.mounted:
             return None
         return parse_progress((_block(os.stat(self._mount_point).st_dev) / "stat").read_text())
 
 
 def copy_sparse(source: Path, target: Path) -> None:
-    """Copy a file, holes as holes. An older file at `target` is overwritten."""
+    """Copy a file, preserving its holes and overwriting `target`."""
     with source.open("rb", buffering=0) as reader, target.open("wb", buffering=0) as writer:
         size = os.fstat(reader.fileno()).st_size
         os.ftruncate(writer.fileno(), size)
@@ -185,7 +182,7 @@ def _data(descriptor: int) -> Iterator[tuple[int, int]]:
 
 
 def holders(device: int) -> dict[int, str]:
-    """Names by id of the processes that hold the file system of that st_dev: files, folders, mappings, or a mount."""
+    """Return {pid: name} of the processes that hold a file, folder, mapping or mount on this st_dev."""
     found: dict[int, str] = {}
     mount = f" {os.major(device)}:{os.minor(device)} "
     mapping = f" {os.major(device):02x}:{os.minor(device):02x} "
@@ -224,7 +221,7 @@ def _block(device: int) -> Path:
 
 
 def _kept_by(device: int, file: Path) -> str:
-    """The file, while the loop device serves it; empty when the device is free or serves another one."""
+    """Return the file's path if it still backs the loop device, else ""."""
     try:
         serves = (_block(device) / "loop/backing_file").read_text().rstrip("\n")
     except OSError:
@@ -233,13 +230,13 @@ def _kept_by(device: int, file: Path) -> str:
 
 
 def _try_unmount(mount_point: Path) -> str:
-    """What went wrong, in a text; an empty one when nothing did."""
+    """Run umount, and return its error message or ""."""
     done = subprocess.run(["umount", str(mount_point)], capture_output=True, text=True, check=False)
     return (done.stderr.strip() or f"umount ended with {done.returncode}") if done.returncode else ""
 
 
 def _await(question: Callable[[], str], timeout_s: float) -> str:
-    """Asks until the answer is empty, or the time is up; the last answer."""
+    """Call `question` until it returns "" or the time is up, and return its last result."""
     deadline = time.monotonic() + timeout_s
     while (answer := question()) and time.monotonic() < deadline:
         time.sleep(POLL_S)
@@ -254,16 +251,16 @@ def _run(command: list[str]) -> None:
 
 @contextlib.contextmanager
 def quiet_writeback(state: Path = STATE_FOLDER, settings: Path = SETTINGS_FOLDER) -> Iterator[None]:
-    """While it lasts, dirty pages are written when a program asks for it and not by the kernel's own clock.
+    """Turn off the kernel's periodic writeback within the block, so that only syncs write dirty pages.
 
-    The settings are the machine's, so runs share them: the last one that leaves restores what the first one found, and
-    after a crash of all the next one does. A run lives as long as the lock on its file under `state` is held.
+    The settings are machine-wide, so runs share them: the last to leave restores what the first found. If all crash,
+    the next run does. A run counts as live while it holds the lock on its file under `state`.
     """
     state.mkdir(parents=True, exist_ok=True)
     own = state / f"run-{os.getpid()}-{time.monotonic_ns()}"
     descriptor = None
     try:
-        # An interrupt half-way would leave the settings quiet, or a file that looks like a run.
+        # An interrupt here would leave writeback off, or a file that looks like a live run.
         with uninterrupted(), _locked(state / "lock"):
             if not _others(state):
                 _quieten(state / "found.json", settings)
@@ -280,7 +277,7 @@ def quiet_writeback(state: Path = STATE_FOLDER, settings: Path = SETTINGS_FOLDER
 
 
 def restore_writeback(state: Path = STATE_FOLDER, settings: Path = SETTINGS_FOLDER) -> bool:
-    """Restore what runs found, unless one lives. Whether there was something to be restored."""
+    """Restore the saved writeback settings unless a run is live. Return whether any were restored."""
     found = state / "found.json"
     if not found.exists():
         return False
@@ -302,7 +299,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _others(state: Path) -> bool:
-    """Whether a run lives. Files of dead ones are removed."""
+    """Return whether any run is live, and remove the files of dead ones."""
     alive = False
     for path in state.glob("run-*"):
         descriptor = os.open(path, os.O_RDWR)
@@ -317,7 +314,7 @@ def _others(state: Path) -> bool:
 
 
 def _quieten(found: Path, settings: Path) -> None:
-    """A crashed run left quiet values behind and its `found`; any other value was set by the machine's owner since."""
+    """Save the writeback settings in `found` and apply `QUIET`. Quiet values left by a crashed run are not saved."""
     left = json.loads(found.read_text()) if found.exists() else {}
     now = {name: (settings / name).read_text().strip() for name in QUIET}
     kept = {name: left.get(name, value) if value == QUIET[name] else value for name, value in now.items()}

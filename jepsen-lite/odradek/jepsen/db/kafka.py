@@ -1,8 +1,6 @@
 """Apache Kafka as the cluster under test, in KRaft mode.
 
-Decides: the settings of its nodes and the command that formats and runs one. Does not decide: where the jars come from
-(`kafka_jars`), nor how processes live (`node`).
-What Kafka promises is tested as it comes: when it flushes is left at its default, which is never.
+Its flush settings keep their defaults, so it never syncs before it acknowledges.
 """
 
 from __future__ import annotations
@@ -16,7 +14,7 @@ from odradek.jepsen.db.odradek import KAFKA_PORTS, common_properties
 from odradek.jepsen.db.roles import Roles
 
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
-#: The collector that Kafka's own scripts choose.
+#: The garbage collector that Kafka's own scripts choose.
 _FLAGS = [
     "-XX:+UseG1GC",
     "-XX:MaxGCPauseMillis=20",
@@ -35,18 +33,18 @@ _INTERNAL_TOPICS = {
 _SMALL = {"offsets.topic.num.partitions": "4", "transaction.state.log.num.partitions": "4"}
 
 
-#: For a tool that ends after a second: compiling well costs more than it brings.
+#: JVM flags for a tool that runs for a second, where optimised compilation does not pay.
 _SHORT_FLAGS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx128m"]
 
 
 class Kafka:
-    """Needs java, and the jars or Maven (`kafka_jars.missing_toolchain`)."""
+    """The `Flavour` for Apache Kafka. It needs Java, and the jars or Maven (`kafka_jars.missing_toolchain`)."""
 
     name = "kafka"
     ports: Mapping[str, int] = KAFKA_PORTS
 
     def __init__(self, heap: str = "400m", class_path: str | None = None) -> None:
-        """Without a class path the jars are fetched now, if they are not there. Raises JarsMissing."""
+        """Fetch the jars unless they are cached or `class_path` is given. Raises JarsMissing."""
         self._heap = heap
         self._class_path = kafka_classpath() if class_path is None else class_path
 
@@ -56,7 +54,7 @@ class Kafka:
         return common_properties(node, addresses, roles, data) | internal | _SMALL
 
     def command(self, config: Path, data: Path) -> Sequence[str]:
-        """An empty folder is formatted first; the shell that does so becomes the server afterwards."""
+        """Return the server's command line. For an empty data folder, a shell formats it and then execs the server."""
         heap = [f"-Xmx{self._heap}", f"-Xms{self._heap}"]
         server = ["java", *heap, *_FLAGS, "-cp", self._class_path, "kafka.Kafka", str(config)]
         if (data / "meta.properties").exists():

@@ -1,8 +1,6 @@
-"""Where the jars of Apache Kafka and of its ecosystem come from: a cache folder that Maven fills once.
+"""Downloads the jars of Apache Kafka and its ecosystem with Maven, once, into a cache folder.
 
-Decides: Kafka's version and the folder. Does not decide: how Kafka is started (`kafka`, and in the tests of
-compatibility `servers`).
-Invariant: a folder that exists under its final name is complete, since Maven fills a sibling that is renamed.
+A folder that has its final name is complete, because Maven fills a sibling that is then renamed.
 """
 
 from __future__ import annotations
@@ -34,7 +32,7 @@ class JarsMissing(Exception):
 
 
 def cache_of(module: Path, home: Path) -> Path:
-    """The cache for a module at that path: of the checkout that it lies in, or else the user's."""
+    """Return the cache folder: that of the checkout which contains `module`, or else the user's."""
     package = module.parents[2]
     root = package.parents[1]
     if package.parent.name == "jepsen-lite" and (root / "pyproject.toml").is_file():
@@ -46,7 +44,7 @@ CACHE = cache_of(Path(__file__).resolve(), Path.home())
 
 
 def missing_toolchain() -> str | None:
-    """The reason why Kafka cannot be run here, or None when java (and maven, if needed) are present."""
+    """Return why Kafka cannot run here, or None if Java (and Maven, if needed) is present."""
     if shutil.which("java") is None:
         return "java is not on the PATH (Java 17 or newer)"
     if _present() is None and shutil.which("mvn") is None:
@@ -55,7 +53,7 @@ def missing_toolchain() -> str | None:
 
 
 def kafka_classpath() -> str:
-    """The class path of Apache Kafka, fetched by Maven at the first call. Raises JarsMissing."""
+    """Return the class path of Apache Kafka, fetched by Maven at the first call. Raises JarsMissing."""
     artifacts = ["org.apache.kafka:kafka_2.13", "org.apache.kafka:kafka-tools"]
     return f"{_present() or maven_jars('kafka', KAFKA_VERSION, artifacts)}/*"
 
@@ -71,7 +69,7 @@ def _present() -> Path | None:
 
 
 def maven_jars(name: str, version: str, artifacts: Sequence[str]) -> Path:
-    """The folder with the artifacts and all that they need, fetched at the first call. Raises JarsMissing.
+    """Return the folder with the artifacts and their dependencies, fetched at the first call. Raises JarsMissing.
 
     An artifact is `group:id`, or `group:id:version` if it has a version of its own. The cache knows a set by its name
     and version alone. Of several processes that want a set at once, the first one fetches and the others wait.

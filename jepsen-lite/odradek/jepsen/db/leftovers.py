@@ -1,10 +1,10 @@
-"""Whose a run is, and how all that it holds of the machine is taken away: its own things, or those of a dead run.
+"""Tracks which process owns a run's resources, and removes them when the run ends or has died.
 
-Decides: the claim on a tag (a file that names the main process), and what belongs to a tag: the namespaces of its
-name, the processes in them, the mounts, loop devices and images below its folder. Does not decide: how these are
-made. Logs and settings stay.
-Invariants: a claim is made before anything else of its tag and goes last, so a namespace of ours without a claim
-belongs to nobody; what a living process claimed is never touched by others.
+A claim is a file that ties a tag to the run's main process. It covers the tag's namespaces, their processes, and the
+mounts, loop devices and images below the run's folder. Logs and settings are kept.
+
+A claim is created first and removed last, so a namespace of ours without a claim is an orphan. The claim of a live
+process is never touched by another.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from typing import NamedTuple
 from odradek.jepsen.db import network
 
 CLAIMS = Path("/run/odradek-jepsen/claims")
-#: In the folder of a node: the file of its file system, and where it is mounted.
+#: The names of the disk image and of its mount point in a node's folder.
 IMAGE, MOUNT_POINT = "disk.img", "disk"
 _END_S = 10.0
 _POLL_S = 0.01
 
 
 class Claim(NamedTuple):
-    """`started` is the start of the process in ticks since boot, because process ids are used again."""
+    """A process's ownership of a tag and a folder. `started` (ticks since boot) guards against reused process ids."""
 
     tag: str
     pid: int
@@ -44,7 +44,7 @@ class Claim(NamedTuple):
 
 
 class TagTaken(OSError):
-    """A living process uses that tag."""
+    """A live process has already claimed the tag."""
 
 
 def claim(tag: str, folder: Path) -> Claim:
@@ -55,7 +55,7 @@ def claim(tag: str, folder: Path) -> Claim:
     made = Claim(tag, pid, started, folder.resolve())
     CLAIMS.mkdir(parents=True, exist_ok=True)
     file = CLAIMS / f"{tag}.json"
-    # Written aside and linked: the file is whole from the moment when it is there, and never taken from another.
+    # Write a temporary file and link it, so that the claim appears atomically and never replaces another.
     aside = CLAIMS / f".{tag}.{pid}"
     aside.write_text(json.dumps(made._asdict() | {"folder": str(made.folder)}))
     try:
@@ -69,7 +69,7 @@ def claim(tag: str, folder: Path) -> Claim:
 
 @contextlib.contextmanager
 def claimed(tag: str, folder: Path) -> Iterator[Claim]:
-    """A claim that is released at the end, with all that belongs to it. Raises TagTaken."""
+    """Hold a claim within the block, and then release it with all its resources. Raises TagTaken."""
     made = claim(tag, folder)
     try:
         yield made
@@ -78,13 +78,13 @@ def claimed(tag: str, folder: Path) -> Iterator[Claim]:
             release(made)
 
 
-#: What ends a run in order: Ctrl-C, an operator or a scheduler, a terminal that is gone.
+#: The signals on which a run shuts down cleanly.
 _ENDINGS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @contextlib.contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Ctrl-C, SIGTERM and SIGHUP come after it, in the main thread; elsewhere they do not arrive anyhow."""
+    """Defer SIGINT, SIGTERM and SIGHUP until the block ends. Only the main thread receives them."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -100,7 +100,7 @@ def uninterrupted() -> Iterator[None]:
 
 
 def claims() -> list[Claim]:
-    """All that are there, of living and of dead processes."""
+    """Return all claims on this machine, of live and of dead processes."""
     found = []
     for file in sorted(CLAIMS.glob("*.json")):
         with contextlib.suppress(FileNotFoundError, ValueError, KeyError):
@@ -110,9 +110,9 @@ def claims() -> list[Claim]:
 
 
 def sweep() -> list[str]:
-    """Take away what dead runs left; returns their tags."""
+    """Remove what dead runs left behind, and return their tags."""
     seen = [(name, network.tag_of(name)) for name in network.existing()]
-    # Read after the namespaces: a claim comes before them and goes after them.
+    # List the claims after the namespaces, or a run that starts in between would look like an orphan.
     known = claims()
     dead = [one for one in known if not one.is_alive]
     for one in dead:
@@ -124,7 +124,7 @@ def sweep() -> list[str]:
 
 
 def release(claimed: Claim) -> None:
-    """Take away all that belongs to a claim, and the claim itself. Can be repeated, and after half a set-up."""
+    """Remove a claim and all its resources. This is idempotent, and safe after a partial set-up."""
     namespaces = [name for name in network.existing() if network.tag_of(name) == claimed.tag]
     _end_all(namespaces)
     unmount_below(claimed.folder)
@@ -134,7 +134,7 @@ def release(claimed: Claim) -> None:
 
 
 def processes_in(namespaces: Iterable[str]) -> list[int]:
-    """The processes whose main thread is in one of these network namespaces. Never this one."""
+    """Return the ids of the other processes whose main thread is in one of these network namespaces."""
     inodes = set()
     for name in namespaces:
         with contextlib.suppress(FileNotFoundError):
@@ -150,7 +150,7 @@ def processes_in(namespaces: Iterable[str]) -> list[int]:
 
 
 def _end_all(namespaces: Iterable[str]) -> None:
-    """SIGKILL to every process there until there is none."""
+    """Send SIGKILL to the processes in the namespaces until none is left."""
     names = list(namespaces)
     deadline = time.monotonic() + _END_S
     while left := processes_in(names):
@@ -163,13 +163,13 @@ def _end_all(namespaces: Iterable[str]) -> None:
 
 
 def mounts_below(folder: Path, mountinfo: str) -> list[str]:
-    """The mount points below a folder, the innermost and latest first, from the text of /proc/self/mountinfo."""
+    """Return the mount points below a folder, latest first, from the text of /proc/self/mountinfo."""
     points = (_unescape(line.split(" ")[4]) for line in mountinfo.splitlines())
     return [point for point in points if Path(point).is_relative_to(folder)][::-1]
 
 
 def _unescape(field: str) -> str:
-    """The kernel writes space, tab, newline and backslash as octal numbers."""
+    """Decode the octal escapes that the kernel writes for space, tab, newline and backslash."""
     for character in " \t\n\\":
         field = field.replace(f"\\{ord(character):03o}", character)
     return field
@@ -180,25 +180,23 @@ def unmount_below(folder: Path) -> None:
     for point in mounts_below(folder, Path("/proc/self/mountinfo").read_text()):
         done = subprocess.run(["umount", point], capture_output=True, text=True, timeout=60)
         if done.returncode != 0:
-            # Somebody has a file open there: it goes out of sight now, and altogether with the last user.
+            # A file is still open there. A lazy unmount completes when its last user is gone.
             subprocess.run(["umount", "--lazy", point], capture_output=True, timeout=60)
     for device in loop_devices_below(folder):
         subprocess.run(["losetup", "--detach", device], capture_output=True, timeout=60)
 
 
 def _remove_images(folder: Path) -> None:
-    """The files of nodes' file systems, copies of them that a power cut left half-way, and where they were mounted."""
+    """Delete the nodes' disk images, copies left by an interrupted power cut, and their mount points."""
     for image in folder.glob(f"node*/{IMAGE}*"):
         image.unlink(missing_ok=True)
     for place in folder.glob(f"node*/{MOUNT_POINT}*"):
-        with contextlib.suppress(
-            OSError
-        ):  # still mounted, and so in use: what lies there is not ours to delete
+        with contextlib.suppress(OSError):  # still mounted and in use, so leave it
             place.rmdir()
 
 
 def loop_devices_below(folder: Path) -> Iterator[str]:
-    """Those whose files lie there, mounted or not, deleted or not."""
+    """Yield the loop devices whose backing files are below the folder, even if unmounted or deleted."""
     for entry in Path("/sys/block").glob("loop*"):
         with contextlib.suppress(OSError):
             if Path((entry / "loop" / "backing_file").read_text().strip()).is_relative_to(folder):
@@ -206,7 +204,7 @@ def loop_devices_below(folder: Path) -> Iterator[str]:
 
 
 def _started(pid: int) -> int | None:
-    """When a process was started, in ticks since boot; None when there is none (a zombie counts as none)."""
+    """Return a process's start time in ticks since boot, or None if it is gone or a zombie."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
     except (FileNotFoundError, ProcessLookupError):

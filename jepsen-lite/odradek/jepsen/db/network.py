@@ -1,12 +1,8 @@
 """Network namespaces on a bridge: one for each node, one for the clients, one for the proxy.
 
-Decides: names, addresses, and how a namespace is entered. Does not decide: what runs in there (`node`), what is cut
-(`nemesis`), or how leftovers of dead runs are found (`leftovers`).
-
-The bridge has a namespace of its own, so that nothing of a run is seen in the namespace of the machine, and runs with
-different tags share nothing: all of them use the same addresses. Namespaces are entered by setns alone, never by
-`ip netns exec`: that gives a process mounts of its own, in which the file systems of the nodes would stay mounted
-after they were taken away.
+The bridge has its own namespace, so a run is invisible to the host's network and all runs can use the same addresses.
+Namespaces are entered with setns only. `ip netns exec` would also create a mount namespace, in which the nodes' file
+systems would stay mounted after an unmount.
 """
 
 from __future__ import annotations
@@ -26,14 +22,14 @@ SUBNET_BITS = 24
 _SUBNET = "10.77.0."
 _NODES_FROM, _CLIENTS, _PROXY = 10, 100, 200
 NODES_MAX = _CLIENTS - _NODES_FROM - 1
-#: What a tag may be: it is part of names of namespaces and files.
+#: The form of a tag, which becomes part of namespace and file names.
 TAG = re.compile(r"[a-z0-9]{1,16}")
 _CLONE_NEWNET = 0x40000000
 _IP_TIMEOUT_S = 30
 
 
 class NetworkError(OSError):
-    """The network could not be made; the message holds what `ip` said."""
+    """An `ip` command failed; the message has its output."""
 
 
 class Host(NamedTuple):
@@ -44,7 +40,7 @@ class Host(NamedTuple):
 
 
 class Network(NamedTuple):
-    """The names of one run."""
+    """The namespaces and addresses of one run."""
 
     tag: str
     nodes: Mapping[int, Host]
@@ -58,7 +54,7 @@ class Network(NamedTuple):
 
     @property
     def hosts(self) -> Mapping[str, Host]:
-        """By the name of their port on the bridge."""
+        """All hosts, by the name of their port on the bridge."""
         named = {f"n{node}": host for node, host in self.nodes.items()}
         return named | {"clients": self.clients, "proxy": self.proxy}
 
@@ -68,7 +64,7 @@ class Network(NamedTuple):
 
 
 def plan(tag: str, nodes: int) -> Network:
-    """The network for nodes 1..nodes. Raises ValueError for a tag or a number that has no place in it."""
+    """Return the names and addresses for nodes 1..nodes. Raises ValueError for an invalid tag or number."""
     if not TAG.fullmatch(tag):
         raise ValueError(f"tag {tag!r}: 1 to 16 of a-z and 0-9")
     if not 1 <= nodes <= NODES_MAX:
@@ -86,13 +82,13 @@ def plan(tag: str, nodes: int) -> Network:
 
 
 def tag_of(namespace: str) -> str | None:
-    """The tag in the name of a namespace of ours, None for the name of another."""
+    """Return the tag in a namespace's name, or None if the namespace is not ours."""
     tag, dash, name = namespace.removeprefix(PREFIX).partition("-")
     return tag if namespace.startswith(PREFIX) and dash and name and TAG.fullmatch(tag) else None
 
 
 def batches(network: Network) -> list[tuple[str | None, list[str]]]:
-    """Lines for `ip -batch`, by the namespace where `ip` runs (None: that of the machine), in order."""
+    """Return the `ip -batch` scripts that build the network, in order, each with its namespace (None: the host's)."""
     outside = [f"netns add {namespace}" for namespace in network.namespaces]
     bridge = ["link set lo up", "link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0"]
     inside: list[tuple[str | None, list[str]]] = []
@@ -107,18 +103,18 @@ def batches(network: Network) -> list[tuple[str | None, list[str]]]:
 
 
 def removal(namespaces: Sequence[str]) -> list[str]:
-    """Lines for `ip -force -batch`: interfaces and rules go with their namespaces."""
+    """Return the `ip -force -batch` lines that delete the namespaces, and so their interfaces and rules."""
     return [f"netns delete {namespace}" for namespace in namespaces]
 
 
 def set_up(network: Network) -> None:
-    """Raises NetworkError; what was made until then is for `tear_down`."""
+    """Create the network. Raises NetworkError, and then leaves the clean-up to `tear_down`."""
     for namespace, lines in batches(network):
         _batch(lines, [] if namespace is None else ["-n", namespace])
 
 
 def tear_down(namespaces: Sequence[str]) -> None:
-    """Delete those that exist. One that processes still use goes when the last of them ends."""
+    """Delete the namespaces that exist. One that is still in use disappears when its last process ends."""
     present = set(existing())
     left = [namespace for namespace in namespaces if namespace in present]
     if left:
@@ -126,7 +122,7 @@ def tear_down(namespaces: Sequence[str]) -> None:
 
 
 def existing() -> list[str]:
-    """The named namespaces of this machine, ours and others."""
+    """Return all named network namespaces of this machine."""
     with contextlib.suppress(FileNotFoundError):
         return sorted(entry.name for entry in NAMED.iterdir())
     return []
@@ -145,7 +141,7 @@ def _batch(lines: Sequence[str], options: Sequence[str]) -> None:
 
 
 def entering(namespace: str, argv: Sequence[str]) -> list[str]:
-    """The command line that runs `argv` in a namespace, in the process that is started: it executes, no fork."""
+    """Return a command line that execs `argv` in a namespace, without a fork."""
     return ["nsenter", f"--net={NAMED / namespace}", "--", *argv]
 
 
@@ -157,7 +153,7 @@ def run_in(
     timeout_s: float = 30.0,
     check: bool = True,
 ) -> subprocess.CompletedProcess[str]:
-    """Run a command there and wait for it. Raises CalledProcessError (with `check`), TimeoutExpired."""
+    """Run a command in a namespace and wait for it. Raises CalledProcessError (with `check`), TimeoutExpired."""
     return subprocess.run(
         entering(namespace, argv), input=stdin, capture_output=True, text=True, timeout=timeout_s, check=check
     )
@@ -165,7 +161,7 @@ def run_in(
 
 @contextlib.contextmanager
 def sockets_in(namespace: str) -> Iterator[None]:
-    """Within it, the calling thread is in that network namespace, alone of all threads of the process.
+    """Move the calling thread, and no other, into a network namespace for the block.
 
     Sockets that it creates belong to the namespace for as long as they live, wherever they are used later. Threads
     and processes that it starts begin there too, and stay: a client of confluent-kafka that is created in here has

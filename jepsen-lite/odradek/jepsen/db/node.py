@@ -1,11 +1,9 @@
-"""A node: one server process at a time in its network namespace, with its data on an image.
+"""Starts, signals and watches the server process of one node.
 
-Decides: how the process is started, signalled and waited for, and that it does not outlive the run. Does not decide:
-what the program is and what its settings mean (`odradek`, `kafka`), nor when something happens to it.
-Invariants: the process that is started becomes the server itself, by exec alone, so its id is the server's; it leads a
-group of its own, so that Ctrl-C at the terminal does not reach it and a kill reaches what it started; it gets SIGKILL
-when the run dies; an end that neither `kill` nor `stop` caused is remembered, whoever starts it again; without its
-image in place it is not started, for its data would fall on the disk of the machine.
+* The started process execs the server, so its id is the server's. It gets SIGKILL when the run dies.
+* It leads its own process group, so Ctrl-C at the terminal does not reach it, and a kill reaches its children.
+* An exit that neither `kill` nor `stop` caused is remembered across restarts.
+* It does not start unless its image is mounted, because its data would land on the host's disk.
 """
 
 from __future__ import annotations
@@ -28,13 +26,12 @@ from odradek.jepsen.db.roles import Roles
 
 _STAND_S = 10.0
 _POLL_S = 0.001
-#: Lines of the log that tell why a process ended.
+#: How many log lines are kept to explain an exit.
 _LINES = 6
 
 
 class Ended(NamedTuple):
-    """A process that ended though nobody asked it to: the number of its start, its exit status (minus the number of the
-    signal that killed it), and the last lines of its log."""
+    """An unexpected exit of a server: the number of its start, its exit status (or -signal), and its last log lines."""
 
     start: int
     status: int
@@ -51,21 +48,21 @@ class Flavour(Protocol):
     def ports(self) -> Mapping[str, int]: ...
 
     def properties(self, node: int, addresses: Mapping[int, str], roles: Roles, data: Path) -> dict[str, str]:
-        """The settings of a node among nodes with those addresses."""
+        """Return the server.properties of one node, given the addresses of all."""
 
     def command(self, config: Path, data: Path) -> Sequence[str]:
-        """What to execute now, for that data as it is."""
+        """Return the command line that starts a server on the data folder in its current state."""
 
 
-# The signal that a process gets at the death of its parent comes, in truth, at the end of the thread that started it:
-# so one thread that lives as long as this process starts all of them.
+# The parent-death signal fires when the starting thread ends, not the process. So one thread that lives as long as this
+# process starts all servers.
 _starter = ThreadPoolExecutor(1, "node-starter")
 
 
 class ServerNode:
-    """A process in a network namespace, with its data on an image. It keeps address and image for the whole run.
+    """One node: a server process in a network namespace. It keeps its address and disk image across restarts.
 
-    Its methods may be called from several threads and in any state. One that has nothing to do does nothing.
+    Its methods are thread-safe, and do nothing if the node is already in the wanted state.
     """
 
     def __init__(
@@ -90,10 +87,10 @@ class ServerNode:
         self._process: subprocess.Popen[bytes] | None = None
         self._lock = threading.RLock()
         self._noticing = threading.Lock()
-        self._accounted: subprocess.Popen[bytes] | None = None  # we end it, or its end is remembered
+        self._accounted: subprocess.Popen[bytes] | None = None  # its exit is intended or recorded
         self._ended: list[Ended] = []
         self.starts = 0
-        #: Numbers of the starts whose process was running and had to be killed because it did not end at a `stop`.
+        #: The numbers of the starts whose process ignored `stop`, although not paused, and had to be killed.
         self.deaf: list[int] = []
         folder.mkdir(parents=True, exist_ok=True)
 
@@ -103,7 +100,7 @@ class ServerNode:
 
     @property
     def address(self) -> str:
-        """Its IPv4 address on the bridge."""
+        """The node's IPv4 address on the bridge."""
         return self._host.address
 
     @property
@@ -112,7 +109,7 @@ class ServerNode:
 
     @property
     def folder(self) -> Path:
-        """What outlives its disk: configuration, `server.log`."""
+        """The folder with the node's configuration and `server.log`, which survive the loss of its disk."""
         return self._folder
 
     @property
@@ -121,17 +118,17 @@ class ServerNode:
 
     @property
     def data(self) -> Path:
-        """log.dirs: a folder on the image."""
+        """The node's log.dirs, a folder on its image."""
         return self._image.mount_point / "data"
 
     @property
     def log(self) -> Path:
-        """What all its processes wrote to standard output and error, one after the other."""
+        """The file with the standard output and error of all the node's processes."""
         return self._folder / "server.log"
 
     @property
     def pid(self) -> int | None:
-        """Of the server process; None when it does not run."""
+        """The id of the server process, or None if it is not running."""
         process = self._process
         if process is None:
             return None
@@ -142,13 +139,13 @@ class ServerNode:
 
     @property
     def ended_by_itself(self) -> Sequence[Ended]:
-        """All ends until now that neither `kill` nor `stop` caused, in their order."""
+        """The exits that neither `kill` nor `stop` caused, in order."""
         if self._process is not None:
             self._notice(self._process)
         return tuple(self._ended)
 
     def _notice(self, process: subprocess.Popen[bytes]) -> None:
-        # Not under the lock of what is done to the node: a look must not wait for a stop that takes its time.
+        # A separate lock, so that a status query does not wait for a slow `stop`.
         with self._noticing:
             status = process.poll()
             if status is None or process is not self._process or process is self._accounted:
@@ -158,7 +155,7 @@ class ServerNode:
             self._ended.append(Ended(self.starts, status, words))
 
     def _ends_now(self) -> bool:
-        """Before the signal that is to end the process: its end is ours from now on. False when it does not run."""
+        """Mark the coming exit as intended, before the signal is sent. Return False if no process is running."""
         process = self._process
         if process is None or self.pid is None:
             return False
@@ -170,13 +167,13 @@ class ServerNode:
 
     @property
     def exit_status(self) -> int | None:
-        """Of the last process, when it has ended; minus the number of the signal that killed it."""
+        """The exit status of the last process (-signal if it was killed), or None if it has not exited."""
         process = self._process
         return None if process is None else process.poll()
 
     @property
     def paused(self) -> bool:
-        """Whether the process stands still, whoever stopped it."""
+        """Whether the process is stopped by a signal, whoever sent it."""
         pid = self.pid
         return pid is not None and _stands(Path(f"/proc/{pid}/stat"))
 
@@ -187,18 +184,18 @@ class ServerNode:
         return ""
 
     def set_environment(self, name: str, value: str | None) -> None:
-        """For the next `spawn`; None takes the variable away."""
+        """Set an environment variable for the next `spawn`, or remove it with None."""
         self._environment[name] = value
 
     def set_property(self, name: str, value: str | None) -> None:
-        """A line of server.properties, for the next `spawn`; None takes it away."""
+        """Set a line of server.properties for the next `spawn`, or remove it with None."""
         if value is None:
             self._properties.pop(name, None)
         else:
             self._properties[name] = value
 
     def spawn(self) -> None:
-        """Raises OSError (ENODEV) when the image is not mounted."""
+        """Start the server unless it is running. Raises OSError (ENODEV) if the image is not mounted."""
         with self._lock:
             if self.pid is not None:
                 return
@@ -216,7 +213,7 @@ class ServerNode:
                 _starter.submit(self._start, command, log.fileno()).result()
 
     def _start(self, command: Sequence[str], log: int) -> None:
-        # Kept here and not where it was asked for: an interrupt there would lose the process.
+        # Stored by the starter thread: an interrupt in the caller would lose the process.
         self._process = subprocess.Popen(
             ["setpriv", "--pdeathsig", "KILL", *entering(self.namespace, command)],
             stdin=subprocess.DEVNULL,
@@ -228,7 +225,7 @@ class ServerNode:
         )
 
     def kill(self) -> None:
-        """SIGKILL, and wait for the end; a paused process too."""
+        """Send SIGKILL and wait for the exit. This works on a paused process too."""
         with self._lock:
             if self._ends_now():
                 self._signal(signal.SIGKILL, whole_group=True)
@@ -236,7 +233,7 @@ class ServerNode:
                 self._process.wait()
 
     def pause(self) -> None:
-        """Raises TimeoutError when a thread does not come to a stand within 10 s."""
+        """Send SIGSTOP and wait until all threads have stopped. Raises TimeoutError after 10 s."""
         with self._lock:
             if not self._signal(signal.SIGSTOP):
                 return
@@ -253,7 +250,7 @@ class ServerNode:
             self._signal(signal.SIGCONT)
 
     def stop(self, timeout_s: float = 30.0) -> None:
-        """A paused process does not hear SIGTERM, and is killed when the time is up; of others this is in `deaf`."""
+        """Send SIGTERM and wait. After the timeout, kill the process, and list it in `deaf` unless it was paused."""
         with self._lock:
             if not self._ends_now() or not self._signal(signal.SIGTERM):
                 return
@@ -266,23 +263,23 @@ class ServerNode:
                 self.kill()
 
     def _signal(self, number: signal.Signals, whole_group: bool = False) -> bool:
-        """Whether there was a process to signal."""
+        """Send a signal, and return whether there was a process to receive it."""
         pid = self.pid
         if pid is None:
             return False
         with contextlib.suppress(ProcessLookupError):
-            # Not reaped yet, so the id is still its own; it leads its group since the fork.
+            # The process is not reaped yet, so its id cannot be reused. It has led its group since the fork.
             (os.killpg if whole_group else os.kill)(pid, number)
         return True
 
 
 def await_starts() -> None:
-    """Wait until every start that was asked for is done: afterwards each node knows its process."""
+    """Wait for all pending starts, so that each node knows its process."""
     _starter.submit(lambda: None).result()
 
 
 def environment(inherited: Mapping[str, str], own: Mapping[str, str | None]) -> dict[str, str]:
-    """The environment of a server: inherited, with what is set, without what is taken away."""
+    """Return the inherited environment with the overrides in `own`, where None removes a variable."""
     merged = {**inherited, **own}
     return {name: value for name, value in merged.items() if value is not None}
 
@@ -294,7 +291,7 @@ def _entries(folder: Path) -> list[Path]:
 
 
 def _stands(stat: Path) -> bool:
-    """Whether a thread is stopped; one that has ended does not run either."""
+    """Return whether the thread with this stat file is stopped or has exited."""
     try:
         return stands(stat.read_text())
     except (FileNotFoundError, ProcessLookupError):
@@ -302,5 +299,5 @@ def _stands(stat: Path) -> bool:
 
 
 def stands(stat: str) -> bool:
-    """From the text of /proc/PID/stat: stopped by a signal, or ended."""
+    """Return whether the text of /proc/PID/stat shows a process that is stopped or has exited."""
     return stat.rpartition(") ")[2][0] in "TZX"

@@ -1,7 +1,4 @@
-"""Odradek as the cluster under test.
-
-Decides: the settings of its nodes and the command that runs one. Does not decide: how processes live (`node`).
-"""
+"""Odradek as the cluster under test: the settings of its nodes, and the command that runs one."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ GROUP_SETTINGS: Mapping[str, str] = {
     "group.streams.initial.rebalance.delay.ms": "100",
     "group.streams.num.standby.replicas": "1",
 }
-"""Sessions are as short as those that the classic members ask for."""
+"""Group settings that make sessions as short as those that the classic members ask for."""
 
 
 def has_listener(roles: Roles, node: int, listener: str) -> bool:
@@ -33,7 +30,7 @@ def has_listener(roles: Roles, node: int, listener: str) -> bool:
 
 
 def common_properties(node: int, addresses: Mapping[int, str], roles: Roles, data: Path) -> dict[str, str]:
-    """What Odradek and Apache Kafka are told alike: the listeners of its roles on the node's own address."""
+    """Return the settings that Odradek and Apache Kafka share, with listeners for the node's roles."""
     own = addresses[node]
     replication = min(3, len(roles.brokers))
     spoken = {
@@ -65,7 +62,7 @@ def common_properties(node: int, addresses: Mapping[int, str], roles: Roles, dat
 
 
 class Odradek:
-    """A node started from a file. `command` (a command line, or a list) replaces the program: it gets `start ...`."""
+    """The `Flavour` for Odradek. `command` (a string or a list) replaces the program, and is given `start ...`."""
 
     name = "odradek"
     ports: Mapping[str, int] = {**KAFKA_PORTS, GRPC: 50051}
@@ -81,5 +78,5 @@ class Odradek:
         return common_properties(node, addresses, roles, data) | (own if node in roles.brokers else {})
 
     def command(self, config: Path, data: Path) -> Sequence[str]:
-        """An empty folder is initialised by the node itself."""
+        """Return the server's command line. The node initialises an empty data folder itself."""
         return [*self._command, "start", "--config", str(config)]

@@ -1,8 +1,4 @@
-"""Kafka requests to one node, blocking, each on a connection of its own; and what the answers say of the cluster.
-
-Decides: how the state of a cluster is read out of the answers of its nodes, which may contradict each other. Does not
-decide: whom to ask and how often (`cluster`).
-"""
+"""Sends blocking Kafka requests to nodes, and derives the cluster's state from responses that may disagree."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ M = TypeVar("M", bound=Message)
 
 
 class Seen(NamedTuple):
-    """A partition as one node sees it. A leader of -1 is none."""
+    """A partition as one node sees it. `leader` is -1 if there is none."""
 
     leader: int
     leader_epoch: int
@@ -39,8 +35,10 @@ def ask(
     timeout_s: float,
     ca: str = "",
 ) -> M:
-    """The answer, asked from that namespace, and as the administrator if there is a certificate `ca`. Raises OSError
-    (TimeoutError included) when there is none, and when it cannot be read."""
+    """Send one request on a new connection from the namespace, logged in as the administrator if `ca` is given.
+
+    Raises OSError (including TimeoutError) if no readable response arrives.
+    """
     with sockets_in(namespace):
         wire = Wire(timeout_s)
     with wire:
@@ -49,7 +47,7 @@ def ask(
 
 
 def metadata_request(topics: Sequence[str]) -> MetadataRequest:
-    """Version 7; an empty list asks for brokers alone. Creates nothing."""
+    """Build a Metadata request for version 7 that creates no topics. An empty list asks only for the brokers."""
     named = [MetadataRequest.MetadataRequestTopic(name=topic) for topic in topics]
     return MetadataRequest(topics=named, allow_auto_topic_creation=False)
 
@@ -71,7 +69,7 @@ def create_request(
 
 
 def seen(answer: MetadataResponse) -> dict[str, Seen]:
-    """By "topic/partition"."""
+    """Return the partitions of a Metadata response by "topic/partition"."""
     return {
         f"{topic.name}/{part.partition_index}": Seen(
             part.leader_id, part.leader_epoch, tuple(part.replica_nodes), tuple(part.isr_nodes)
@@ -82,12 +80,12 @@ def seen(answer: MetadataResponse) -> dict[str, Seen]:
 
 
 def newest(views: Iterable[Seen]) -> Seen | None:
-    """The view with the highest leader epoch: an older one comes from a node that is cut off or behind."""
+    """Return the view with the highest leader epoch: an older one comes from a node that is cut off or behind."""
     return max(views, key=lambda view: (view.leader_epoch, view.leader), default=None)
 
 
 def quorum_leader(answers: Iterable[DescribeQuorumResponse]) -> int | None:
-    """The leader of the highest epoch that any answer names."""
+    """Return the quorum leader with the highest epoch in any response."""
     named = [
         (part.leader_epoch, part.leader_id)
         for answer in answers
@@ -100,7 +98,7 @@ def quorum_leader(answers: Iterable[DescribeQuorumResponse]) -> int | None:
 
 
 def caught_up(answers: Iterable[DescribeQuorumResponse]) -> set[int]:
-    """The voters that have all committed entries, as any answer says."""
+    """Return the voters that have all committed entries according to any response."""
     return {
         voter.replica_id
         for answer in answers
@@ -113,6 +111,6 @@ def caught_up(answers: Iterable[DescribeQuorumResponse]) -> set[int]:
 
 
 def all_in_sync(view: Mapping[str, Seen], topics: Mapping[str, int], size: int) -> bool:
-    """Whether all partitions of the topics are there with a leader and an ISR of that size at least."""
+    """Return whether every partition of the topics has a leader and an ISR of at least `size`."""
     found = [view.get(f"{topic}/{partition}") for topic in topics for partition in range(topics[topic])]
     return all(part is not None and part.leader >= 0 and len(part.isr) >= size for part in found)

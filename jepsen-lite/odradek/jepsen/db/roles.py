@@ -1,4 +1,4 @@
-"""Which nodes are controllers and which are brokers. Pure."""
+"""The division of a cluster's nodes into controllers and brokers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class Roles(NamedTuple):
 
     @classmethod
     def of(cls, nodes: Sequence[int], controllers: int = 0) -> Roles:
-        """The first `controllers` nodes are only controllers, and the others only brokers. 0: all are both."""
+        """Make the first `controllers` nodes controllers and the rest brokers. With 0, every node is both."""
         return cls(tuple(nodes[:controllers] or nodes), tuple(nodes[controllers:]))
 
     @property
@@ -26,5 +26,5 @@ class Roles(NamedTuple):
         return self.brokers if node in self.brokers else self.controllers
 
     def lack_majority(self, down: Collection[int]) -> bool:
-        """Whether the cluster cannot serve without these nodes."""
+        """Return whether the cluster cannot serve without these nodes."""
         return any(2 * len(set(down) & set(group)) >= len(group) for group in self.groups)
