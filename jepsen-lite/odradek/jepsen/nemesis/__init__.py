@@ -1,1 +1,1 @@
-"""Faults: what is broken, where, when, and how it is healed."""
+"""The faults (nemeses, in Jepsen's terms), and the schedule that injects and heals them."""

@@ -1,8 +1,7 @@
-"""What an operator asks of a cluster: replicas elsewhere, another leader, controllers in and out of the quorum.
+"""The admin requests of topology faults: reassignments, leader elections and changes of the quorum's voters.
 
-Decides: the Kafka requests and how their answers are read. Does not decide: what is asked for (`membership`), nor
-what an outcome that nobody knows means there. Brokers are asked from within their own namespaces, the controller first,
-until one gives an answer; an error code is an answer.
+Brokers are tried in turn from inside their own namespaces, the controller first, until one responds. An error code
+counts as a response.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ class Voter(NamedTuple):
 
 
 class Quorum(NamedTuple):
-    """As its leader sees it."""
+    """The metadata quorum, from the leader's DescribeQuorum."""
 
     leader: int
     voters: tuple[Voter, ...]
@@ -64,14 +63,14 @@ class Quorum(NamedTuple):
 
 
 class Administration:
-    """Requests to whoever answers. Every method raises OSError when no node does."""
+    """An admin client that uses the first broker to respond. Every method raises OSError if none does."""
 
     def __init__(self, cluster: ServerCluster, answer_s: float = ANSWER_S) -> None:
         self._cluster = cluster
         self._answer_s = answer_s
 
     def quorum(self) -> Quorum | None:
-        """None when nobody leads it."""
+        """Describe the metadata quorum, or return None if it has no leader."""
         answer = self._reach(requests.quorum_request(), 2, DescribeQuorumResponse)
         parts = [part for topic in answer.topics for part in topic.partitions if part.error_code == 0]
         if answer.error_code or not parts:
@@ -86,7 +85,7 @@ class Administration:
         return Quorum(parts[0].leader_id, voters, observers)
 
     def allow_changes_of_voters(self) -> ErrorCode:
-        """kraft.version goes to 1, from where it does not come back."""
+        """Raise kraft.version to 1, which cannot be undone."""
         feature = UpdateFeaturesRequest.FeatureUpdateKey(
             feature="kraft.version", max_version_level=DYNAMIC_VOTERS, upgrade_type=_UPGRADE
         )
@@ -116,11 +115,11 @@ class Administration:
         return ErrorCode(self._reach(request, 0, AddRaftVoterResponse).error_code)
 
     def replicas(self, topics: Sequence[str]) -> Mapping[str, requests.Seen]:
-        """By "topic/partition", as one node sees it."""
+        """Return one broker's view of the topics' partitions, by "topic/partition"."""
         return requests.seen(self._reach(requests.metadata_request(topics), 7, MetadataResponse))
 
     def reassign(self, replicas: Mapping[str, Sequence[int] | None]) -> dict[str, ErrorCode]:
-        """Each key's new replicas, the preferred leader first; None ends a reassignment that is going on."""
+        """Reassign each key to the given replicas, preferred leader first. None cancels a running reassignment."""
         wanted: dict[str, list[AlterPartitionReassignmentsRequest.ReassignablePartition]] = {}
         for key, nodes in replicas.items():
             topic, _, partition = key.rpartition("/")
@@ -143,7 +142,7 @@ class Administration:
         }
 
     def reassigning(self) -> list[str]:
-        """The keys whose replicas are being moved."""
+        """Return the keys whose replicas are being moved."""
         request = ListPartitionReassignmentsRequest(timeout_ms=self._answer_ms, topics=None)
         answer = self._reach(request, 0, ListPartitionReassignmentsResponse)
         return [
@@ -151,7 +150,7 @@ class Administration:
         ]
 
     def elect_preferred(self, keys: Sequence[str]) -> dict[str, ErrorCode]:
-        """The first replica of each key becomes its leader."""
+        """Elect the first replica of each key as its leader."""
         wanted: dict[str, list[int]] = {}
         for key in keys:
             topic, _, partition = key.rpartition("/")

@@ -1,7 +1,4 @@
-"""Clients that die, and clients that come back from the dead.
-
-Decides: which worker is struck and how it is replaced. Does not decide: how workers run (`workloads.processes`).
-"""
+"""Client faults: crashed workers and zombie producers."""
 
 from __future__ import annotations
 
@@ -12,7 +9,7 @@ from odradek.jepsen.workloads.processes import Workers
 
 
 class ClientCrash:
-    """SIGKILL for one worker, a fresh one at `stop`."""
+    """Kills one worker with SIGKILL. `stop` starts its replacement."""
 
     name = "client-crash"
 
@@ -37,9 +34,9 @@ class ClientCrash:
 
 
 class ZombieProducer:
-    """A producer stands still for longer than its delivery timeout, is replaced, and goes on at `stop`.
+    """Pauses a producer beyond its delivery timeout and replaces it. `stop` resumes it.
 
-    What it wakes up with are records that it believes to be in time, on a producer id that the broker still knows.
+    It wakes up with records that it still considers current, under a producer id that the broker still knows.
     """
 
     name = "zombie-producer"

@@ -1,12 +1,10 @@
-"""Wall clocks that jump: a node is shown another time by libfaketime, and the rest of the machine is left alone.
+"""Clock faults: libfaketime shifts one node's wall clock, without affecting the rest of the machine.
 
-Decides: how a node is started so that its clock can be moved, how far it jumps, and how fast it flutters. Does not
-decide: whom and when. Only the wall clock is moved: CLOCK_MONOTONIC stays true, as on a real machine.
-Invariants: a jump is one replacement of a file, so that a node never reads half a number; of several faults at one node
-each sets the clock as it comes, and the last to stop leaves it right.
+CLOCK_MONOTONIC stays correct, as on a real machine. The offset is in a file that is replaced atomically. If faults
+overlap on a node, the latest write wins, and the last fault to stop resets the clock.
 
-`prepare` comes before the nodes are started. libfaketime reads the file anew at every look at the clock when the clock
-is to flutter, and once a second otherwise, which costs a node less.
+libfaketime rereads the file at every clock call if the run has clock-strobe, and otherwise once a second, which is
+cheaper.
 Source: the steps of jepsen.nemesis.time: 1.5 ** (6..31) ms, from 11 ms to 288 s, in both directions.
 """
 
@@ -36,7 +34,7 @@ def clock_file(node: ServerNode) -> Path:
 
 
 def environment(path: Path, clock: Path, flutters: bool) -> dict[str, str]:
-    """What a node is started with so that it reads the offset of its wall clock from that file."""
+    """Return the environment that makes a node read its wall clock's offset from the file `clock`."""
     return {
         "LD_PRELOAD": str(path),
         "FAKETIME_TIMESTAMP_FILE": str(clock),
@@ -49,9 +47,9 @@ def environment(path: Path, clock: Path, flutters: bool) -> dict[str, str]:
 
 
 def prepare(cluster: ServerCluster, kinds: Collection[str]) -> bool:
-    """Before the nodes are started: makes their clocks movable if one of the kinds moves clocks; says whether.
+    """Preload libfaketime into the nodes if `kinds` has a clock fault, and return whether it has.
 
-    Raises FileNotFoundError when libfaketime is missing.
+    Call this before the nodes start. Raises FileNotFoundError if libfaketime is missing.
     """
     if not {"clock-step", "clock-strobe"} & set(kinds):
         return False
@@ -77,13 +75,13 @@ def offset_line(seconds: float) -> str:
 
 
 def offset(random: Random, least: int = 6, most: int = 31) -> float:
-    """Seconds, the exponent even between the two (1.5 ** exponent ms), in both directions."""
+    """Draw a clock offset in seconds: ±1.5 ** x ms, with x uniform from `least` to `most`."""
     milliseconds: float = 1.5 ** random.uniform(least, most)
     return random.choice((-1, 1)) * milliseconds / 1000
 
 
 def sweep() -> list[str]:
-    """Take away what libfaketime keeps in shared memory for processes that ended by SIGKILL; returns its names."""
+    """Remove the shared memory that libfaketime left for killed processes, and return its names."""
     swept = []
     with contextlib.suppress(FileNotFoundError):
         for entry in _SHARED.iterdir():
@@ -96,7 +94,7 @@ def sweep() -> list[str]:
 
 @contextlib.contextmanager
 def swept() -> Iterator[None]:
-    """Around the life of nodes whose clocks can be moved: afterwards nothing of them is left in shared memory."""
+    """Run `sweep` when the block ends."""
     try:
         yield
     finally:
@@ -104,7 +102,7 @@ def swept() -> Iterator[None]:
 
 
 class ClockStep:
-    """Each target's clock jumps by an offset of its own, and back at `stop`."""
+    """Shifts each target's clock by its own random offset, until `stop`."""
 
     name = "clock-step"
 
@@ -127,7 +125,7 @@ class ClockStep:
 
 
 class ClockStrobe:
-    """The clocks of the targets flutter between the right time and one off by up to 262 s, until `stop` or `most_s`."""
+    """Flips the targets' clocks between the right time and an offset of up to 288 s, until `stop` or `most_s`."""
 
     name = "clock-strobe"
 

@@ -1,10 +1,8 @@
-"""Faults that are sharpest together: a minority sleeps or is cut off while one of the rest dies, then roles change.
+"""Composite faults: a minority is paused or cut off while a node of the majority dies.
 
-Decides: the order of the parts and of their healing. Does not decide: what the parts do.
-Invariants: a part that cannot start leaves none of the parts before it; every part that was started is stopped, also
-when the healing of another one fails.
-Source: the pause-kill and partition-kill faults of the NATS suite: what was acknowledged without the minority must
-outlive the death of a node of the majority, also when the minority is what it comes back to.
+If a part fails to start, the earlier parts are healed. Every started part is stopped, even if healing another fails.
+Source: the pause-kill and partition-kill faults of Jepsen's NATS suite. A record acknowledged without the minority must
+survive the death of a node of the majority, even if that node then forms a quorum with the minority.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from odradek.jepsen.ports import Nemesis
 
 
 class Composite:
-    """`parts` start in their order, `apart_s` seconds between them. They heal last first, or first first."""
+    """A fault made of `parts`, which start `apart_s` seconds apart and heal in the same or the reverse order."""
 
     def __init__(
         self,
@@ -48,7 +46,7 @@ class Composite:
             for part in self._parts:
                 if self._started:
                     self._wait(self._apart_s)
-                self._started.append(part)  # before it starts: what fails half way is healed too
+                self._started.append(part)  # first, so that a partial start is healed too
                 did[part.name] = done = part.start()
                 nodes |= struck(done)
         except Exception:
@@ -66,7 +64,7 @@ class Composite:
                 self._wait(self._apart_s)
             try:
                 did[part.name] = part.stop()
-            except Exception as error:  # the others are healed all the same, and this one by the next stop
+            except Exception as error:  # heal the others; the next stop retries this one
                 failed.append(error)
                 self._started.append(part)
         if failed:
@@ -80,6 +78,6 @@ class Composite:
 
 
 def struck(done: object) -> set[int]:
-    """The nodes of what a fault returned."""
+    """Return the node ids in the result of a fault's `start` or `stop`."""
     nodes = done.get("nodes", ()) if isinstance(done, Mapping) else ()
     return {node for node in nodes if isinstance(node, int)} if isinstance(nodes, list | tuple) else set()

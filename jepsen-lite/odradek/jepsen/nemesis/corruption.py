@@ -1,10 +1,7 @@
-"""Stored bytes of a node go bad while it is down; and what an operator does with a node that refuses to start then.
+"""Corruption faults: they damage a node's files while it is down, and then restart it.
 
-Decides: that the node is down before its bytes change, and how long a start is watched. Does not decide: which bytes
-(`damage`), whom and when (`targets`, `schedule`).
-Invariants: a node that ends at its start gets an empty disk and is started once more, with the end of its log in the
-history: refusing to start is a legal answer to damage, and serving wrong bytes is not.
-Source: reliability.md 7.3 N8.
+Refusing to start is a valid response to damage; serving wrong bytes is not. A node that exits at its start gets an
+empty disk and is started once more, and the end of its log goes into the history.
 """
 
 from __future__ import annotations
@@ -24,16 +21,16 @@ from odradek.jepsen.nemesis.targets import Target, told
 
 MOST_FILES = 3
 STALE_S = 1.0
-#: A start with a whole check of what is stored, on a busy machine.
+#: Long enough for a start that verifies all stored data on a busy machine.
 WATCH_S = 60.0
-#: Lines of the log that tell why a node refused.
+#: How many log lines are kept to explain a refused start.
 _LINES = 6
 
 Wait = Callable[[float], object]
 
 
 class Corruption:
-    """One to three files of one kind are damaged. `name` is one of `damage.DAMAGES`, `parts` some of `damage.PARTS`."""
+    """Damages one to three files of one kind. `name` is one of `damage.DAMAGES`, `parts` some of `damage.PARTS`."""
 
     def __init__(
         self,
@@ -57,7 +54,7 @@ class Corruption:
         return self._name
 
     def start(self) -> Mapping[str, object]:
-        """`files`: {node: [[path, how, place, size, size of the file], ...]}."""
+        """Kill the targets and damage their files. Return `files`: {node: [[path, how, place, size, file size]]}."""
         self._struck = self._target.found(self._cluster, self._random)
         files: dict[str, object] = {}
         for number in self._struck:
@@ -68,12 +65,12 @@ class Corruption:
         return told(self._cluster, self._struck, aim=self._target.aim, files=files)
 
     def stop(self) -> Mapping[str, object]:
-        """`refused`: {node: end of its log} of those that did not start, and have an empty disk now."""
+        """Restart the targets. `refused` in the result has the last log lines of those that needed an empty disk."""
         refused = revive(self._cluster, self._struck)
         return {"nodes": sorted(self._struck), **({"refused": refused} if refused else {})}
 
     def _remembered(self, node: ServerNode) -> dict[Path, bytes]:
-        """What the files hold now; then time passes in which they may change."""
+        """Return the current content of the node's files, after waiting for the node to change some."""
         before = {}
         for paths in candidates(node.data, self._parts).values():
             for path in paths:
@@ -87,7 +84,7 @@ class Corruption:
     def _hit(self, node: ServerNode, before: Mapping[Path, bytes]) -> list[object]:
         files = candidates(node.data, self._parts)
         if before:
-            # Rather files that have changed since: only those can be stale.
+            # Prefer files that have changed since: only those can be stale.
             changed = {
                 part: [path for path in paths if path in before and path.read_bytes() != before[path]]
                 for part, paths in files.items()
@@ -103,10 +100,10 @@ class Corruption:
 
 
 def revive(cluster: ServerCluster, numbers: Collection[int], watch_s: float = WATCH_S) -> dict[str, str]:
-    """Start those nodes that do not run, until they serve; one that ends first gets an empty disk and starts once more.
+    """Start the nodes that are down and wait until they serve. One that exits is restarted with an empty disk.
 
-    Returns the ends of the logs of those, by the node's id as a text. Watches each until it serves or has ended, for
-    `watch_s` at most: an end after that would be nobody's, and would be told as the server's own.
+    Return the last log lines of those that exited, by node id as a string. Each node is watched for at most `watch_s`.
+    A later exit is reported as a failure of the server.
     """
     started = [number for number in numbers if power_on(cluster.nodes[number])]
     refused: dict[str, str] = {}
@@ -123,7 +120,7 @@ def revive(cluster: ServerCluster, numbers: Collection[int], watch_s: float = WA
 
 
 def _overwrite(path: Path, content: bytes) -> None:
-    """In place and on the disk: a later power cut must find this damage, and no more than it."""
+    """Overwrite a file in place and sync it, so that a later power cut finds exactly this damage."""
     with path.open("r+b", buffering=0) as file:
         file.write(content)
         file.truncate()
@@ -131,7 +128,7 @@ def _overwrite(path: Path, content: bytes) -> None:
 
 
 def last_words(node: ServerNode) -> str:
-    """The last lines of its log."""
+    """Return the last lines of a node's log."""
     try:
         lines = (node.folder / "server.log").read_text(errors="replace").splitlines()
     except OSError:

@@ -1,11 +1,10 @@
-"""Too little CPU: a quota for a node's process, or busy processes beside all of them.
+"""CPU starvation: a cgroup quota on a node's process, or busy loops (burners) that compete with all nodes.
 
-Decides: the control group of a fault, its quota, and how many processes burn. Does not decide: whom (`targets`).
-Invariants: a throttled process goes back where it was, and its group goes away, also when the process has died since;
-burners end by themselves when nobody stops them.
+Healing moves a throttled process back and removes its group, even if the process has died. Burners exit by themselves
+if they are never stopped.
 
-Both versions of control groups are handled: version 1 has a hierarchy for cpu with cfs quotas, version 2 has cpu.max
-in one hierarchy. Threads that a process starts later are in the group of the process.
+Both cgroup versions work: version 1 has CFS quotas in its cpu hierarchy, and version 2 has cpu.max. Threads that a
+process starts later inherit its group.
 Source: the kernel's Documentation/scheduler/sched-bwc.rst and admin-guide/cgroup-v2.rst.
 """
 
@@ -33,20 +32,20 @@ _BURNER = (
 
 
 class Hierarchy(NamedTuple):
-    """Where groups for cpu are made. `unified` is version 2."""
+    """The cgroup hierarchy that has the cpu controller. `unified` means version 2."""
 
     root: Path
     unified: bool
 
     def quota(self, share: float) -> dict[str, str]:
-        """The files of a group, and what is written to them, for that share of one CPU; in their order."""
+        """Return the control files and values that limit a group to a share of one CPU, in writing order."""
         used = int(_PERIOD_US * share)
         if self.unified:
             return {"cpu.max": f"{used} {_PERIOD_US}"}
         return {"cpu.cfs_period_us": str(_PERIOD_US), "cpu.cfs_quota_us": str(used)}
 
     def group_of(self, text: str) -> Path:
-        """The group of a process, from its /proc/PID/cgroup."""
+        """Return the group of a process, from the text of its /proc/PID/cgroup."""
         for line in text.splitlines():
             _, controllers, path = line.split(":", 2)
             if "cpu" in controllers.split(",") or (self.unified and not controllers):
@@ -55,13 +54,13 @@ class Hierarchy(NamedTuple):
 
 
 def hierarchy(mounts: Path = Path("/proc/mounts")) -> Hierarchy | None:
-    """The one of this machine, None when there is none."""
+    """Return this machine's cpu hierarchy, or None if it has none."""
     root = cgroup_folder(mounts.read_text())
     return None if root is None else Hierarchy(root, (root / "cgroup.controllers").exists())
 
 
 class Cpu:
-    """A tenth to a half of one CPU for each target; or, every third time, two burners for each CPU of the machine."""
+    """Limits each target to 10 to 50 % of a CPU or, one time in three, starts two burners for each CPU."""
 
     name = "cpu"
 
@@ -103,7 +102,7 @@ class Cpu:
             return False
         before = where.group_of(Path(f"/proc/{pid}/cgroup").read_text())
         if where.unified:
-            with contextlib.suppress(OSError):  # it is on already where it may not be changed
+            with contextlib.suppress(OSError):  # if this is read-only, cpu is already enabled
                 (where.root / "cgroup.subtree_control").write_text("+cpu")
         group = where.root / group_name(f"{self._number}-{node}")
         group.mkdir(exist_ok=True)
@@ -125,10 +124,10 @@ class Cpu:
         self._burners = []
         for pid, group, before in self._throttled:
             if str(pid) in members(group):
-                # An earlier fault on the same node may have taken its group away: then `remove` finds a place.
+                # An earlier fault on this node may have removed that group. Then `remove` moves the process.
                 with contextlib.suppress(ProcessLookupError, FileNotFoundError):
                     (before / "cgroup.procs").write_text(str(pid))
-        while self._throttled:  # what is not done yet is done by the next stop
+        while self._throttled:  # after an error, the next stop removes the rest
             remove(self._throttled[-1][1])
             self._throttled.pop()
         return {"nodes": nodes}

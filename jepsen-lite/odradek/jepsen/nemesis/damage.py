@@ -1,8 +1,6 @@
-"""How stored bytes go bad: turned bits, a sector of zeros, a file cut short, a chunk as it was before.
+"""Chooses files of a data folder and computes their damage: flipped bits, zeros, truncation or a stale chunk.
 
-Decides: which kinds of files there are in a data folder, which of them is hit, where, and what is found there
-afterwards. Does not decide: when, nor what becomes of the node (`corruption`).
-Source: reliability.md 7.3 N8; "Redundancy Does Not Imply Fault Tolerance" (Ganesan and others, FAST 2017).
+Source: "Redundancy Does Not Imply Fault Tolerance" (Ganesan and others, FAST 2017).
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ PAGE = 4096
 BIT_FLIP, ZERO_SECTOR, TRUNCATE, STALE_CHUNK = "bit-flip", "zero-sector", "truncate", "stale-chunk"
 DAMAGES = (BIT_FLIP, ZERO_SECTOR, TRUNCATE, STALE_CHUNK)
 
-#: The kinds of files. `checkpoint` are the small texts beside the logs, `meta` says who the node is and how it voted.
+#: The kinds of files. `checkpoint` is the small text files beside the logs, `meta` the node's identity and vote.
 PARTS = ("log", "index", "epochs", "producers", "checkpoint", "raft-log", "raft-snapshot", "meta")
 
 _BY_SUFFIX: Mapping[str, str] = {
@@ -39,12 +37,12 @@ _BY_NAME: Mapping[str, str] = {
     "replication-offset-checkpoint": "checkpoint",
     "quorum-state": "meta",
 }
-#: In the folder of the metadata log, which is Apache Kafka's Raft log.
+#: The kinds of files in the folder of the metadata log, which is Apache Kafka's Raft log.
 _OF_METADATA: Mapping[str, str] = {".log": "raft-log", ".checkpoint": "raft-snapshot"}
 
 
 class Damage(NamedTuple):
-    """One place of one file. `place` and `size` are in bytes; bits that were turned are told by their bytes."""
+    """The damage to one file: its kind, the affected byte range, and the file's new content."""
 
     how: str
     place: int
@@ -53,7 +51,7 @@ class Damage(NamedTuple):
 
 
 def part_of(path: PurePath) -> str | None:
-    """Which kind of file it is, by its path in the data folder; None for locks and other files without content."""
+    """Return the kind of a file by its path in the data folder, or None for others, such as lock files."""
     folder = path.parts[0] if len(path.parts) > 1 else ""
     if folder.startswith("__cluster_metadata") and path.suffix in _OF_METADATA:
         return _OF_METADATA[path.suffix]
@@ -61,7 +59,7 @@ def part_of(path: PurePath) -> str | None:
 
 
 def candidates(data: Path, parts: Collection[str] = PARTS) -> dict[str, list[Path]]:
-    """The files of a data folder that hold something, by kind, in the order of their names."""
+    """Return the non-empty files of a data folder by kind, sorted by name."""
     found: dict[str, list[Path]] = {}
     for path in sorted(data.rglob("*")):
         part = part_of(path.relative_to(data))
@@ -71,7 +69,7 @@ def candidates(data: Path, parts: Collection[str] = PARTS) -> dict[str, list[Pat
 
 
 def drawn(random: Random, files: Mapping[str, Sequence[Path]], most: int) -> list[Path]:
-    """One to `most` files of one kind; every kind is as likely as every other."""
+    """Draw a kind uniformly, and then one to `most` files of it."""
     if not files:
         return []
     of_kind = files[random.choice(sorted(files))]
@@ -79,9 +77,9 @@ def drawn(random: Random, files: Mapping[str, Sequence[Path]], most: int) -> lis
 
 
 def damage(random: Random, how: str, content: bytes, before: bytes | None = None) -> Damage:
-    """What becomes of a file with that content, which is not empty; `before` is what it held some time ago.
+    """Draw damage to a non-empty `content`. `before` is the file's earlier content, for stale chunks.
 
-    The content may stay as it was: then zeros were zeros already, or nothing had changed.
+    The content may stay the same, for example if the zeroed sector held only zeros.
     """
     if how == BIT_FLIP:
         return _bits(random, content)
@@ -98,7 +96,7 @@ def damage(random: Random, how: str, content: bytes, before: bytes | None = None
 
 
 def _bits(random: Random, content: bytes) -> Damage:
-    """One to three bits within 64 bytes: what a worn cell or a bad cable does."""
+    """Flip one to three bits within 64 bytes, as a worn cell or a bad cable does."""
     start = random.randrange(len(content))
     turned = bytearray(content)
     places = set()
@@ -113,7 +111,7 @@ def _bits(random: Random, content: bytes) -> Damage:
 
 
 def _stale(random: Random, content: bytes, before: bytes | None) -> Damage:
-    """A page as it was before, a lost write; without one, a sector from elsewhere in the file, a misdirected one."""
+    """Revert a page (a lost write) or, if none has changed, copy a sector from elsewhere (a misdirected write)."""
     if before is not None and before != content:
         if max(len(before), len(content)) <= PAGE and not content.startswith(before):
             return Damage(STALE_CHUNK, 0, len(content), before)

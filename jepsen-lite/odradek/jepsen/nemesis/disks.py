@@ -1,10 +1,7 @@
-"""Disks that answer with errors, are full, stand still for a while, or are lost.
+"""Disk faults: I/O errors, a full disk, stalled writes and a lost disk.
 
-Decides: what is done to the file system of a node, and how an operator brings the node back. Does not decide: whom and
-when (`targets`, `schedule`).
-Invariants: after `stop` the image is mounted, sound and without our ballast, and the node was started if it was down,
-whatever else struck it meanwhile.
-Source: reliability.md 4.4, and 7.3 N7 and N9.
+After `stop` the image is mounted, healthy and free of ballast, and a node that was down is started, whatever other
+faults hit it meanwhile.
 """
 
 from __future__ import annotations
@@ -28,7 +25,7 @@ BALLAST = "ballast"
 
 
 class FsyncError:
-    """The disk answers every call with EIO from now on; a node that goes on acknowledging would be lying.
+    """Makes every disk call fail with EIO. The node must then stop acknowledging writes.
 
     `stop` ends the node if it still runs, mounts the image again (without what was not synced) and starts the node.
     """
@@ -48,7 +45,7 @@ class FsyncError:
         return told(self._cluster, self._struck, aim=self._target.aim)
 
     def stop(self) -> Mapping[str, object]:
-        """`ended`: the nodes that had ended by themselves."""
+        """Remount and restart the targets. `ended` in the result lists those that had exited by themselves."""
         nodes = [self._cluster.nodes[node] for node in self._struck]
         ended = [node.id for node in nodes if node.pid is None]
         for node in nodes:
@@ -58,7 +55,7 @@ class FsyncError:
 
 
 class DiskFull:
-    """A file takes all room but some KiB; `stop` removes it, and starts the node if the lack of room ended it."""
+    """Fills the disk with a ballast file, except for some KiB. `stop` removes it and restarts a node that exited."""
 
     name = "disk-full"
 
@@ -72,7 +69,7 @@ class DiskFull:
         self._struck: tuple[int, ...] = ()
 
     def start(self) -> Mapping[str, object]:
-        """`filled`: KiB that were taken, by node."""
+        """Fill the targets' disks. `filled_kib` in the result has the size of each node's ballast."""
         self._struck = self._target.found(self._cluster, self._random)
         filled = {}
         for node in self._struck:
@@ -87,7 +84,7 @@ class DiskFull:
             node.image.mount()
             try:
                 (node.image.mount_point / BALLAST).unlink(missing_ok=True)
-            except OSError:  # the disk has failed since: as a new mount it has not
+            except OSError:  # another fault has failed the disk; a remount clears that
                 remount(node)
                 (node.image.mount_point / BALLAST).unlink(missing_ok=True)
             if power_on(node):
@@ -96,7 +93,7 @@ class DiskFull:
 
 
 class LostDisk:
-    """The node dies and its disk with it; `stop` starts it under its old id with an empty one."""
+    """Kills a node and wipes its disk. `stop` starts it again under its old id."""
 
     name = "lost-disk"
 
@@ -117,10 +114,9 @@ class LostDisk:
 
 
 class SlowDisk:
-    """The disk takes no writes for 50 to 2,000 ms at a time, again and again until `stop`; syncs wait for it.
+    """Stalls writes and syncs for 50 to 2,000 ms at a time, repeatedly until `stop`.
 
-    Each time the file system is frozen, by a process of its own that thaws it even when the run has died. A freeze
-    syncs everything: nothing is lost by it.
+    A separate process freezes the file system, and thaws it even if the run dies. A freeze syncs, so it loses nothing.
     """
 
     name = "slow-disk"
@@ -151,7 +147,7 @@ class SlowDisk:
         return {"nodes": sorted(self._struck), "aim": self._target.aim}
 
     def stop(self) -> Mapping[str, object]:
-        """`stalls`: how many there were, by node."""
+        """End the stalls. `stalls` in the result counts them by node."""
         self._over.set()
         for thread in self._threads:
             thread.join()
@@ -169,21 +165,21 @@ class SlowDisk:
 
 
 def freeze_for(mount_point: Path, seconds: float) -> None:
-    """Returns when it is thawed. A file system that cannot be frozen now (failed, gone) is left as it is."""
+    """Freeze a file system, wait, and thaw it. Do nothing if it has failed or is gone."""
     script = 'fsfreeze -f "$0" && { sleep "$1"; fsfreeze -u "$0"; }'
     command = ["sh", "-c", script, str(mount_point), f"{seconds:.3f}"]
     subprocess.run(command, capture_output=True, check=False, start_new_session=True)
 
 
 def remount(node: ServerNode) -> None:
-    """End the node, and mount its image again: what was not synced is lost if the disk had failed."""
+    """Kill the node and remount its image. Unsynced data is lost if the disk had failed."""
     node.kill()
     node.image.unmount()
     node.image.mount()
 
 
 def wipe(node: ServerNode) -> None:
-    """End the node and give it an empty disk, with the folder that its settings name."""
+    """Kill the node and give it a new disk with an empty data folder."""
     node.kill()
     node.image.fail()
     node.image.unmount()
@@ -193,7 +189,7 @@ def wipe(node: ServerNode) -> None:
 
 
 def fill(image: LoopImage, left: int) -> int:
-    """Take all room of a file system but `left` bytes; returns how many were taken. Nothing when it has failed."""
+    """Allocate all but `left` bytes of a file system, and return the bytes taken: 0 if it has failed."""
     taken = 0
     with contextlib.suppress(OSError):
         descriptor = os.open(image.mount_point / BALLAST, os.O_WRONLY | os.O_CREAT, 0o600)

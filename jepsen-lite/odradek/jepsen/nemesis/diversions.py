@@ -1,14 +1,10 @@
-"""Links that lead through the proxy: how connections come to it, and leave it again.
+"""Routes links through the proxy and back, with DNAT rules in the namespace of the dialling host.
 
-Decides: which fault has which link, the rules that lead connections through the proxy, their order. Does not decide:
-which links a fault takes and what they do (`links`), nor what a behaviour does to bytes and requests (`proxy`).
-Invariants: a link (who dials, which node, which listener) belongs to one fault at a time; another fault leaves it out.
-A standing behaviour is no fault: a fault may be laid over it, and leaves it as it was. Every fault has tables of its
-own, named by its number, in the namespaces of those that dial.
+A link (dialler, node, listener) belongs to one fault at a time, and other faults skip it. A *standing* behaviour lasts
+for the whole run: a fault may overlay it, and restores it afterwards. Each fault has its own nftables tables.
 
-Connections come to the proxy by dnat where they are dialled, so the dialling side still sees the address that it
-wanted, and drops of a partition hold for it. Old connections are killed on both occasions: a fault strikes at once, and
-nobody is led through the proxy afterwards.
+With DNAT the dialler still sees the address that it asked for, so the drop rules of a partition still apply. Open
+connections are killed when a diversion begins and when it ends, so that both take effect at once.
 """
 
 from __future__ import annotations
@@ -23,13 +19,13 @@ from odradek.jepsen.db.odradek import has_listener
 from odradek.jepsen.proxy.behaviour import Behaviour
 from odradek.jepsen.proxy.controller import Proxy
 
-#: The clients, among the ids of nodes.
+#: The id that stands for the clients among node ids.
 CLIENTS: Final = 0
 _STANDING: Final = "standing"
 
 
 class Link(NamedTuple):
-    """One direction of dialling: a node (or CLIENTS) to a listener of a node."""
+    """The connections from one node (or CLIENTS) to one listener of a node."""
 
     dialler: int
     node: int
@@ -40,7 +36,7 @@ class Link(NamedTuple):
 
 
 class Divert(NamedTuple):
-    """Connections to `address`:`port` go to `proxy`:`proxy_port` instead."""
+    """A DNAT rule that sends connections for `address`:`port` to `proxy`:`proxy_port`."""
 
     address: str
     port: int
@@ -49,7 +45,7 @@ class Divert(NamedTuple):
 
 
 Enter = Callable[..., object]
-"""`db.network.run_in`: runs a command in a network namespace. Raises CalledProcessError and TimeoutExpired."""
+"""The type of `db.network.run_in`, which runs a command in a network namespace."""
 
 
 # -- rules and commands (pure)
@@ -60,7 +56,7 @@ def table_name(fault: int | str) -> str:
 
 
 def divert_script(table: str, diverts: Iterable[Divert]) -> str:
-    """For `nft -f -`, in the namespace where the connections are dialled."""
+    """Return the `nft -f -` script that installs the rules in the dialler's namespace."""
     rules = [
         f"    ip daddr {one.address} tcp dport {one.port} dnat to {one.proxy}:{one.proxy_port}\n"
         for one in diverts
@@ -70,12 +66,12 @@ def divert_script(table: str, diverts: Iterable[Divert]) -> str:
 
 
 def removal(table: str) -> str:
-    """Takes the table away, and is content when there is none."""
+    """Return the nft script that deletes a table. It succeeds if the table does not exist."""
     return f"table ip {table} {{ }}\ndelete table ip {table}\n"
 
 
 def kill_command(targets: Iterable[tuple[str, int]]) -> list[str]:
-    """Ends the TCP connections that were dialled there, in the namespace where it runs."""
+    """Return the `ss` command that kills the TCP connections from its namespace to the targets."""
     chosen: list[str] = []
     for address, port in targets:
         chosen += [*(["or"] if chosen else []), "(", "dst", address, "and", "dport", "=", f":{port}", ")"]
@@ -85,7 +81,7 @@ def kill_command(targets: Iterable[tuple[str, int]]) -> list[str]:
 def links_to(
     cluster: ServerCluster, nodes: Iterable[int], listeners: Sequence[str] = (), dialler: int | None = None
 ) -> list[Link]:
-    """All links to these nodes that there are, or those to these listeners, or from that dialler, in a fixed order."""
+    """Return the links to these nodes in a fixed order, optionally only those of some listeners or one dialler."""
     found = []
     for node in sorted(nodes):
         for listener in ("CLIENT", "GRPC", "INTERNAL", "CONTROLLER"):
@@ -104,7 +100,7 @@ def links_to(
 
 
 class Diversions:
-    """All links of a run that lead through the proxy. One object, shared by all faults of links."""
+    """The links of a run that go through the proxy. All link faults share one instance."""
 
     def __init__(self, cluster: ServerCluster, proxy: Proxy, enter: Enter) -> None:
         self._cluster = cluster
@@ -114,17 +110,17 @@ class Diversions:
         self._taken: dict[Link, int] = {}
         self._standing: dict[Link, Behaviour] = {}
         self._open: set[Link] = set()
-        #: Of links that stand: the counts when a fault was laid over them.
+        #: The counters of each standing link at the moment when a fault overlaid it.
         self._before: dict[Link, Mapping[str, int]] = {}
 
     def free(self, links: Iterable[Link]) -> list[Link]:
-        """Those that no fault has."""
+        """Return the links that no fault holds."""
         return [link for link in links if link not in self._taken]
 
     def divert(self, fault: int, wanted: Mapping[Link, Behaviour]) -> list[Link]:
-        """Put those links that no other fault has under a behaviour, at once. Returns them.
+        """Apply behaviours to the links that no other fault holds, and return those links.
 
-        Raises OSError, CalledProcessError, or the ExceptionGroup of `heal`: nothing that can be undone is left then.
+        On an error, undo what can be undone and raise OSError, CalledProcessError or the ExceptionGroup of `heal`.
         """
         with self._lock:
             got = {link: behaviour for link, behaviour in wanted.items() if link not in self._taken}
@@ -142,8 +138,10 @@ class Diversions:
             return list(got)
 
     def heal(self, fault: int, *, deliver: bool = True) -> Mapping[str, int]:
-        """Take out what `divert` of that fault put in. What was held back arrives now, or never. Returns the counts
-        of all its links together. Raises ExceptionGroup after all was tried."""
+        """Undo a fault's `divert`, and return the summed counters of its links.
+
+        Held requests are delivered now, or dropped unless `deliver`. Raises ExceptionGroup after trying every link.
+        """
         with self._lock:
             links = [link for link, owner in self._taken.items() if owner == fault]
             over = [link for link in links if link in self._standing]
@@ -163,7 +161,7 @@ class Diversions:
             return {name: count for name, count in sorted(counts.items()) if count and name != "open"}
 
     def stand(self, wanted: Mapping[Link, Behaviour]) -> None:
-        """From now on and until `stand_no_more`, below all faults. Raises as `divert`; once in a run."""
+        """Apply standing behaviours until `stand_no_more`. Call it once, before any fault. Raises as `divert` does."""
         with self._lock:
             assert not self._standing and not self._taken, "what stands comes before faults, and once"
             self._standing = dict(wanted)
@@ -174,14 +172,14 @@ class Diversions:
                 raise
 
     def standing_counts(self) -> Mapping[str, int]:
-        """Of all standing links together, since they stand."""
+        """Return the summed counters of all standing links."""
         counts: Counter[str] = Counter()
         for link in self._standing:
             counts.update(self._proxy.counts(str(link)))
         return dict(counts)
 
     def stand_no_more(self) -> Mapping[str, int]:
-        """Returns the last counts. No fault may be left. Raises ExceptionGroup after all was tried."""
+        """End the standing behaviours after the last fault, and return their counters. Raises as `heal` does."""
         with self._lock:
             links, self._standing = list(self._standing), {}
             failed = self._take_out(table_name(_STANDING), links)
@@ -208,7 +206,7 @@ class Diversions:
             self._enter(namespace, kill_command((rule.address, rule.port) for rule in rules))
 
     def _take_out(self, table: str, links: Sequence[Link]) -> list[Exception]:
-        """New connections are direct, and old ones end. Returns what went wrong."""
+        """Remove the DNAT rules and kill the diverted connections. Return the errors."""
         failed: list[Exception] = []
         targets: dict[str, list[tuple[str, int]]] = {}
         for link in links:
@@ -217,12 +215,12 @@ class Diversions:
             try:
                 self._enter(namespace, ["nft", "-f", "-"], stdin=removal(table))
                 self._enter(namespace, kill_command(found))
-            except Exception as error:  # the others are healed all the same
+            except Exception as error:  # still heal the others
                 failed.append(error)
         return failed
 
     def _restore(self, link: Link, deliver: bool) -> Counter[str]:
-        """A standing link as it was. Returns what happened in between."""
+        """Restore a link's standing behaviour, and return what its counters gained during the fault."""
         before = self._before.pop(link, {})
         self._proxy.change(str(link), self._standing[link])
         counts = Counter(self._proxy.reset(str(link), deliver=deliver))

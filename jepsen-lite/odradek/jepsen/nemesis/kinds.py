@@ -1,7 +1,5 @@
-"""The kinds of faults by name: whom each may strike, how long it lasts, what it needs, what else may run beside it.
+"""The table of fault kinds: their groups, targets, durations and requirements, and which may overlap.
 
-Decides: names and groups, and the rules that `schedule` keeps when it draws. Does not decide: when a fault comes
-(`schedule`), nor how it is done (`registry` and the modules of the faults).
 Source: the list of nemeses of Jepsen (jepsen.nemesis.combined) and what the suites for Redpanda, Bufstream and
 NATS use.
 """
@@ -13,24 +11,24 @@ from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple
 
 #: How the nodes of a fault are chosen. `leader` and `controller` are found when the fault starts; the plan names a node
-#: to strike when there is none. `order` is all nodes in a random order, `half` the smaller half, `some` one or more.
+#: to hit when there is none. `order` is all nodes in a random order, `half` the smaller half, `some` one or more.
 Aim = Literal["one", "leader", "controller", "minority", "half", "some", "all", "order", "none"]
 
-#: Aims that may turn out to be any node.
+#: The aims that are resolved when the fault starts, and so may hit any node.
 FOUND_LATER: Final = frozenset({"leader", "controller"})
 
 
 class Kind(NamedTuple):
-    """Rules of a kind. The first of its `groups` is its family; `hold` is (least, most) seconds between start and stop;
-    `needs` are capabilities of the machine.
+    """The scheduling rules of one kind of fault.
 
-    `takes`: it ends or starts processes or changes disks, so that two such faults do not have the same node at once.
-    `damages`: bytes that were synced are lost or wrong on its nodes, until a full recovery.
-    `empties`: its node may come back with an empty disk. A voter that has forgotten its votes is as dangerous as two
-    that are lost, so that nothing else runs from there to the full recovery.
-    `alone`: nothing else runs while it runs.
+    `groups`: the first is its family. `hold`: its (min, max) duration in seconds. `needs`: capabilities of the machine.
+    `takes`: it stops or starts processes or changes disks, so two such faults must not share a node.
+    `damages`: synced data on its nodes is lost or wrong until a full recovery.
+    `empties`: its node may return with an empty disk. A voter that has forgotten its votes is as dangerous as two
+    lost voters, so no other fault runs until the full recovery.
+    `alone`: no other fault runs at the same time.
     `only`: it has an effect only on nodes with this role.
-    `reads_frames`: the proxy must understand Kafka's requests, which it cannot through TLS.
+    `reads_frames`: the proxy must parse Kafka's requests, which it cannot do through TLS.
     """
 
     name: str
@@ -110,7 +108,7 @@ KINDS: Final[dict[str, Kind]] = {
     )
 }
 
-#: How likely a family is to be drawn for a period: those that find most come most often, however many kinds they have.
+#: The weight of each family when a period is drawn, however many kinds it has. Those that find most bugs weigh most.
 WEIGHTS: Final = {"process": 3, "partition": 3, "power": 3, "link": 2, "disk": 2}
 
 GROUPS: Final[dict[str, tuple[str, ...]]] = {
@@ -125,10 +123,7 @@ GROUPS: Final[dict[str, tuple[str, ...]]] = {
 
 
 def resolve(names: Iterable[str]) -> tuple[Kind, ...]:
-    """The kinds that are meant, in the order of the table; a name may be a kind or a group. `none` is no kind.
-
-    Raises UnknownKindError.
-    """
+    """Expand names of kinds and groups into kinds, in table order, ignoring `none`. Raises UnknownKindError."""
     wanted: set[str] = set()
     for name in names:
         if name in KINDS:

@@ -1,8 +1,4 @@
-"""Links that are slow, lossy, silent or forgetful: the proxy is put into them for as long as a fault lasts.
-
-Decides: which links each kind of fault takes, and what they do. Does not decide: how the proxy gets there
-(`diversions`), nor what a behaviour does to bytes and requests (`proxy`).
-"""
+"""Link faults: the proxy delays, drops, resets or replays the traffic of chosen links while a fault lasts."""
 
 from __future__ import annotations
 
@@ -17,7 +13,7 @@ from odradek.jepsen.nemesis.targets import Target
 from odradek.jepsen.proxy.behaviour import Behaviour, Hold, Pace, Replay, same
 from odradek.proto.kafka.api import ApiKey
 
-#: Where frames are Kafka's; gRPC and the CONTROLLER listener, which carries Raft, pass as bytes.
+#: The listeners that speak Kafka's protocol. gRPC and CONTROLLER, which carries Raft, pass as plain bytes.
 KAFKA_LISTENERS: Final = ("CLIENT", "INTERNAL")
 
 
@@ -25,12 +21,12 @@ KAFKA_LISTENERS: Final = ("CLIENT", "INTERNAL")
 
 
 def framed(behaviour: Behaviour, link: Link) -> Behaviour:
-    """The same, cutting Kafka's frames where they are spoken, so that requests are counted and cut in their middle."""
+    """Turn on framing if the link speaks Kafka's protocol, so that requests are counted and reset midway."""
     return replace(behaviour, frames=True) if link.listener in KAFKA_LISTENERS else behaviour
 
 
 def slow(random: Random) -> Behaviour:
-    """Delay, with or without stalls; or a narrow link; or one that dribbles. One direction or both."""
+    """Draw a slow behaviour for one or both directions: jitter, stalls, low bandwidth, or a few bytes at a time."""
     delay_ms = random.uniform(5.0, 200.0)
     pace = random.choice(
         [
@@ -47,7 +43,7 @@ def slow(random: Random) -> Behaviour:
 
 
 def lossy(random: Random) -> Behaviour:
-    """Loss of 1 to 20 % of all segments, over a round trip of some milliseconds."""
+    """Draw a behaviour that loses 1 to 20 % of the TCP segments, with a delay of some milliseconds."""
     return same(
         Pace(delay_ms=random.uniform(0.5, 10.0), loss=random.uniform(0.01, 0.2)), random.getrandbits(32)
     )
@@ -58,7 +54,7 @@ def resetting(random: Random) -> Behaviour:
 
 
 def silent(random: Random) -> Behaviour:
-    """Half-open: one direction, or both, disappear."""
+    """Draw a half-open behaviour, which silently drops the data of one or both directions."""
     return Behaviour(
         up=Pace(swallow=random.random() < 0.75), down=Pace(swallow=True), seed=random.getrandbits(32)
     )
@@ -68,7 +64,7 @@ def silent(random: Random) -> Behaviour:
 
 
 class _Fault:
-    """Puts links under a behaviour, and takes them out again."""
+    """The base of link faults. It applies the behaviours from `_wanted` at `start`, and removes them at `stop`."""
 
     name = ""
 
@@ -100,7 +96,7 @@ class _Fault:
         raise NotImplementedError
 
     def _some(self, links: Sequence[Link], most: int) -> list[Link]:
-        """One or more of them, free ones if there are."""
+        """Draw one to `most` links, preferring those that no fault holds."""
         links = self._diversions.free(links) or list(links)
         return (
             self._random.sample(links, self._random.randint(1, max(1, min(most, len(links)))))
@@ -110,7 +106,7 @@ class _Fault:
 
 
 def brief(behaviour: Behaviour) -> dict[str, object]:
-    """What it does, for the history: parts that do nothing are left out."""
+    """Summarize a behaviour for the history, omitting the parts that have no effect."""
     told: dict[str, object] = {}
     for side, pace in (("up", behaviour.up), ("down", behaviour.down)):
         changed = {name: value for name in Pace.__slots__ if (value := getattr(pace, name))}
@@ -129,7 +125,7 @@ def brief(behaviour: Behaviour) -> dict[str, object]:
 
 
 class LinkSlow(_Fault):
-    """Some links to the struck nodes, from clients and nodes, are slow."""
+    """Slows some links from clients and nodes to the targets."""
 
     name = "link-slow"
 
@@ -139,7 +135,7 @@ class LinkSlow(_Fault):
 
 
 class LinkLossy(_Fault):
-    """Some links to the struck nodes lose segments."""
+    """Simulates the loss of TCP segments on some links to the targets."""
 
     name = "link-lossy"
 
@@ -149,7 +145,7 @@ class LinkLossy(_Fault):
 
 
 class LinkSilent(_Fault):
-    """Some links to the struck nodes are half-open: what is sent disappears, and connections never end."""
+    """Makes some links to the targets half-open: data is dropped, and connections never close."""
 
     name = "link-silent"
 
@@ -159,8 +155,7 @@ class LinkSilent(_Fault):
 
 
 class ConnectionReset(_Fault):
-    """Connections of some links to the struck nodes are reset in the middle of a frame, again and again. With
-    TLS they are reset in the middle of whatever bytes arrive together."""
+    """Repeatedly resets connections on some links to the targets, in the middle of a frame or, with TLS, of a read."""
 
     name = "connection-reset"
 
@@ -173,8 +168,7 @@ class ConnectionReset(_Fault):
 
 
 class AcksDropped(_Fault):
-    """Producers lose the answer of every n-th request to the struck nodes, with the connection, and try again. Some of
-    their requests also come twice."""
+    """Resets the connection in place of every n-th Produce response of the targets, and replays some requests."""
 
     name = "acks-dropped"
 
@@ -193,8 +187,7 @@ DELAYED: Final[Mapping[str, tuple[tuple[ApiKey, ...], str]]] = {
 
 
 class RequestDelayed(_Fault):
-    """Single requests travel for 1 to 30 s (but never longer than the fault lasts), while others pass them; their
-    client may be gone when they arrive."""
+    """Delays single requests by 1 to 30 s, at most until `stop`, so that they may arrive after their client is gone."""
 
     name = "request-delayed"
 
@@ -216,7 +209,7 @@ class RequestDelayed(_Fault):
 
 
 class StandingRetries:
-    """All answers pass, but for those of every n-th Produce of each node: for the whole run."""
+    """The standing behaviour that drops every n-th Produce response of each node for the whole run."""
 
     def __init__(self, diversions: Diversions) -> None:
         self._diversions = diversions
@@ -225,14 +218,14 @@ class StandingRetries:
         return self._diversions.standing_counts()
 
     def stop(self) -> Mapping[str, int]:
-        """Returns the last counts. After the last fault."""
+        """End the behaviour after the last fault, and return its counters."""
         return self._diversions.stand_no_more()
 
 
 def standing_retries(
     cluster: ServerCluster, diversions: Diversions, every: int, seed: int = 0
 ) -> StandingRetries:
-    """Idempotent producers of the run try again all the time, and one request in fifty comes twice."""
+    """Force idempotent producers to retry throughout the run, and replay one request in fifty."""
     links = links_to(cluster, cluster.nodes, ["CLIENT"])
     behaviour = Behaviour(drop_every=every, replay=Replay(chance=0.02), seed=seed)
     diversions.stand(dict.fromkeys(links, behaviour))

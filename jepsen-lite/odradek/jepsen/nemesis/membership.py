@@ -1,9 +1,7 @@
-"""The cluster changes its shape: replicas move, leaders move, a controller leaves the quorum and comes back.
+"""Topology faults: replicas move, leaders move, and a controller leaves the quorum and rejoins it.
 
-Decides: what is changed, and that an outcome which nobody knows is asked for again until the cluster shows the change.
-Does not decide: how it is asked (`administration`).
-Invariants: replication factors stay; a controller that was taken out is put back by `stop`, which fails when it cannot.
-What the cluster refuses is no error of the run: it is told in the history, with "did": False when it refused all.
+A request with an unknown outcome is repeated until the cluster shows the change. Replication factors never change.
+A refusal is not an error of the run: it goes into the history, with "did": False if everything was refused.
 Source: the membership nemesis of the Redpanda suite; KIP-455, KIP-460, KIP-853.
 """
 
@@ -31,8 +29,10 @@ _ASK_AGAIN = {ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT}
 
 
 class Reassign:
-    """Other replicas for a few partitions (the same in another order where there are no others), half of them with
-    an election of the new first one. `stop` waits a while for the moves, and ends every fourth that still goes on."""
+    """Moves or reorders the replicas of a few partitions, and half the time elects their new preferred leaders.
+
+    `stop` waits briefly for the moves, and one time in four cancels those that are still running.
+    """
 
     name = "reassign"
 
@@ -77,7 +77,7 @@ class Reassign:
 
 
 class LeaderMove:
-    """Each of a few partitions gets another leader: the next replica becomes the preferred one, and is elected."""
+    """Moves the leadership of a few partitions, by making the next replica the preferred one and electing it."""
 
     name = "leader-move"
 
@@ -105,7 +105,7 @@ class LeaderMove:
 
 
 class Membership:
-    """A controller leaves the quorum, and is put back. If it is a broker too, it stays one meanwhile."""
+    """Removes a controller from the quorum until `stop`. If it is also a broker, it stays one."""
 
     name = "membership"
 
@@ -123,7 +123,7 @@ class Membership:
         self._asked = False
 
     def start(self) -> Mapping[str, object]:
-        """Raises TimeoutError when it is still a voter after a while; `stop` is to be called then, too."""
+        """Remove the voter. Raises TimeoutError if it is still one; `stop` must be called even then."""
         answers: list[str] = []
 
         def gone(quorum: Quorum) -> bool:
@@ -143,7 +143,7 @@ class Membership:
         return {"nodes": [self._node], "answers": answers[-4:]}
 
     def stop(self) -> Mapping[str, object]:
-        """Raises TimeoutError when it cannot be put back in time."""
+        """Add the voter again. Raises TimeoutError if that does not succeed in time."""
         answers: list[str] = []
 
         def back(quorum: Quorum) -> bool:
@@ -165,19 +165,19 @@ class Membership:
             try:
                 quorum = self._cluster.quorum()
                 return quorum is not None and step(quorum)
-            except OSError:  # unknown, or nobody there: look and ask again
+            except OSError:  # no response, so the outcome is unknown: retry
                 return False
 
         return until(look, timeout_s)
 
 
 def did(something: bool) -> Mapping[str, object]:
-    """For the history: a fault that did nothing must not count."""
+    """Return the history field that marks a fault without effect, so that it is not counted."""
     return {} if something else {"did": False}
 
 
 def until(look: Callable[[], bool], timeout_s: float) -> bool:
-    """Whether it was true in time."""
+    """Poll `look`, and return whether it became true before the timeout."""
     deadline = time.monotonic() + timeout_s
     while not look():
         if time.monotonic() > deadline:
@@ -187,7 +187,7 @@ def until(look: Callable[[], bool], timeout_s: float) -> bool:
 
 
 def replicas_of(cluster: Administration, keys: Sequence[str]) -> Mapping[str, Seen]:
-    """The replicas of the keys' topics. Waits for a node to answer: all may be starting after the fault before."""
+    """Return the replicas of the keys' topics, with retries: all nodes may be restarting after the previous fault."""
     deadline = time.monotonic() + _NODE_START_S
     while True:
         try:
@@ -199,7 +199,7 @@ def replicas_of(cluster: Administration, keys: Sequence[str]) -> Mapping[str, Se
 
 
 def again(ask: Callable[[], dict[str, ErrorCode]]) -> dict[str, ErrorCode]:
-    """The answers of the first try at which somebody knew the controller, or of the last one."""
+    """Call `ask` until it has no retriable error, at most `_TRIES` times, and return its last result."""
     for _ in range(_TRIES - 1):
         answers = ask()
         if not any(code in _ASK_AGAIN for code in answers.values()):
@@ -217,7 +217,7 @@ def topics_of(keys: Sequence[str]) -> list[str]:
 
 
 def other_replicas(random: Random, replicas: Sequence[int], nodes: Sequence[int]) -> list[int]:
-    """As many nodes as before, in another order or other ones; the same only where there is nothing else."""
+    """Draw a different replica list of the same length, unless there is only one node."""
     if len(nodes) < 2:
         return list(replicas)
     while True:
@@ -227,7 +227,7 @@ def other_replicas(random: Random, replicas: Sequence[int], nodes: Sequence[int]
 
 
 def next_first(replicas: Sequence[int], leader: int) -> list[int]:
-    """The same replicas, turned so that the one after the leader is the first."""
+    """Rotate the replicas so that the one after the leader comes first."""
     if leader not in replicas:
         return [*replicas[1:], *replicas[:1]]
     start = (list(replicas).index(leader) + 1) % len(replicas)

@@ -1,13 +1,11 @@
-"""Partitions: packets between namespaces that are dropped, by nftables.
+"""Network partitions: nftables rules drop packets between namespaces.
 
-Decides: which pairs of hosts are cut for each kind, and the rules that cut them. Does not decide: whom (`targets`).
-Invariants: every fault has a table of its own in each namespace that it touches, named by its number, so that
-partitions overlap freely and healing one leaves the others; the rules outlive nodes, and need none alive.
+Each fault has its own table in each namespace, so partitions can overlap and heal independently. The rules survive
+restarts of nodes, and need no running node.
 
-A packet from one host to another is dropped where it leaves and where it arrives. Output is dropped before addresses
-are translated (priority -300 is before conntrack and dstnat), input after they were translated back (which
-is at 100): a connection that
-a fault of `links` leads through the proxy is cut like any other. Nothing is refused: the other side just falls silent.
+A packet is dropped silently at both ends. Output is filtered before address translation (priority -300 precedes
+conntrack and dstnat), and input after the reverse translation (priority 100). So a connection that goes through the
+proxy is cut like any other.
 """
 
 from __future__ import annotations
@@ -20,7 +18,7 @@ from odradek.jepsen.db.cluster import ServerCluster
 from odradek.jepsen.nemesis.diversions import Enter, removal
 from odradek.jepsen.nemesis.targets import Target, told
 
-#: A packet's way: from a host to a host. A node is named by its id, the clients by 0.
+#: A blocked direction, as (source, destination). A node is named by its id, the clients by 0.
 Cut = tuple[int, int]
 CLIENTS: Final = 0
 #: Listeners that only nodes dial.
@@ -28,7 +26,7 @@ BROKER_LISTENERS: Final = ("INTERNAL", "CONTROLLER")
 
 
 class Place(NamedTuple):
-    """Where a host is."""
+    """A host's namespace and address."""
 
     namespace: str
     address: str
@@ -42,16 +40,15 @@ def both_ways(cuts: Iterable[Cut]) -> set[Cut]:
 
 
 def apart(side: Collection[int], others: Collection[int]) -> set[Cut]:
-    """Nothing passes between a side and the others."""
+    """Return the cuts that separate `side` from `others` in both directions."""
     return both_ways((one, other) for one in side for other in others if other not in side)
 
 
 def ring(order: Sequence[int]) -> set[Cut]:
-    """Majorities ring: every node hears a majority (itself included), and no two hear the same one.
+    """Return the cuts of a majorities ring: each node hears a different majority, itself included.
 
-    Nodes stand in a circle. With five each is left with its two neighbours. An odd number of places is left on
-    neither side only when a majority is odd; otherwise (three nodes: two) a node hears one more on one side than it
-    is heard by, so that over TCP three nodes lose each other altogether.
+    Of five nodes, each keeps its two neighbours. If a majority is an even number, a node hears one node that does not
+    hear it. TCP needs both directions, so three nodes lose each other altogether.
     """
     size = len(order)
     majority = size // 2 + 1
@@ -72,7 +69,7 @@ def table_name(number: int) -> str:
 def scripts(
     table: str, cuts: Iterable[Cut], places: Mapping[int, Place], ports: Collection[int] = ()
 ) -> dict[str, str]:
-    """For `nft -f -`, by namespace. With `ports` only TCP from or to those ports is dropped."""
+    """Return the `nft -f -` script for each namespace. With `ports`, only TCP from or to those ports is dropped."""
     leaving: dict[int, list[str]] = {}
     coming: dict[int, list[str]] = {}
     for source, target in sorted(cuts):
@@ -104,7 +101,7 @@ def _chain(
 
 
 class Partition:
-    """One partition of a kind. `number` names its tables: it is the fault's own in the run."""
+    """One network partition of the given kind. The fault's `number` makes the names of its tables unique."""
 
     def __init__(
         self, kind: str, number: int, cluster: ServerCluster, random: Random, target: Target, enter: Enter
@@ -143,7 +140,7 @@ class Partition:
         for namespace in touched:
             try:
                 self._enter(namespace, ["nft", "-f", "-"], stdin=removal(self._table))
-            except Exception as error:  # the others are healed all the same, and this one by the next stop
+            except Exception as error:  # heal the others; the next stop retries this one
                 failed.append(error)
                 self._touched.append(namespace)
         if failed:
@@ -160,10 +157,10 @@ class Partition:
 
 
 def cuts_of(kind: str, struck: Sequence[int], nodes: Sequence[int], random: Random) -> set[Cut]:
-    """What a kind cuts. Raises KeyError for a kind that is no partition."""
+    """Return the cuts of a kind of partition. Raises KeyError for any other kind."""
     if (
         kind == "partition-one"
-    ):  # a node alone among nodes; every other time its clients do not reach it either
+    ):  # isolates a node from the other nodes, and half the time also from the clients
         return apart(struck, [*nodes, CLIENTS] if random.random() < 0.5 else nodes)
     if kind in ("partition-halves", "partition-brokers"):
         return apart(struck, nodes)
@@ -178,7 +175,7 @@ def cuts_of(kind: str, struck: Sequence[int], nodes: Sequence[int], random: Rand
 
 
 def cut_off(cuts: Collection[Cut], nodes: Sequence[int]) -> set[int]:
-    """Nodes that are not in a group that can serve: a majority whose members all reach each other and the clients."""
+    """Return the nodes that cannot serve: they are outside a fully connected majority, or clients cannot reach them."""
 
     def joined(one: int, other: int) -> bool:
         return (one, other) not in cuts and (other, one) not in cuts

@@ -1,14 +1,10 @@
-"""Power cuts: what was not synced is gone, or there in part, as if the machine had lost its current.
+"""Power cuts: a node is killed, and its unsynced data is lost in whole or in part.
 
-Decides: in which order the node, its image and its bytes are treated so that the cut is one instant. Does not decide:
-which unsynced bytes survive (`torn_tails`), whom and when (`targets`, `schedule`).
-Invariants: all nodes of one cut stand still before the first image is copied, and none goes on afterwards, so what any
-of them acknowledged before was synced before; a node that cannot be brought to a stand is killed and keeps its disk.
-The run has to hold `db.image.quiet_writeback` meanwhile: otherwise the kernel saves much of what should be lost.
+All nodes of a cut are paused before the first image is copied and never resume, so none can acknowledge a write that
+was synced after its copy. A node that cannot be paused is killed and keeps its disk. The run must hold
+`db.image.quiet_writeback`, or the kernel saves much of what should be lost.
 
     SIGSTOP -> copy of the image -> torn tails, put into the copy -> SIGKILL -> unmount -> the copy instead -> mount
-
-Source: reliability.md 4.2 and 7.3 N3.
 """
 
 from __future__ import annotations
@@ -27,17 +23,17 @@ from odradek.jepsen.nemesis import torn_tails
 from odradek.jepsen.nemesis.targets import Target, told
 from odradek.jepsen.nemesis.torn_tails import TornFile
 
-#: The most files that are named in the history, of each node.
+#: How many files of each node the history lists.
 NAMED = 20
 SPREAD_S = 5.0
 
-#: How the copy of an image becomes a file system: (file, mount point).
+#: A function that opens the copy of an image, given its file and a mount point.
 OpenCopy = Callable[[Path, Path], LoopImage]
 Torn = Mapping[str, object]
 
 
 class PowerCut:
-    """All targets lose power at one moment; `stop` starts those that do not run. `name`: power-one, power-all."""
+    """Cuts the power of all targets at once (power-one, power-all). `stop` starts those that are down."""
 
     def __init__(
         self,
@@ -60,7 +56,7 @@ class PowerCut:
         return self._name
 
     def start(self) -> Mapping[str, object]:
-        """More than the nodes: "disks" {node: {"lost": bytes, "restored": bytes, "files": ...}}, "took_ms"."""
+        """Cut the power. The result also has "took_ms" and, in "disks", each node's `summary`."""
         self._struck = self._target.found(self._cluster, self._random)
         began = time.monotonic()
         disks = self._supply.cut([self._cluster.nodes[node] for node in self._struck], self._random)
@@ -72,9 +68,9 @@ class PowerCut:
 
 
 class RollingPowerCut:
-    """The targets lose power one after the other, within 5 s; it returns to each when the next one goes.
+    """Cuts the power of the targets one after the other, within 5 s.
 
-    In one of two cuts, drawn: in the other it stays away until `stop`, so that all are down in the end.
+    Half the time, each node restarts when the next one goes down. Otherwise all stay down until `stop`.
     """
 
     name = "power-rolling"
@@ -116,7 +112,7 @@ class RollingPowerCut:
 
 
 def power_on(node: ServerNode) -> bool:
-    """Mount its image and start it; False when it runs."""
+    """Mount a node's image and start it. Return False if it is already running."""
     if node.pid is not None:
         return False
     node.image.mount()
@@ -125,7 +121,7 @@ def power_on(node: ServerNode) -> bool:
 
 
 class Supply:
-    """Cuts power. Without torn tails if `identity` is None: then all that was not synced is gone."""
+    """Carries out power cuts. If `identity` is None there are no torn tails, and all unsynced data is lost."""
 
     def __init__(
         self, open_copy: OpenCopy = LoopImage, identity: torn_tails.Identity | None = torn_tails.inode
@@ -136,7 +132,7 @@ class Supply:
     def cut(self, nodes: Sequence[ServerNode], random: Random) -> dict[str, Torn]:
         """Cut the power of all these nodes at one instant. They are down and their images mounted afterwards.
 
-        What became of each disk, by the node's id as a text. Raises OSError when an image cannot be swapped.
+        Return what each disk lost, by node id as a string. Raises OSError when an image cannot be swapped.
         """
         if not nodes:
             return {}
@@ -166,7 +162,7 @@ class Supply:
 
     @contextlib.contextmanager
     def _opened(self, image: LoopImage, copy: Path) -> Iterator[Path]:
-        """The copy as a file system, mounted beside the image; whole on its file again at the end."""
+        """Mount the copy beside the image for the block. The unmount writes all changes to the copy's file."""
         mount_point = image.mount_point.with_name(f"{image.mount_point.name}-cut")
         mount_point.mkdir(exist_ok=True)
         opened = self._open_copy(copy, mount_point)
@@ -183,12 +179,12 @@ class Supply:
         data = node.data.relative_to(node.image.mount_point)
         try:
             return summary(torn_tails.tear(random, node.data, kept / data, self._identity))
-        except OSError as error:  # the disk had failed before: there is nothing more to be had from it
+        except OSError as error:  # the disk had already failed, so nothing can be read from it
             return {"torn": str(error)}
 
 
 def summary(torn: Sequence[TornFile]) -> Torn:
-    """For the history: sums, and the files of the largest losses."""
+    """Summarize torn files for the history: the totals, and the files that lost most."""
     files = sorted(torn, key=lambda file: -file.lost)[:NAMED]
     return {
         "lost": sum(file.lost for file in torn),
@@ -199,7 +195,7 @@ def summary(torn: Sequence[TornFile]) -> Torn:
 
 
 def _stand(node: ServerNode) -> str:
-    """Empty when the node stands still or does not run; otherwise why not."""
+    """Pause a node. Return "" if its image can now be copied, else the reason why not."""
     try:
         node.pause()
     except TimeoutError as error:
@@ -208,7 +204,7 @@ def _stand(node: ServerNode) -> str:
 
 
 def _copy(node: ServerNode, trouble: str) -> Path | str:
-    """The copy's file, or why there is none."""
+    """Copy a node's image, and return the copy's path or an error message."""
     copy = node.image.file.with_name(f"{node.image.file.name}.cut")
     if trouble:
         return trouble

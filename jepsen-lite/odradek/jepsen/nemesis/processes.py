@@ -1,7 +1,6 @@
-"""Processes that end or stand still: SIGKILL and SIGSTOP.
+"""Process faults: SIGKILL and SIGSTOP.
 
-Decides: what is sent to whom, and that it is undone. Does not decide: whom and when (`targets`, `schedule`).
-Nothing here waits for a node to serve: the time until it does is what the run measures.
+Nothing here waits for a node to serve again, because the run measures that time.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ from odradek.jepsen.nemesis.targets import Target, told
 
 
 class Kill:
-    """SIGKILL to all targets at once; `stop` starts those that do not run."""
+    """Sends SIGKILL to all targets at once. `stop` starts those that are down."""
 
     name = "kill"
 
@@ -37,7 +36,7 @@ class Kill:
 
 
 class Pause:
-    """SIGSTOP; `stop` lets those go on that still stand. A node that was killed meanwhile is not started."""
+    """Sends SIGSTOP to the targets. `stop` resumes them, but does not start one that was killed meanwhile."""
 
     name = "pause"
 
@@ -60,14 +59,14 @@ class Pause:
 
 
 def kill(nodes: Sequence[ServerNode]) -> None:
-    """Kill them as nearly together as threads can."""
+    """Kill the nodes in parallel, one thread each."""
     if nodes:
         with ThreadPoolExecutor(len(nodes)) as threads:
             list(threads.map(lambda node: node.kill(), nodes))
 
 
 def spawn_if_down(node: ServerNode) -> bool:
-    """Start the node if it does not run; False when it does."""
+    """Start the node unless it is running, and return whether it was started."""
     if node.pid is not None:
         return False
     node.spawn()

@@ -1,8 +1,4 @@
-"""From a step of the plan to the fault itself.
-
-Decides: which class does which kind, and with what parts; which kinds a machine or a run cannot do. Does not decide:
-when (`schedule`), what kinds there are and whom they may strike (`kinds`).
-"""
+"""Builds the fault for a step of the plan, and tells which kinds a machine cannot run."""
 
 from __future__ import annotations
 
@@ -37,8 +33,7 @@ _APART_S: Final = (0.05, 3.0)
 
 @dataclass(frozen=True)
 class Scene:
-    """What faults are made of. `keys` are "topic/partition" of the workloads; `workers` and `diversions` may be
-    missing: then the run has no faults of clients, or of links."""
+    """The parts of a run that faults act on. Client faults need `workers`, and link faults need `diversions`."""
 
     cluster: ServerCluster
     keys: Sequence[str]
@@ -49,7 +44,7 @@ class Scene:
 
 
 class _Order(NamedTuple):
-    """One fault to be made."""
+    """The arguments from which a factory builds one fault."""
 
     step: Step
     scene: Scene
@@ -77,23 +72,23 @@ class _Order(NamedTuple):
         return self.scene.diversions
 
     def split(self) -> tuple[Target, Target]:
-        """A minority, and one of the others: from all nodes in their order, in which those of one role come first."""
+        """Split the targets into a minority and one more node. Nodes of the same role come first among the targets."""
         nodes = self.target.nodes
         few = minority(len(self.cluster.roles.group_of(nodes[0])))
         return Target("minority", nodes[:few]), Target("one", nodes[few : few + 1])
 
 
 def build(step: Step, scene: Scene) -> Nemesis:
-    """The fault of a step. Raises UnknownKindError, and LookupError when the scene lacks what it needs."""
+    """Build the fault of a step. Raises UnknownKindError, or LookupError if the scene lacks what the fault needs."""
     if step.name not in KINDS:
-        resolve([step.name])  # says what there is
+        resolve([step.name])  # raises an error that lists the valid names
         raise UnknownKindError(f"{step.name} is a group, and a step is one fault")
     target = Target(step.aim, step.targets, scene.keys)
     return _FACTORIES[step.name](_Order(step, scene, Random(step.seed), target))
 
 
 def lacking(kinds: Iterable[Kind], capabilities: Collection[str]) -> Mapping[str, Sequence[str]]:
-    """Kinds that cannot be done here, and what each lacks, to be said aloud and left out of the plan."""
+    """Return the missing capabilities of each kind that cannot run here."""
     found = {}
     for kind in kinds:
         lacks = sorted(kind.needs - set(capabilities))

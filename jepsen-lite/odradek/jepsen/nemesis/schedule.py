@@ -1,18 +1,14 @@
-"""The plan of a run: which fault strikes when, whom, and for how long; all of it from the seed.
+"""Draws the plan of a run from its seed: which fault starts when, on which nodes, and for how long.
 
-Decides: periods, quiet spells, the faults of each period, their times, targets and seeds, and the waits for recovery.
-Does not decide: what a fault does (`registry`), nor when real time falls behind the plan (the run).
-Pure: the same arguments give the same plan on every machine.
-Invariants:
-* A period draws one to three kinds (or none: quiet) and strikes with them again and again, seconds apart; everything
-  that starts in a period is healed in it.
-* Faults that take the same node do not overlap; a fault that wants to be alone has its period to itself.
-* Bytes that were synced are damaged on a minority of the nodes at most, and a period with such a fault ends with a wait
-  until all replicas are in sync: no second disk is harmed before the first one is whole again. Faults after which a
-  disk may be empty come last in their period, when everything else is healed.
-* Whatever leaves no majority that serves is healed after 5 s at most: a run in which nothing happens proves nothing.
-* With separate roles, "minority" and "majority" hold for the controllers and for the brokers, each by themselves.
-* The run ends quiet.
+The same arguments give the same plan on every machine. Invariants:
+* A period is quiet, or repeats one to three kinds of faults, seconds apart. Each fault is healed within its period.
+* Faults that take the same node do not overlap. A kind marked `alone` has its period to itself.
+* Synced data is damaged on at most a minority of the nodes. Such a period ends with a wait until all replicas are in
+  sync, before another disk is damaged. Faults that may empty a disk come last, when all others are healed.
+* A fault that leaves no majority is healed within 5 s, because a cluster that does nothing proves nothing.
+* With separate roles, "minority" and "majority" apply to the controllers and to the brokers separately.
+* The run ends without faults.
+
 Source: the mixes of the Bufstream and NATS suites (a random subset every stable period, one in four empty).
 """
 
@@ -26,28 +22,27 @@ from typing import Final, Literal, NamedTuple
 from odradek.jepsen.db.roles import Roles
 from odradek.jepsen.nemesis.kinds import FOUND_LATER, WEIGHTS, Aim, Kind, resolve
 
-#: The name of the step that waits until every replica is in sync. Its `hold` is what the plan leaves for it: the run
-#: waits longer if it must, and everything after it comes that much later.
+#: The name of the step that waits until every replica is in sync. Its `hold` is the planned wait. If the run must wait
+#: longer, all later steps are delayed.
 AWAIT_IN_SYNC: Final = "await-in-sync"
 
 _MOST_KINDS = 3
 _FIRST_S = 2.0  # at most, from the start of a period to its first fault
 _SLACK_S = 1.0  # between two faults that take the same node, and between the last heal and the period's end
 _LEAST_HOLD_S = 0.1
-_RECOVERY = 0.35  # of a period in which disks are damaged, at most `_RECOVERY_S`
+_RECOVERY = 0.35  # the share of a damaging period that is left for recovery, up to `_RECOVERY_S`
 _RECOVERY_S = 8.0
 _OUTAGE_S = 5.0
-_QUIET_END = 0.1  # of the run, at most `_QUIET_END_S`
+_QUIET_END = 0.1  # the share of the run that is quiet at its end, up to `_QUIET_END_S`
 _QUIET_END_S = 12.0
 _QUIET_START_S = 3.0
 
 
 class Step(NamedTuple):
-    """One fault, or a wait (`name` is AWAIT_IN_SYNC, number 0).
+    """One step of the plan: a fault, or a wait (`name` AWAIT_IN_SYNC, number 0).
 
-    `at` and `hold` are seconds, from the start of the run and from the fault's own start. `targets` are node ids in the
-    order in which the kind reads them; with an aim that is found later they are the targets if none is found.
-    `seed` is for all that the fault draws itself.
+    It starts `at` seconds into the run and lasts `hold` seconds. `targets` are node ids in the order that the kind
+    uses; for an aim in `FOUND_LATER` they are the fallback. `seed` drives the fault's own random choices.
     """
 
     number: int
@@ -64,7 +59,7 @@ class Step(NamedTuple):
 
 
 class Action(NamedTuple):
-    """What the run does at a time of the plan."""
+    """An entry of the timeline: the start or stop of a fault, or a wait."""
 
     at: float
     does: Literal["start", "stop", "await"]
@@ -72,11 +67,11 @@ class Action(NamedTuple):
 
 
 class PlanError(ValueError):
-    """What was asked for does not fit into the time; the message says what is short."""
+    """The required faults do not fit into the run; the message says which."""
 
 
 class _Period:
-    """`slots` are the times of faults, `kinds` what strikes at each (None: not chosen yet); no slots: quiet."""
+    """A period of the plan, with the start times (`slots`) and kinds of its faults. A quiet one has no slots."""
 
     def __init__(self, begins: float, ends: float) -> None:
         self.begins = begins
@@ -97,7 +92,7 @@ def plan(
     at_least: Mapping[str, int] | None = None,
     controllers: int = 0,
 ) -> Sequence[Step]:
-    """The steps of a whole run in the order of their times.
+    """Return the steps of a whole run in time order.
 
     `names` are kinds and groups; `quiet` is the part of periods without a fault; `interval` the length of a period and
     `spacing` the time between two faults of one, both (least, most) seconds. `at_least` says of kinds or groups how
@@ -128,7 +123,7 @@ def plan(
 
 
 def timeline(steps: Sequence[Step]) -> Sequence[Action]:
-    """Starts, stops and waits in the order of their times; at one time stops come before waits before starts."""
+    """Return the actions of the steps in time order. At equal times, stops precede waits, and waits precede starts."""
     rank = {"stop": 0, "await": 1, "start": 2}
     actions: list[Action] = []
     for step in steps:
@@ -149,7 +144,7 @@ def _periods(random: Random, seconds: float, interval: tuple[float, float]) -> l
     periods = []
     while end - begins >= interval[0]:
         ends = begins + random.uniform(*interval)
-        if end - ends < interval[0]:  # what is left would be no period: part of this one
+        if end - ends < interval[0]:  # the rest is too short for a period, so extend this one
             ends = min(end, begins + interval[1])
         periods.append(_Period(begins, ends))
         begins = ends
@@ -172,7 +167,7 @@ def _draw_faults(
 
 
 def _mixed(random: Random, kinds: Sequence[Kind], most: int) -> list[Kind]:
-    """Up to so many different kinds: first a family is drawn, then one of its kinds."""
+    """Draw up to `most` distinct kinds, each by drawing a family and then one of its kinds."""
     left = list(kinds)
     chosen: list[Kind] = []
     while left and len(chosen) < most:
@@ -203,14 +198,14 @@ def _insist(
     random: Random,
     spacing: tuple[float, float],
 ) -> None:
-    """Turns slots into what is short, the narrowest wish first, so that a wish does not undo another one."""
+    """Change or add faults until `at_least` is met, the narrowest requirement first so that none undoes another."""
     wishes = [({kind.name for kind in resolve([name])}, name, count) for name, count in at_least.items()]
     for among, name, count in sorted(wishes, key=lambda wish: len(wish[0])):
         allowed = [kind for kind in kinds if kind.name in among]
         if count and not allowed:
             raise PlanError(f"--at-least {name}={count}: --nemesis does not include this fault")
         found = 0
-        for period in periods:  # those that are there are kept
+        for period in periods:  # keep the matching faults that were already drawn
             for place, kind in enumerate(period.kinds):
                 if kind.name in among and found < count:
                     period.forced[place] = True
@@ -226,9 +221,9 @@ def _insist(
 def _turn_one(
     kind: Kind, periods: Sequence[_Period], random: Random, spacing: tuple[float, float], adds: bool
 ) -> bool:
-    """One more of that kind, in the place of a fault that was not asked for; else in a quiet period.
+    """Try to fit in one more fault of a kind: in place of an unforced one, in a quiet period, or in a gap.
 
-    `adds`: every fault counts, so another one is needed, not another kind.
+    With `adds` the total must grow, so no fault is replaced.
     """
     if kind.alone:
         free = [period for period in periods if not any(period.forced)]
@@ -255,7 +250,7 @@ def _turn_one(
 
 
 def _free_places(periods: Sequence[_Period]) -> list[tuple[_Period, int]]:
-    """Slots to turn: of the periods in which the fewest are forced, so that they spread over the run."""
+    """Return the replaceable slots of the periods with the fewest forced faults, so that those spread over the run."""
     free = [
         (sum(period.forced), period, place)
         for period in periods
@@ -267,7 +262,7 @@ def _free_places(periods: Sequence[_Period]) -> list[tuple[_Period, int]]:
 
 
 def _split_one(kind: Kind, periods: Sequence[_Period], spacing: tuple[float, float]) -> bool:
-    """A fault in the middle of the widest gap between two, if it is twice the least spacing."""
+    """Insert a fault in the middle of the widest gap. Return False if that is below twice the minimum spacing."""
     gaps: list[tuple[float, float, _Period]] = []
     for period in periods:
         if not any(one.alone for one in period.kinds):
@@ -290,13 +285,13 @@ class _Drawn(NamedTuple):
     targets: tuple[int, ...]
 
     def takes(self, nodes: Sequence[int]) -> set[int]:
-        """Nodes that it may take."""
+        """Return the nodes that the fault may need exclusively (see `Kind.takes`)."""
         if not self.kind.takes:
             return set()
         return set(nodes) if self.aim in FOUND_LATER else set(self.targets)
 
     def leaves_no_majority(self, roles: Roles) -> bool:
-        """Composites strike a minority and one more; a ring leaves no majority among fewer than five."""
+        """Return whether the fault leaves no quorum. A composite never leaves one: it hits a minority and one more."""
         if "composite" in self.kind.groups:
             return True
         if self.kind.name == "partition-ring":
@@ -307,7 +302,7 @@ class _Drawn(NamedTuple):
 
 
 def _laid_out(period: _Period, roles: Roles, random: Random) -> list[Step]:
-    """Targets and times of one period's faults; a period that damages disks ends with a wait."""
+    """Draw the targets and durations of a period's faults. A period that damages disks ends with a wait."""
     damaging = any(kind.damages for kind in period.kinds)
     length = period.ends - period.begins
     recovery = min(_RECOVERY_S, length * _RECOVERY) if damaging else 0.0
@@ -319,7 +314,7 @@ def _laid_out(period: _Period, roles: Roles, random: Random) -> list[Step]:
     alone_from = times[len(others)] - _SLACK_S * squeezed if emptying else healed
     kinds = [*_longest_first(times, others, alone_from), *emptying]
     nodes = [node for group in roles.groups for node in group]
-    # Whose disks may suffer.
+    # The nodes whose disks may be damaged.
     victims = [node for group in roles.groups for node in random.sample(group, _minority(group))]
     victims = victims or random.sample(nodes, 1)
     drawn = []
@@ -351,7 +346,7 @@ def _laid_out(period: _Period, roles: Roles, random: Random) -> list[Step]:
 
 
 def _longest_first(slots: Sequence[float], kinds: Sequence[Kind], ends: float) -> list[Kind]:
-    """A fault that must last changes places with an earlier one if there is too little time left for it."""
+    """Swap each fault that has too little time left for its minimum duration with an earlier, shorter one."""
     ordered = list(kinds)
     for place, slot in enumerate(slots[: len(kinds)]):
         need = ordered[place].hold[0]

@@ -1,8 +1,4 @@
-"""Whom a fault strikes: the plan's nodes, or the leader or controller of the moment.
-
-Decides: how an aim of the plan becomes node ids when the fault starts, and when a majority cannot serve.
-Does not decide: which aim a fault has (`schedule`).
-"""
+"""Resolves a fault's targets when it starts: the planned nodes, or the current leader or controller."""
 
 from __future__ import annotations
 
@@ -15,14 +11,14 @@ from odradek.jepsen.nemesis.kinds import Aim
 
 
 class Target(NamedTuple):
-    """Whom to strike, as the plan has it. `keys` ("topic/partition") are those whose leader may be looked for."""
+    """The planned targets of a fault. The aim `leader` picks the leader of one of `keys` ("topic/partition")."""
 
     aim: Aim
     nodes: tuple[int, ...]
     keys: Sequence[str] = ()
 
     def found(self, cluster: ServerCluster, random: Random) -> tuple[int, ...]:
-        """The nodes, now. Falls back to those of the plan when nobody says who leads."""
+        """Return the target nodes as of now, or the planned ones if no leader is known."""
         node = None
         if self.aim == "leader" and self.keys:
             node = cluster.leader_of(random.choice(self.keys))
@@ -32,11 +28,11 @@ class Target(NamedTuple):
 
 
 def told(cluster: ServerCluster, down: Collection[int], **more: object) -> Mapping[str, object]:
-    """What a start returns: the nodes struck, and whether those that cannot serve are so many that none can."""
+    """Build the result of a fault's `start`: the nodes that are down, and "majority" if no quorum is left."""
     majority = {"majority": True} if cluster.roles.lack_majority(down) else {}
     return {"nodes": sorted(down), **majority, **more}
 
 
 def minority(nodes: int) -> int:
-    """The most nodes that may be missing; at least one is struck in any cluster."""
+    """Return the size of the largest minority, but at least 1."""
     return max(1, (nodes - 1) // 2)

@@ -1,19 +1,16 @@
-"""What of the unsynced bytes survives a power cut: any legal part of them.
+"""Simulates torn writes: it draws which part of the unsynced data survives a power cut.
 
-Decides: for each file, which of the bytes that the kernel had and the disk had not are found on the disk afterwards.
-Does not decide: when power is cut (`power`).
-Invariants: bytes that were the same in both are never touched, so nothing that was synced is harmed; a page of 4 KiB
-that was overwritten in place is the old one or the new one; a file that was replaced by another of its name stays the
-old one, for a rename is never half done; names come back whole or not at all.
+Synced bytes are never touched. A 4 KiB page that was overwritten in place is either old or new. A file that was
+replaced by a rename stays the old one, because renames are atomic. New file names survive all together or not at all.
 
     what happened to the file      what may be found
     it grew                        what was on disk, and of the rest: nothing; its first bytes; some of its pages, the
-                                   others zero; all zero; all of it with one to three bits turned
+                                   others zero; all zero; all of it with one to three bits flipped
     overwritten, of the same size  every page the old one or the new one
     it is new                      nothing; or as one that grew from nothing
     anything else                  what was synced
 
-Source: reliability.md 4.2; "All File Systems Are Not Created Equal" (Pillai and others, OSDI 2014).
+Source: "All File Systems Are Not Created Equal" (Pillai and others, OSDI 2014).
 """
 
 from __future__ import annotations
@@ -31,12 +28,12 @@ PAGE = 4096
 _GENERATION = 0x80087601  # FS_IOC_GETVERSION
 HOWS = ("nothing", "prefix", "pages", "zeros", "bits")
 
-#: What makes a file of the live file system and one of the copy the same file.
+#: A function that identifies a file across the live file system and its copy.
 Identity = Callable[[Path, Path], Hashable]
 
 
 class TornFile(NamedTuple):
-    """`lost` bytes were not on the disk; `restored` of them (true, zero or turned) are there now."""
+    """A power cut's effect on one file: `lost` bytes were unsynced, and `restored` of them survive, perhaps damaged."""
 
     path: str
     how: str
@@ -45,7 +42,7 @@ class TornFile(NamedTuple):
 
 
 def inode(root: Path, path: Path) -> Hashable:
-    """Number and generation: a number is given again when a file is gone, with another generation."""
+    """Return a file's inode number and generation. The number alone may be reused."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
     try:
         number = os.fstat(descriptor).st_ino
@@ -55,9 +52,9 @@ def inode(root: Path, path: Path) -> Hashable:
 
 
 def tear(random: Random, live: Path, kept: Path, identity: Identity = inode) -> list[TornFile]:
-    """Restore to the folder `kept`, what the disk has, a part of what only `live`, what the kernel has, holds.
+    """Copy a random part of the unsynced data from the folder `live` (the page cache) to `kept` (the disk).
 
-    Returns the files for which they differ. Raises OSError.
+    Return the files that differed. Raises OSError.
     """
     disk = {identity(kept, path): path for path in _files(kept)}
     names_survive = random.random() < 0.5
@@ -79,10 +76,10 @@ def tear(random: Random, live: Path, kept: Path, identity: Identity = inode) -> 
 
 
 def torn_content(random: Random, kept: bytes, live: bytes) -> tuple[str, bytes, int, int]:
-    """(how, content, bytes lost, bytes restored) of a file that the disk and the kernel have differently."""
+    """Draw what survives of a file with unsynced changes, as (how, content, bytes lost, bytes restored)."""
     whole = _common(kept, live)
     if len(live) > len(kept) and not any(kept[whole:]):
-        # The size of a file can reach the disk before the bytes do that end its last block: those are zeros then.
+        # A file's size can reach the disk before the end of its last block, which then reads as zeros.
         how, content = torn_growth(random, kept[:whole], live)
         content = content.ljust(len(kept), b"\0")
         return how, content, len(live) - whole, len(content) - whole
@@ -97,7 +94,7 @@ def torn_content(random: Random, kept: bytes, live: bytes) -> tuple[str, bytes, 
 
 
 def torn_growth(random: Random, kept: bytes, live: bytes) -> tuple[str, bytes]:
-    """(how, content) of a file that grew from `kept` to `live`. The content begins with `kept`."""
+    """Draw (how, content) for a file that grew from `kept` to `live`. The content begins with `kept`."""
     start, end = len(kept), len(live)
     how = random.choice(HOWS)
     if how == "nothing":
@@ -119,7 +116,7 @@ def torn_growth(random: Random, kept: bytes, live: bytes) -> tuple[str, bytes]:
 
 
 def _common(one: bytes, other: bytes) -> int:
-    """How many first bytes are the same in both."""
+    """Return the length of the common prefix."""
     low, high = 0, min(len(one), len(other))
     while low < high:
         middle = (low + high + 1) // 2
@@ -132,7 +129,7 @@ def _page(content: bytes, place: int) -> bytes:
 
 
 def _files(root: Path) -> Iterator[Path]:
-    """Regular files, in an order that does not depend on the file system."""
+    """Yield the regular files below `root`, in an order that does not depend on the file system."""
     for folder, folders, names in os.walk(root):
         folders.sort()
         for name in sorted(names):
@@ -146,7 +143,7 @@ def _gone(path: Path, name: Path) -> TornFile:
 
 
 def _appear(random: Random, live: Path, target: Path, name: str) -> TornFile:
-    """A file whose name reached the disk, and whose bytes did in part; none where another file has the name."""
+    """Create an unsynced new file with a part of its content, unless another file has its name."""
     content = live.read_bytes()
     if target.exists() or not _has_room(target):
         return TornFile(name, "left", len(content), 0)
@@ -158,12 +155,12 @@ def _appear(random: Random, live: Path, target: Path, name: str) -> TornFile:
 
 
 def _has_room(target: Path) -> bool:
-    """Whether the way to it consists of folders."""
+    """Return whether every existing ancestor of the path is a folder."""
     return all(parent.is_dir() or not parent.exists() for parent in target.parents)
 
 
 def _overwrite(path: Path, found: bytes, content: bytes) -> None:
-    """In place, and only what is different: the file keeps its blocks and its inode."""
+    """Write the changed pages in place, so that the file keeps its blocks and its inode."""
     with path.open("r+b", buffering=0) as file:
         for place in range(0, len(content), PAGE):
             page = content[place : place + PAGE]
