@@ -1,7 +1,4 @@
-"""`python -m odradek.jepsen.proxy ADDRESS`: the proxy as a process, told by its input what to do.
-
-Decides: nothing. The commands are in `service`; `controller` is the side that gives them.
-"""
+"""The proxy's process, `python -m odradek.jepsen.proxy ADDRESS`. It reads the commands of `service` from stdin."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ from odradek.jepsen.proxy.service import Service
 
 
 async def serve(address: str) -> None:
-    """Until the input ends."""
+    """Answer commands from standard input until it ends."""
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader(limit=1 << 20)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
@@ -32,7 +29,7 @@ def main(arguments: list[str]) -> int:
     if len(arguments) != 1:
         sys.stderr.write("usage: python -m odradek.jepsen.proxy ADDRESS\n")
         return 2
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the run, which ends this one by its input
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Ctrl-C, the run ends the proxy by closing its input
     uvloop.run(serve(arguments[0]))
     return 0
 

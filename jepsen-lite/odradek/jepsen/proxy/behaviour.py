@@ -1,7 +1,5 @@
-"""What a link does to the bytes and requests that pass it, as values that travel to the proxy as JSON.
+"""The settings of a proxied link, which are sent to the proxy as JSON.
 
-Decides: the shape of a behaviour, and how two are laid over each other. Does not decide: what becomes of a byte
-(`pace`) or of a request (`exchange`).
 Units: milliseconds and bytes; chances are between 0 and 1 and are drawn once for every piece or request.
 """
 
@@ -14,7 +12,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How bytes travel in one direction. All parts compose; order is kept, as TCP keeps it."""
+    """The network conditions of one direction. They can be combined, and keep bytes in order as TCP does."""
 
     #: Every piece arrives later by delay_ms, give or take jitter_ms.
     delay_ms: float = 0.0
@@ -22,37 +20,37 @@ class Pace:
     #: The chance that a piece, and with it all behind it, waits for up to stall_ms more.
     stall: float = 0.0
     stall_ms: float = 0.0
-    #: The share of segments that the network loses: above TCP a wait, of a round trip or a retransmission timeout.
+    #: The share of lost segments. Above TCP a loss shows as a wait of a round trip or a retransmission timeout.
     loss: float = 0.0
-    #: The limit of the link; 0 is none.
+    #: The bandwidth, or 0 for no limit.
     bytes_per_s: int = 0
-    #: Pieces are cut to so many bytes (0: they are not), each dribble_ms after the one before.
+    #: Data is delivered in pieces of this size (0: unsplit), dribble_ms apart.
     dribble_bytes: int = 0
     dribble_ms: float = 0.0
     #: The chance that a piece is cut somewhere in its middle and the connection reset.
     reset: float = 0.0
-    #: Half-open: everything disappears, and nobody is told, not even of the end of the connection.
+    #: Half-open: all data is dropped silently, and so is the end of the connection.
     swallow: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """Requests of one API are held back and delivered late, also when the client has closed its side by then."""
+    """A rule that delays requests of one API. They are delivered even if the client has disconnected by then."""
 
     api_key: int
     low_ms: float = 1_000.0
     high_ms: float = 30_000.0
-    #: How many are held while the behaviour lasts, and the chance of each that could be.
+    #: How many requests are held while the behaviour lasts, and the chance for each candidate.
     requests: int = 1
     chance: float = 1.0
-    #: Reset the client's side at once, so that it tries again while the first request is still under way: where the
-    #: broker can tell the two apart (`requests.may_come_late`), otherwise the client keeps its connection.
+    #: Reset the client's side at once, so that it retries while the first request is still held. This applies only if
+    #: the broker can tell the two apart (`requests.may_come_late`).
     cut_client: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Replay:
-    """Produce requests of idempotent producers are delivered again later, by a connection of their own."""
+    """A rule that delivers Produce requests of idempotent producers again later, on a new connection."""
 
     chance: float = 0.05
     low_ms: float = 0.0
@@ -61,16 +59,18 @@ class Replay:
 
 @dataclass(frozen=True, slots=True)
 class Behaviour:
-    """What one link does. `up` is from the side that dials to the target. The parts below `down` read Kafka's
-    frames, and a link with one of them must carry nothing else (neither gRPC nor TLS)."""
+    """All settings of one link. `up` is the direction from the dialler to the target.
+
+    The fields after `down` parse Kafka's frames, so a link that uses them must not carry gRPC or TLS.
+    """
 
     up: Pace = Pace()
     down: Pace = Pace()
     holds: tuple[Hold, ...] = ()
-    #: The answer of every n-th Produce never comes: the connection ends once the broker has answered. 0: all come.
+    #: Reset the connection in place of every n-th Produce response, once the broker has sent it. 0 drops none.
     drop_every: int = 0
     replay: Replay | None = None
-    #: Cut frames though nothing needs it: pieces are whole requests then, and requests are counted.
+    #: Split the stream into frames even if no rule needs it, so that pieces are whole requests and are counted.
     frames: bool = False
     seed: int = 0
 
@@ -79,7 +79,7 @@ class Behaviour:
 
     @property
     def framed(self) -> bool:
-        """Whether the bytes must be cut into Kafka's frames."""
+        """Whether the bytes must be split into Kafka's frames."""
         return self.frames or bool(self.holds) or self.drop_every > 0 or self.replay is not None
 
     @property
@@ -87,7 +87,7 @@ class Behaviour:
         return self.up.swallow or self.down.swallow
 
     def over(self, below: Behaviour) -> Behaviour:
-        """This one where it does something, and `below` where it does nothing. The seed is this one's."""
+        """Return this behaviour with its unset fields taken from `below`. The seed stays."""
         return replace(
             self,
             up=below.up if self.up == Pace() else self.up,
@@ -100,12 +100,11 @@ class Behaviour:
 
 
 def to_json(behaviour: Behaviour) -> dict[str, Any]:
-    """What `json` can hold."""
     return asdict(behaviour)
 
 
 def from_json(fields: Mapping[str, Any]) -> Behaviour:
-    """Raises TypeError for a field that there is not."""
+    """Build a behaviour from the result of `to_json`. Raises TypeError for an unknown field."""
     made = dict(fields)
     for name, shape in (("up", Pace), ("down", Pace), ("replay", Replay)):
         if made.get(name) is not None:
@@ -115,5 +114,5 @@ def from_json(fields: Mapping[str, Any]) -> Behaviour:
 
 
 def same(pace: Pace, seed: int = 0) -> Behaviour:
-    """Both directions alike."""
+    """Return a behaviour with the same pace in both directions."""
     return Behaviour(up=pace, down=pace, seed=seed)

@@ -1,8 +1,4 @@
-"""The proxy as the run and its nemeses see it: a process that is told what to do.
-
-Decides: how it is started, asked and ended. Does not decide: how connections get to it (`nemesis.links`).
-All methods block, for seconds at most, and may be called by several threads.
-"""
+"""Starts the proxy's process and sends it commands. All methods are thread-safe, and block for seconds at most."""
 
 from __future__ import annotations
 
@@ -23,16 +19,16 @@ START_TIMEOUT_S = 30.0
 
 
 class ProxyError(OSError):
-    """The proxy is gone, is silent, or refused a command."""
+    """The proxy has exited, did not respond, or refused a command."""
 
 
 class Proxy:
     """A running proxy. `address` is where it listens, and what connections are diverted to."""
 
     def __init__(self, address: str = "127.0.0.1", inside: Sequence[str] = ()) -> None:
-        """`inside` is what its command begins with, to enter a namespace: `network.entering(NAMESPACE, [])`.
+        """Start the proxy. Raises ProxyError if that fails.
 
-        Raises ProxyError when it does not start.
+        `inside` is a command prefix that enters a namespace: `network.entering(NAMESPACE, [])`.
         """
         self.address = address
         self._lock = threading.Lock()
@@ -56,33 +52,30 @@ class Proxy:
         return self._process.poll() is None
 
     def open(self, link: str, target: tuple[str, int], behaviour: Behaviour) -> int:
-        """Returns the port at `address` that leads to the target. Raises ProxyError, also when the link is open."""
+        """Open a link to the target and return its port on the proxy. Raises ProxyError, also if it is open already."""
         told = self._ask({"do": "open", "link": link, "target": target, "behaviour": to_json(behaviour)})
         return int(told["port"])
 
     def change(self, link: str, behaviour: Behaviour) -> Mapping[str, int]:
-        """For the connections of now, too; those that cannot change are reset. Returns the counts."""
+        """Change a link's behaviour and return its counters. Open connections that cannot switch are reset."""
         return self._counts({"do": "change", "link": link, "behaviour": to_json(behaviour)})
 
     def reset(self, link: str, *, deliver: bool = True) -> Mapping[str, int]:
-        """Reset all connections of now; what was held back arrives now, or never. Returns the counts."""
+        """Reset a link's connections and return its counters. Held requests arrive now if `deliver`, else never."""
         return self._counts({"do": "reset", "link": link, "deliver": deliver})
 
     def counts(self, link: str) -> Mapping[str, int]:
-        """What happened in the link since it was opened: see `exchange`, `pace` and `relay` for the names."""
+        """Return a link's counters since it was opened. `exchange`, `pace` and `relay` define their names."""
         return self._counts({"do": "counts", "link": link})
 
     def close(self, link: str, *, deliver: bool = True) -> Mapping[str, int]:
-        """Its connections are reset; what was held back arrives first, now, or never (`deliver=False`).
-
-        Returns the last counts. Takes two seconds at most.
-        """
+        """Reset a link's connections as `reset` does, close it within two seconds, and return its final counters."""
         return self._counts({"do": "close", "link": link, "deliver": deliver})
 
     def stop(self) -> None:
-        """The process ends, and with it every connection."""
+        """End the proxy's process, and so all its connections."""
         assert self._process.stdin is not None and self._process.stdout is not None
-        with contextlib.suppress(BrokenPipeError):  # it has ended before
+        with contextlib.suppress(BrokenPipeError):  # it has already exited
             self._process.stdin.close()
         try:
             self._process.wait(5.0)
@@ -112,7 +105,7 @@ class Proxy:
         return told
 
     def _read_line(self, timeout_s: float) -> bytes:
-        """A line without its end; nothing when the process has ended or says nothing in time."""
+        """Read a line without its newline. Return b"" if the process has exited or the time is up."""
         stdout = self._process.stdout
         assert stdout is not None
         until = time.monotonic() + timeout_s

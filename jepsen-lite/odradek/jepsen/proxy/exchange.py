@@ -1,9 +1,7 @@
-"""What becomes of the bytes of one proxied connection.
+"""Decides which requests of a proxied connection are held, replayed or lose their response.
 
-Pure: bytes from either end, the time and a Random in, deliveries out. Decides: which requests are held, repeated or
-lose their answer; the rest is left to the pace of each direction. Does not decide: when bytes really leave (`relay`).
-Invariants: bytes of one direction keep their order; a Produce whose sender has no number is never delivered twice; a
-stream that turns out not to be Kafka's passes as bytes from there on.
+It does no I/O: bytes and the time go in, and deliveries for `relay` come out. Bytes of one direction keep their order.
+A Produce without a producer id is never delivered twice. A stream that turns out not to be Kafka's passes on unparsed.
 """
 
 from __future__ import annotations
@@ -27,20 +25,20 @@ from odradek.jepsen.proxy.requests import (
 
 
 class LinkState:
-    """What the connections of one link share: how it behaves, and what has happened."""
+    """The behaviour and counters that all connections of one link share."""
 
     def __init__(self, behaviour: Behaviour) -> None:
         self.counts: Counter[str] = Counter()
         self.change(behaviour)
 
     def change(self, behaviour: Behaviour) -> None:
-        """The requests that may still be held, and the Produce requests of every n, count anew."""
+        """Set the behaviour, and restart the counts of held requests and of Produce requests."""
         self.behaviour = behaviour
         self.holds_left = [hold.requests for hold in behaviour.holds]
         self._produced = 0
 
     def is_to_lose(self) -> bool:
-        """Whether the answer of this Produce is the n-th. Every Produce with an answer asks once."""
+        """Count a Produce that expects a response, and return whether to drop that response."""
         every = self.behaviour.drop_every
         if not every:
             return False
@@ -49,7 +47,7 @@ class LinkState:
 
 
 class Exchange:
-    """One connection through a link. `ordinal` is its number in the link, which its Random is made from."""
+    """The state machine of one proxied connection. `ordinal`, its number within the link, seeds its random choices."""
 
     def __init__(self, state: LinkState, ordinal: int) -> None:
         self._state = state
@@ -59,10 +57,10 @@ class Exchange:
         self._is_framed = state.behaviour.framed
         self._requests = Cutter()
         self._answers = Cutter()
-        #: Correlation ids of the answers that will not come, and of the requests that were held and have none yet.
+        #: Correlation ids of the responses to drop, and of the held requests that are still unanswered.
         self._losing: set[int] = set()
         self._late: set[int] = set()
-        #: Bytes have disappeared that the other end waits for: no other behaviour can mend that.
+        #: Bytes were dropped from the stream, so the connection cannot continue under another behaviour.
         self.has_swallowed = False
 
     @property
@@ -71,16 +69,16 @@ class Exchange:
 
     @property
     def is_idle(self) -> bool:
-        """Bytes pass as they are."""
+        """Whether bytes pass unchanged and without delay."""
         return not self._is_framed and self._up.is_idle and self._down.is_idle
 
     @property
     def waits_for_late(self) -> bool:
-        """A request that was held has no answer yet."""
+        """Whether a held request is still unanswered."""
         return bool(self._late)
 
     def change(self) -> bool:
-        """The link behaves differently now. False: this connection cannot, and must end."""
+        """Adopt the link's new behaviour. Return False if the connection cannot, and must end."""
         behaviour = self._state.behaviour
         if self.has_swallowed or behaviour.framed != self._is_framed:
             return False
@@ -89,7 +87,7 @@ class Exchange:
         return True
 
     def up(self, data: bytes, now_ms: float) -> list[Delivery]:
-        """Bytes of the client, on their way to the target."""
+        """Return the deliveries for bytes from the client to the target."""
         self._state.counts["bytes_up"] += len(data)
         self.has_swallowed = self.has_swallowed or self._state.behaviour.up.swallow
         if not self._is_framed:
@@ -104,7 +102,7 @@ class Exchange:
         return deliveries
 
     def down(self, data: bytes, now_ms: float) -> list[Delivery]:
-        """Bytes of the target, on their way to the client."""
+        """Return the deliveries for bytes from the target to the client."""
         self._state.counts["bytes_down"] += len(data)
         self.has_swallowed = self.has_swallowed or self._state.behaviour.down.swallow
         if not self._is_framed:
@@ -122,13 +120,13 @@ class Exchange:
         return deliveries
 
     def rest(self, upwards: bool, now_ms: float) -> list[Delivery]:
-        """One end has closed in the middle of a frame: what there is of it."""
+        """Return the deliveries for the partial frame that is left when one side closes."""
         cutter, pacer = (self._requests, self._up) if upwards else (self._answers, self._down)
         left = cutter.take_rest()
         return pacer.offer(left, now_ms) if left else []
 
     def _cut(self, cutter: Cutter, data: bytes) -> Iterator[tuple[bytes, bool]]:
-        """The frames, and whether each is one."""
+        """Yield (frame, True) for each complete frame, or (raw bytes, False) if the stream is not Kafka's."""
         try:
             for frame in cutter.feed(data):
                 yield frame, True
@@ -151,7 +149,7 @@ class Exchange:
         return deliveries
 
     def _hold_for(self, request: Request) -> Hold | None:
-        """Takes one from what may still be held of that API."""
+        """Draw whether to hold the request. If so, return the rule and count the request against its limit."""
         left = self._state.holds_left
         for place, hold in enumerate(self._state.behaviour.holds):
             if hold.api_key != request.api_key or not left[place] or self._up.is_dead:

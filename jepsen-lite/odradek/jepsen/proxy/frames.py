@@ -1,8 +1,4 @@
-"""Cutting a stream of any pieces into Kafka's frames, which go on as they came.
-
-Pure. Decides: where a frame ends. Does not decide: what is in it (`requests`).
-Invariant: the frames that were returned, one after the other, are the bytes that were fed, up to the last frame's end.
-"""
+"""Splits a byte stream into Kafka's length-prefixed frames, without changing any byte."""
 
 from __future__ import annotations
 
@@ -13,11 +9,11 @@ FRAME_BYTES_MAX = 128 * 1024 * 1024
 
 
 class FrameError(ValueError):
-    """The stream is not Kafka's: a length below zero, or above what any broker takes."""
+    """The stream is not Kafka's: a frame's length is negative, or larger than any broker accepts."""
 
 
 class Cutter:
-    """One direction of one connection."""
+    """Splits one direction of a connection into frames, buffering the incomplete one."""
 
     __slots__ = ("_rest",)
 
@@ -26,11 +22,11 @@ class Cutter:
 
     @property
     def rest(self) -> int:
-        """Bytes of a frame that is not whole yet."""
+        """The number of buffered bytes of an incomplete frame."""
         return len(self._rest)
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The frames that are whole now, each with its length in front. Raises FrameError."""
+        """Add data and return the completed frames, each with its length prefix. Raises FrameError."""
         rest = self._rest
         if not rest and len(data) >= 4 and _LENGTH.unpack_from(data)[0] == len(data) - 4:
             return [data]
@@ -49,7 +45,7 @@ class Cutter:
         return frames
 
     def take_rest(self) -> bytes:
-        """What is left of a frame whose end will not come."""
+        """Remove and return the bytes of the incomplete frame."""
         rest = bytes(self._rest)
         self._rest.clear()
         return rest

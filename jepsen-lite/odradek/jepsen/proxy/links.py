@@ -1,7 +1,4 @@
-"""The links of the proxy: a listening port each, and what its connections share.
-
-Decides: what becomes of the connections when a link changes or goes. Does not decide: who asks for it (`service`).
-"""
+"""The proxy's links: each listens on a port, and changes or closes its connections together."""
 
 from __future__ import annotations
 
@@ -11,12 +8,12 @@ from odradek.jepsen.proxy.behaviour import Behaviour
 from odradek.jepsen.proxy.exchange import LinkState
 from odradek.jepsen.proxy.relay import Conduit, End
 
-#: How long the closing of a link waits for late requests and replays that arrive because it closes.
+#: How long closing a link waits for the held requests and replays that it releases.
 CLOSE_TIMEOUT_S = 2.0
 
 
 class Link:
-    """From a port of the proxy to a target."""
+    """A listening port of the proxy whose connections are forwarded to one target."""
 
     def __init__(self, target: tuple[str, int], behaviour: Behaviour) -> None:
         self._target = target
@@ -27,7 +24,7 @@ class Link:
         self._ordinal = 0
 
     async def open(self, address: str) -> int:
-        """Listens. Returns the port."""
+        """Listen on a free port and return it."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(self._accept, address, 0, backlog=512)
         return int(self._server.sockets[0].getsockname()[1])
@@ -45,14 +42,14 @@ class Link:
             self._none_left.set()
 
     def change(self, behaviour: Behaviour) -> None:
-        """For new connections, and for those that can; the others are reset."""
+        """Change the behaviour of new and open connections, resetting those that cannot switch."""
         self._state.change(behaviour)
         for conduit in list(self._conduits):
             if not conduit.change():
                 self._state.counts["reset_by_change"] += 1
 
     def reset(self, *, deliver: bool) -> None:
-        """All connections of now. With `deliver`, what was held back arrives at once, without its client."""
+        """Reset all open connections. With `deliver`, held requests still reach the target, at once."""
         for conduit in list(self._conduits):
             if deliver:
                 conduit.release()
@@ -60,11 +57,11 @@ class Link:
                 conduit.abort()
 
     def counts(self) -> dict[str, int]:
-        """What happened so far, and `open`: the connections of now."""
+        """Return the link's counters, and the number of current connections as `open`."""
         return {**self._state.counts, "open": len(self._conduits)}
 
     async def close(self, *, deliver: bool) -> dict[str, int]:
-        """No connection is left. With `deliver`, what was held back arrives first, now. Returns the last counts."""
+        """Close the port and all connections, and return the counters. With `deliver`, held requests arrive first."""
         if self._server is not None:
             self._server.close()
         if deliver and self._conduits:

@@ -1,8 +1,6 @@
-"""When the bytes of one direction arrive.
+"""Computes when the bytes of one direction arrive, under delay, stalls, loss, a rate limit and resets.
 
-Pure: bytes, the time and a Random in, deliveries out. Decides: delay, stalls, loss, the link's rate, dribbling, resets
-and silence. Does not decide: anything that needs a request to be understood (`exchange`).
-Invariant: deliveries of one direction are in the order in which their bytes were offered, and so are their times.
+It does no I/O. Deliveries, and their times, keep the order in which the bytes were offered.
 """
 
 from __future__ import annotations
@@ -13,11 +11,11 @@ from typing import Literal, NamedTuple
 
 from odradek.jepsen.proxy.behaviour import Pace
 
-#: What TCP takes over Ethernet, and Linux's least retransmission timeout, which doubles with every loss in a row.
+#: TCP's segment size over Ethernet, and Linux's minimum retransmission timeout, which doubles with each loss in a row.
 SEGMENT_BYTES = 1448
 RETRANSMISSION_TIMEOUT_MS = 200.0
 RETRANSMISSIONS_MAX = 6
-#: So many segments behind a lost one make the sender repeat it after a round trip.
+#: This many segments after a lost one trigger a fast retransmit, which takes one round trip.
 DUPLICATE_ACKNOWLEDGEMENTS = 3
 
 #: deliver: to the other end. reset: both ends. cut: the client's end alone. replay: to the target, by a new connection.
@@ -25,17 +23,17 @@ Kind = Literal["deliver", "reset", "cut", "replay"]
 
 
 class Delivery(NamedTuple):
-    """Something to do at a time, in the order of its direction (a replay: whenever its time comes)."""
+    """An action scheduled for `at_ms`. Those of one direction run in order, except replays."""
 
     at_ms: float
     kind: Kind
     data: bytes = b""
-    #: Its request was held: it leaves whatever has become of the client.
+    #: The data is a held request, which is sent even if the client is gone.
     late: bool = False
 
 
 class Pacer:
-    """One direction of one connection."""
+    """Schedules the deliveries of one direction of a connection according to a `Pace`."""
 
     __slots__ = ("_clear_ms", "_counts", "_free_ms", "_idle", "_pace", "_random", "is_dead")
 
@@ -50,19 +48,19 @@ class Pacer:
         self.change(pace)
 
     def change(self, pace: Pace) -> None:
-        """From now on. What is under way arrives as it was decided."""
+        """Change the pace for later data. Data in flight keeps its arrival time."""
         self._pace = pace
         self._idle = pace == Pace()
 
     @property
     def is_idle(self) -> bool:
-        """Bytes pass as they are, and at once if nothing is under way."""
+        """Whether bytes pass unchanged, and at once if nothing is in flight."""
         return self._idle and not self.is_dead
 
     def offer(
         self, data: bytes, now_ms: float, *, not_before_ms: float = 0.0, late: bool = False
     ) -> list[Delivery]:
-        """What becomes of one piece: a read, or a frame where frames are cut."""
+        """Return the deliveries for one piece of data: a socket read, or a frame on a framed link."""
         if self.is_dead:
             return []
         if self._idle:
@@ -91,7 +89,7 @@ class Pacer:
         return deliveries
 
     def _on_the_link(self, data: bytes, at_ms: float, late: bool) -> list[Delivery]:
-        """The piece as the link's rate and its dribbling cut it."""
+        """Split a piece into deliveries according to the rate limit and `dribble_bytes`."""
         pace = self._pace
         size = len(data)
         step = pace.dribble_bytes or (max(1, pace.bytes_per_s // 50) if pace.bytes_per_s else size)
@@ -108,7 +106,7 @@ class Pacer:
         return deliveries
 
     def _lost_ms(self, size: int) -> float:
-        """How much later a piece arrives because segments of it were lost."""
+        """Draw the delay that lost segments add to a piece of this size."""
         pace, random = self._pace, self._random
         segments = max(1, -(-size // SEGMENT_BYTES))
         worst = 0.0

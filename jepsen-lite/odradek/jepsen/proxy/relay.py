@@ -1,9 +1,8 @@
-"""Proxied connections: sockets and timers around an `Exchange`.
+"""The sockets and timers of proxied connections, which carry out the deliveries of an `Exchange`.
 
-Decides: nothing that a test would want to vary; it does what deliveries say when their time has come, keeps bytes of
-one direction in order, and stops reading where too much is under way.
-Ends: when one side closes, what it sent before still arrives, and then the other side is closed. A request that was
-held back arrives whatever has become of its client, and its connection to the target stays until it is answered.
+Bytes of one direction stay in order, and reading pauses while too many are queued. When one side closes, its earlier
+data still arrives before the other side is closed. A held request arrives even if its client is gone, and its
+connection to the target stays open until the response.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from odradek.jepsen.proxy.pace import Delivery
 CONNECT_TIMEOUT_S = 10.0
 #: How long a connection without a client waits for the answer of a late request, and a replay for its own.
 LINGER_S = 5.0
-#: Bytes under way in one direction, above which its source is not read.
+#: The number of queued bytes in one direction above which reading pauses.
 PENDING_BYTES_MAX = 8 * 1024 * 1024
 #: How long the reset takes if the target is down. Clients that reconnect at once would keep a third of a core busy.
 _REFUSAL_S = 0.1
@@ -34,7 +33,7 @@ def now_ms() -> float:
 
 
 def abort(transport: asyncio.Transport) -> None:
-    """Close with a reset, whatever is still to be written."""
+    """Close the transport with a TCP reset, discarding unsent data."""
     found = transport.get_extra_info("socket")
     if found is not None and not transport.is_closing():
         found.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ABORT)
@@ -63,7 +62,7 @@ class End(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         self._conduit.on_end(self._is_client)
-        return True  # it is closed when the other side has heard of it
+        return True  # stay half-open until the other side has seen the EOF
 
     def connection_lost(self, error: Exception | None) -> None:
         self._conduit.on_lost(self._is_client)
@@ -90,7 +89,7 @@ class End(asyncio.Protocol):
 
 
 class Lane:
-    """What is under way in one direction."""
+    """The queue of pending deliveries in one direction of a connection."""
 
     def __init__(self, conduit: Conduit, source: End, sink: End) -> None:
         self._conduit = conduit
@@ -101,7 +100,7 @@ class Lane:
         self._pending_bytes = 0
         self._is_full = False
         self._is_paused = False
-        #: The source will send no more; `on_done` comes when all it sent has left.
+        #: The source will send no more. `on_done` is called once the queue is empty.
         self.has_ended = False
         self._is_done = False
 
@@ -116,7 +115,7 @@ class Lane:
     def push(self, deliveries: list[Delivery]) -> None:
         for delivery in deliveries:
             if delivery.kind == "replay":
-                self._conduit.carry_out(delivery, self)  # it goes its own way, and holds up nobody
+                self._conduit.carry_out(delivery, self)  # it has its own connection, and blocks nothing
                 continue
             self._queue.append(delivery)
             self._pending_bytes += len(delivery.data)
@@ -127,7 +126,7 @@ class Lane:
         self._run()
 
     def connected(self) -> None:
-        """The sink is there; what came before it waits. (Reading could be paused, but not before it has begun.)"""
+        """Deliver what was queued while the sink was connecting. Reading cannot be paused before it has begun."""
         self._run()
 
     def set_full(self, is_full: bool) -> None:
@@ -135,7 +134,7 @@ class Lane:
         self._flow()
 
     def release_late(self) -> None:
-        """Everything up to the last held request leaves now; the rest is dropped."""
+        """Deliver everything up to the last held request now, and drop the rest."""
         place = max((place for place, delivery in enumerate(self._queue) if delivery.late), default=-1)
         kept = [delivery for delivery in list(self._queue)[: place + 1] if delivery.kind == "deliver"]
         self._queue.clear()
@@ -173,7 +172,7 @@ class Lane:
         self._flow()
 
     def _flow(self) -> None:
-        """Read from the source, or do not."""
+        """Pause or resume reading from the source, for backpressure."""
         pause = self._is_full or self._pending_bytes > PENDING_BYTES_MAX
         transport = self._source.transport
         if pause == self._is_paused or transport is None or transport.is_closing():
@@ -242,7 +241,7 @@ class Conduit:
             self._finish()
 
     def on_end(self, upwards: bool) -> None:
-        """A side has sent its last byte."""
+        """Handle the end of one side's stream."""
         pace = self._state.behaviour.up if upwards else self._state.behaviour.down
         if pace.swallow:
             self._exchange.has_swallowed = True
@@ -264,11 +263,11 @@ class Conduit:
 
     @property
     def _is_waiting(self) -> bool:
-        """Something is still to happen although both ends are closed."""
+        """Whether a connection attempt or a replay is pending."""
         return self._dialling is not None or bool(self._replays) or bool(self._replaying)
 
     def on_done(self, lane: Lane) -> None:
-        """All that one side sent has left, and no more will come."""
+        """Pass on the end of a stream, once its lane has delivered everything."""
         if lane is self._down:
             self.client.close()
             if not self._up.has_late:
@@ -281,7 +280,7 @@ class Conduit:
             self._finish()
 
     def _finish(self) -> None:
-        """The target hears that the client is gone, or (half a close) that it will send no more."""
+        """Close the connection to the target, or only half-close it if the client is still connected."""
         if self._linger is not None:
             self._linger.cancel()
         transport = self._server.transport
@@ -319,7 +318,7 @@ class Conduit:
         task.add_done_callback(self._on_replayed)
 
     async def _replay(self, frame: bytes) -> None:
-        """What a client would do that tries again by another connection."""
+        """Send the request again on a new connection, as a retrying client would."""
         try:
             async with asyncio.timeout(LINGER_S):
                 reader, writer = await asyncio.open_connection(*self._target)
@@ -339,14 +338,14 @@ class Conduit:
         self._look_whether_over()
 
     def change(self) -> bool:
-        """The link's behaviour is another. False: this connection had to be reset for it."""
+        """Adopt the link's new behaviour. Return False if the connection had to be reset instead."""
         if self._exchange.change():
             return True
         self.abort()
         return False
 
     def release(self) -> None:
-        """The link goes: the client is reset; what was held back, or is to come twice, arrives now."""
+        """Reset the client's side, and deliver held requests and replays now."""
         self.client.abort()
         if self._up.has_late:
             self._up.release_late()
@@ -358,7 +357,7 @@ class Conduit:
             self._start_replay(number)
 
     def abort(self) -> None:
-        """Both ends are reset, and nothing more is done."""
+        """Reset both sides and drop the queued data."""
         self._up.drop()
         self._down.drop()
         if self._linger is not None:
@@ -367,7 +366,7 @@ class Conduit:
         self._server.abort()
 
     def end(self) -> None:
-        """As `abort`, without waiting for what is still to come twice."""
+        """Abort the connection, and cancel its pending replays too."""
         self._is_over = True
         for timer, _ in self._replays.values():
             timer.cancel()

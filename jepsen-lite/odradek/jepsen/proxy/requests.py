@@ -1,8 +1,4 @@
-"""What the proxy reads of a request or an answer: as little as it needs.
-
-Pure. A frame here begins with its length. Decides: which requests have an answer, and which Produce requests may come
-twice. Does not decide: what is done with them (`exchange`).
-"""
+"""Parses the few fields of Kafka's requests and responses that the proxy needs. Frames include their length prefix."""
 
 from __future__ import annotations
 
@@ -21,13 +17,13 @@ _ANSWER = Struct(">ii")
 _SHORT = Struct(">h")
 PRODUCE = ApiKey.PRODUCE.value
 _PRODUCE_FLEXIBLE_FROM = APIS[PRODUCE].flexible_from
-#: Requests with a number (an epoch) that shows a broker when they are out of date, or that change nothing. Not among
-#: them: OffsetCommit, for a late one of the same generation takes a group's offset back, at any Kafka.
+#: Requests that change nothing, or whose epoch shows a broker that they are stale. OffsetCommit is not one: in any
+#: Kafka, a late commit of the same generation moves the group's offset back.
 _NUMBERED = {ApiKey.FETCH.value, ApiKey.END_TXN.value, ApiKey.ALTER_PARTITION.value}
 
 
 class Request(NamedTuple):
-    """The beginning of a request frame."""
+    """The first fields of a request header."""
 
     api_key: int
     api_version: int
@@ -35,7 +31,7 @@ class Request(NamedTuple):
 
 
 def read_request(frame: bytes) -> Request | None:
-    """None when the frame is too short to be a request."""
+    """Parse the start of a request header, or return None if the frame is too short."""
     try:
         return Request(*_REQUEST.unpack_from(frame)[1:])
     except error:
@@ -43,7 +39,7 @@ def read_request(frame: bytes) -> Request | None:
 
 
 def read_answer(frame: bytes) -> int | None:
-    """The correlation id of an answer; None when the frame is too short to be one."""
+    """Return the correlation id of a response, or None if the frame is too short."""
     try:
         return int(_ANSWER.unpack_from(frame)[1])
     except error:
@@ -59,9 +55,9 @@ def _produce(frame: bytes) -> ProduceRequest | None:
 
 
 def is_answered(frame: bytes, request: Request) -> bool:
-    """Whether the broker will answer it: all but a Produce with acks=0, and what nobody can read.
+    """Return whether the broker will respond. It does, except to a Produce that has acks=0 or is malformed.
 
-    Read by hand, for it is asked of every Produce in some links: before acks there is only a transactional id.
+    Parsed by hand, because some links ask this for every Produce. Only the transactional id precedes acks.
     """
     if request.api_key != PRODUCE:
         return True
@@ -80,14 +76,14 @@ def is_answered(frame: bytes, request: Request) -> bool:
 
 
 def may_come_late(frame: bytes, request: Request) -> bool:
-    """Whether the broker can tell that it comes after the client has tried again."""
+    """Return whether the request is safe to deliver after the client's retry of it."""
     return request.api_key in _NUMBERED or may_come_twice(frame, request)
 
 
 def may_come_twice(frame: bytes, request: Request) -> bool:
-    """Whether the broker can recognise it: a Produce of an idempotent producer, all batches with their number.
+    """Return whether the broker can deduplicate the request: a Produce whose batches all have sequence numbers.
 
-    What a producer without a name sends twice is there twice, and no broker's fault.
+    A correct broker stores any other Produce twice if it arrives twice.
     """
     if request.api_key != PRODUCE:
         return False

@@ -1,4 +1,4 @@
-"""The control of the proxy: one JSON object on a line asks, one answers.
+"""The proxy's control protocol: each command and each response is a JSON object on one line.
 
     {"do": "open", "link": "7", "target": ["10.77.0.11", 9092], "behaviour": {...}}   {"port": 40123}
     {"do": "change", "link": "7", "behaviour": {...}}                                 {"counts": {...}}
@@ -8,7 +8,6 @@
 
 A command that cannot be carried out is answered with {"error": "..."}. The end of the input ends the proxy, so that
 none outlives the run that started it.
-Decides: what the commands mean. Does not decide: what a link does (`links`).
 """
 
 from __future__ import annotations
@@ -21,14 +20,14 @@ from odradek.jepsen.proxy.links import Link
 
 
 class Service:
-    """All links of one proxy. `address` is where they listen."""
+    """Carries out control commands on the proxy's links, which listen on `address`."""
 
     def __init__(self, address: str) -> None:
         self._address = address
         self._links: dict[str, Link] = {}
 
     async def answer(self, line: str) -> str:
-        """The answer to one command, without the end of the line."""
+        """Carry out one command and return its response, without a newline."""
         try:
             asked = json.loads(line)
             told = await self._carry_out(asked)
@@ -59,6 +58,6 @@ class Service:
         return {"counts": link.counts()}
 
     async def close(self) -> None:
-        """Every link, at once."""
+        """Close all links, dropping held requests."""
         while self._links:
             await self._links.popitem()[1].close(deliver=False)
