@@ -1,1 +1,1 @@
-"""The verdict for people (HTML) and for CI (JUnit)."""
+"""Renders a run's verdict as an HTML report and as JUnit XML."""

@@ -1,9 +1,6 @@
-"""The report of a run: one HTML page that needs nothing else, neither network nor script.
+"""Renders a run's report as one self-contained HTML page without scripts.
 
-Decides: what stands on the page, and in which order: the verdict, how to repeat it, what the machine could not do, then
-the evidence. Does not decide: the verdict (`checkers.verdict`), nor how plots are drawn (`plots`).
-
-All text comes to the template as text and is escaped there; only the plots are markup.
+The template escapes all text. Only the plots are passed to it as markup.
 """
 
 from __future__ import annotations
@@ -21,7 +18,7 @@ from odradek.jepsen.report import plots
 from odradek.jepsen.report.meanings import meaning_of
 from odradek.jepsen.report.series import Fault, Series, series_of
 
-#: So much evidence is on the page; the rest is in verdict.json and in the histories.
+#: Limits on the evidence that the page shows. The rest is in verdict.json and in the histories.
 MOST_ANOMALIES = 10
 MOST_UNFOLDED = 3
 MOST_EVENTS = 24
@@ -39,7 +36,7 @@ class Picture(NamedTuple):
 
 
 class EventRow(NamedTuple):
-    """One event of an anomaly's evidence, as it is shown."""
+    """A table row for one event of an anomaly's evidence."""
 
     time: str
     process: str
@@ -53,7 +50,7 @@ class EventRow(NamedTuple):
 
 @dataclass(frozen=True)
 class AnomalyBlock:
-    """One anomaly: the sentence and its proof."""
+    """The section for one anomaly: its description and its evidence."""
 
     detail: str
     checker: str
@@ -72,7 +69,7 @@ class AnomalyBlock:
 
 @dataclass(frozen=True)
 class KindBlock:
-    """All anomalies of a kind, of which the first are shown."""
+    """The section for one kind of anomaly: the total count and the first few anomalies."""
 
     kind: str
     count: int
@@ -94,7 +91,7 @@ class KindBlock:
 
 
 class FaultRow(NamedTuple):
-    """One fault, as it is listed."""
+    """A row of the table of faults."""
 
     number: int
     name: str
@@ -107,7 +104,7 @@ class FaultRow(NamedTuple):
 
 
 def render(verdict: Verdict, history: Sequence[Event], operations: Sequence[Operation] | None = None) -> str:
-    """The page. `operations` are those of the history, if the caller has paired them already."""
+    """Return the page's HTML. Pass `operations` if the history is already paired."""
     from jinja2 import Environment, StrictUndefined
 
     series = series_of(history, pair(history) if operations is None else operations)
@@ -134,7 +131,7 @@ def render(verdict: Verdict, history: Sequence[Event], operations: Sequence[Oper
 
 
 def kinds_of(verdict: Verdict, series: Series) -> list[KindBlock]:
-    """Anomalies by kind, the fatal ones first, then the more frequent ones."""
+    """Group the anomalies by kind: fatal kinds first, then by descending count."""
     counts = {
         (fatal, kind): count
         for fatal in (True, False)
@@ -164,7 +161,7 @@ def _template() -> str:
 
 
 def _tiles(verdict: Verdict) -> Iterator[tuple[str, str]]:
-    """Name and value of the figures below the verdict."""
+    """Yield the name and value of each figure below the verdict."""
     facts = verdict.facts
     yield "acknowledged records", f"{facts.acknowledged:,}"
     yield "faults", f"{sum(facts.faults.values()):,}"
@@ -255,7 +252,7 @@ def _json(value: Any) -> str:
 
 
 def _data(value: Any) -> str:
-    """A log as it was; everything else as JSON, one name on a line."""
+    """Format an anomaly's data, one field a line: strings such as logs verbatim, the rest as JSON."""
     if isinstance(value, Mapping):
         return "\n".join(
             f"{name}: {v if isinstance(v, str) else _cut(_json(v))}" for name, v in value.items()

@@ -1,6 +1,4 @@
-"""A verdict as a JUnit file, for continuous integration.
-
-Decides: which part of a verdict is which element. Does not decide: anything of the verdict.
+"""Renders a verdict as JUnit XML, for continuous integration.
 
 One test suite. One test case for each checker (failed with its anomalies; an error if it gave up), one for each
 promise (an error if it was not kept: the run proves nothing), one for each capability of the machine (skipped if it is
@@ -18,12 +16,12 @@ from odradek.jepsen.history import encode
 MOST_ANOMALIES = 10
 MOST_EVENTS = 10
 
-#: What XML 1.0 cannot hold, even escaped.
+#: Characters that XML 1.0 forbids, even if escaped.
 _NOT_XML = re.compile("[^\t\n\r\u0020-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
 def junit(verdict: Verdict) -> str:
-    """The file's text, with its XML declaration."""
+    """Return the text of junit.xml, including the XML declaration."""
     facts = verdict.facts
     suite = ET.Element(
         "testsuite", name="odradek.jepsen", timestamp=facts.started_at, time=f"{facts.duration_s:.3f}"

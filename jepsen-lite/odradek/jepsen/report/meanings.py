@@ -1,7 +1,4 @@
-"""What each kind of anomaly means, in a sentence for a reader who does not know Jepsen's names.
-
-Decides: words. Does not decide: which kinds are fatal (`checkers.verdict`).
-"""
+"""A one-sentence explanation of each kind of anomaly, for readers who do not know Jepsen's names."""
 
 from __future__ import annotations
 
@@ -98,5 +95,5 @@ MEANINGS: Final = {
 
 
 def meaning_of(kind: str) -> str:
-    """Empty for a kind without an entry; variants of a cycle (G1c-realtime, ...) share that of their cycle."""
+    """Return the explanation of a kind, or "". A cycle's variant without its own (G0-realtime) gets the cycle's."""
     return MEANINGS.get(kind) or MEANINGS.get(kind.partition("-")[0], "")

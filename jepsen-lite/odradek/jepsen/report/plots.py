@@ -1,10 +1,7 @@
-"""Plots as SVG that lies within the page and takes its colours from the page's style sheet.
+"""Draws the report's plots as inline SVG that takes its colours from the page's style sheet.
 
-Decides: how series and recovery times are drawn. Does not decide: what is drawn (`series`), nor the colours of light
-and dark (the page): matplotlib draws in marker colours, each of which is then replaced by a CSS variable.
-
-Every plot comes in two shapes, for wide and for narrow screens; the page shows one of them. Text stays text. matplotlib
-is imported when the first plot is drawn: who asks for no report does not wait for it.
+matplotlib draws in placeholder colours, which are then replaced by CSS variables. Text stays text. Each plot is drawn
+for a wide and for a narrow screen. matplotlib is slow to import, so that waits until the first plot.
 """
 
 from __future__ import annotations
@@ -85,7 +82,7 @@ _FAMILIES = (
 
 
 def family_of(name: str) -> int:
-    """A number from 0 to 9 for each family of faults, by the first word of a fault's name."""
+    """Return the colour index (0 to 9) of a fault's family, from the first word of its name."""
     word = name.partition("-")[0]
     return next((number for number, words in enumerate(_FAMILIES) if word in words), 7)
 
@@ -95,7 +92,7 @@ def _colour(name: str) -> str:
 
 
 def timeline_plot(series: Series, width: float) -> str:
-    """Faults, one row for each name, over throughput and latency, with a shade below each fault."""
+    """Plot the faults, one row for each kind, above throughput and latency, which are shaded during faults."""
     names = sorted({fault.name for fault in series.faults}, key=lambda name: (family_of(name), name))
     rows = max(1, len(names))
     narrow = width < WIDE
@@ -129,7 +126,7 @@ def timeline_plot(series: Series, width: float) -> str:
 
 
 def recovery_plot(recoveries: Mapping[str, Sequence[float]], width: float) -> str:
-    """One dot for each fault, one row for each name; a tick at the median."""
+    """Plot recovery times: a row for each kind, a dot for each fault, and a tick at the median."""
     names = [name for name in sorted(recoveries) if recoveries[name]]
     narrow = width < WIDE
     row = 0.46 if narrow else 0.32
@@ -153,7 +150,7 @@ def recovery_plot(recoveries: Mapping[str, Sequence[float]], width: float) -> st
 
 
 def unseen_plot(series: Series, width: float) -> str:
-    """Acknowledged records that were not read yet; at the end there should be none."""
+    """Plot the number of acknowledged records that are not read yet. It should end at zero."""
     with _figure(width, [0.1], [1.7], 0.52, left=0.56 if width < WIDE else 0.7) as (figure, axes):
         panel = axes[0]
         for counts in series.unseen.values():
@@ -209,7 +206,7 @@ def _draw_latency(panel: Axes, series: Series) -> None:
 
 
 def _rows(panel: Axes, names: Sequence[str], narrow: bool) -> None:
-    """One row for each name, the first on top; on a narrow screen the name stands above its row's bar."""
+    """Label a row for each name, from the top. On a narrow screen the label goes above its bar."""
     panel.set_ylim(max(1, len(names)) - 0.5, -0.5)
     if narrow:
         panel.set_yticks([])
@@ -223,7 +220,7 @@ def _rows(panel: Axes, names: Sequence[str], narrow: bool) -> None:
 
 
 def _legend(panel: Axes, narrow: bool) -> None:
-    """Above the panel: beside the title, or between title and panel."""
+    """Put the legend above the panel: beside the title, or below it on a narrow screen."""
     panel.set_title(panel.get_title(loc="left"), pad=21 if narrow else 6)
     panel.legend(
         loc="lower left" if narrow else "lower right",
@@ -239,7 +236,7 @@ def _legend(panel: Axes, narrow: bool) -> None:
 def _figure(
     width: float, above: Sequence[float], heights: Sequence[float], below: float, left: float
 ) -> Iterator[tuple[Figure, Sequence[Axes]]]:
-    """Panels below each other; all measures in inches, so that text and rows keep their size whatever is drawn."""
+    """Create a figure of stacked panels. Sizes are in inches, so that text and rows never scale with the content."""
     import matplotlib
     from matplotlib.figure import Figure
 
@@ -260,7 +257,7 @@ def _figure(
 
 
 def _svg(figure: Figure, name: str) -> str:
-    """The <svg> element; its ids begin with `name`, so that several fit into one page."""
+    """Return the figure as an <svg> element. Its ids begin with `name`, so that they are unique on the page."""
     import matplotlib
 
     target = io.StringIO()

@@ -1,10 +1,7 @@
-"""What a plot shows of a history: faults as intervals, and series over time with at most a thousand points.
+"""Reduces a history to the data of the plots: fault intervals, and time series of at most a thousand points.
 
-Decides: how a history is divided into steps, and what is counted in each. Does not decide: how it is drawn (`plots`).
-Pure. One pass over events and operations each; a million records take seconds.
-
-Times are seconds since the first event. A latency belongs to the step in which its operation was invoked, so that a
-stall shows when it began; an acknowledgement to the step in which it came.
+It takes linear time: seconds for a million records. Times are seconds since the first event. A latency counts in the
+step of its invocation, so that a stall shows when it began. An acknowledgement counts in the step of its arrival.
 """
 
 from __future__ import annotations
@@ -26,9 +23,9 @@ _MICRO = ("send", "poll", "txn")
 
 
 class Fault(NamedTuple):
-    """One fault, from what broke something to what healed it; `more` is the rest that both told.
+    """The interval from a fault's start to its healing. `more` has the other fields of both events.
 
-    `failed`: it could not be done, or not healed, as planned.
+    `failed` says that injecting or healing it failed.
     """
 
     number: int
@@ -65,7 +62,7 @@ class Span:
 
 @dataclass(frozen=True)
 class Series:
-    """One value for each step of the span. Latencies in seconds; None where nothing was sent.
+    """The time series of a run, with one value for each step. Latencies are in seconds, or None without sends.
 
     `unseen` counts acknowledged records that nobody has read yet, by key: the keys with the highest counts.
     """
@@ -86,7 +83,7 @@ class Series:
 
 
 def series_of(history: Sequence[Event], operations: Sequence[Operation]) -> Series:
-    """Of events in the order of time and the operations among them (`history.pair`)."""
+    """Compute the series from events in time order and their operations (`history.pair`)."""
     span = span_of(history)
     acknowledged, unacknowledged, latencies = _sends(operations, span)
     for values in latencies:
@@ -106,7 +103,7 @@ def series_of(history: Sequence[Event], operations: Sequence[Operation]) -> Seri
 
 
 def span_of(history: Sequence[Event]) -> Span:
-    """Of an empty history: one step at zero."""
+    """Return a history's span, with a step that gives at most `MOST_POINTS` points. An empty one has one step."""
     first, last = (history[0].time, history[-1].time) if history else (0, 0)
     seconds = (last - first) / 1e9
     step = next(
@@ -116,7 +113,7 @@ def span_of(history: Sequence[Event]) -> Span:
 
 
 def faults_of(history: Iterable[Event], span: Span) -> list[Fault]:
-    """In the order of their starts. A fault that was never healed lasts to the end."""
+    """Return the faults in start order. One that was never healed lasts to the end."""
     open_: dict[int, Fault] = {}
     for event in history:
         if event.process != NEMESIS or event.f != "fault" or not isinstance(event.value, Mapping):
@@ -139,7 +136,7 @@ def faults_of(history: Iterable[Event], span: Span) -> list[Fault]:
 
 
 def phases_of(history: Iterable[Event], span: Span) -> list[tuple[float, str]]:
-    """When the run entered which phase."""
+    """Return the start time and name of each phase of the run."""
     return [
         (span.second(event.time), str(event.value))
         for event in history
@@ -165,7 +162,7 @@ def _sends(operations: Iterable[Operation], span: Span) -> tuple[list[int], list
 
 
 def _unseen(history: Iterable[Event], span: Span) -> tuple[dict[str, list[int]], list[int]]:
-    """By key, and of all keys. A record is unseen once it is acknowledged and until anybody has read it."""
+    """Count the acknowledged but unread records at each step, for the worst keys and in total."""
     first, step_ns, steps = span.first, int(span.step * 1e9), span.steps
     waiting: dict[Any, str] = {}
     read: set[Any] = set()
