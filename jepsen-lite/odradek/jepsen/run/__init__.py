@@ -1,1 +1,1 @@
-"""A run from its command to its verdict: set-up, faults over load, healing, reading everything back, checking."""
+"""Carries out a run: set-up, faults under load, healing, final reads and checking."""

@@ -1,8 +1,4 @@
-"""A history, the replicas' logs and the servers' own words, through every checker.
-
-Decides: which checkers run, over what, and under which names. Does not decide: what an anomaly is (`checkers`), nor
-which of them ends a run as invalid (`checkers.verdict`).
-"""
+"""Runs all checkers over a run's history, replicas and server logs."""
 
 from __future__ import annotations
 
@@ -37,21 +33,21 @@ from odradek.jepsen.run.record import Recorded
 from odradek.jepsen.run.share_surroundings import surroundings_of
 from odradek.jepsen.workloads.spec import ACCESS, COMPACTION, SHARE
 
-#: What servers say when a disk was taken from them on purpose: the last line of a traceback, for the operator.
+#: The exceptions that a server may log after a disk fault.
 _EXPECTED = (
     r"Input/output error",
     r"No space left on device",
     r"Read-only file system",
     r"Structure needs cleaning",
 )
-#: Of the traceback of a checker that failed.
+#: How many lines of a failed checker's traceback are kept.
 _LINES = 20
 
 
 def check_history(
     analysis: Analysis, ends: Mapping[str, int], workloads: Collection[str] = ()
 ) -> dict[str, Sequence[Anomaly]]:
-    """What can be told from the clients' history, and from where every key ended ({key: high watermark})."""
+    """Run the checkers that need only the history and `ends`, the final high watermark of each key."""
     checks: dict[str, Callable[[], Sequence[Anomaly]]] = {
         "queue": lambda: queue.check(analysis),
         "order": lambda: order.check(analysis),
@@ -71,7 +67,7 @@ def check_history(
 
 
 def guarded(name: str, check: Callable[[], Sequence[Anomaly]]) -> Sequence[Anomaly]:
-    """What it finds. A checker that fails decides nothing, and takes nothing from the others."""
+    """Run a checker. An exception becomes a "gave-up", so that the other checkers still run."""
     try:
         return check()
     except Exception as error:
@@ -85,7 +81,7 @@ def guarded(name: str, check: Callable[[], Sequence[Anomaly]]) -> Sequence[Anoma
 
 
 def check_recovery(analysis: Analysis) -> list[Anomaly]:
-    """`unrecovered`: some key was written to, and not acknowledged within 10 s of the last fault's end."""
+    """Report `unrecovered` for keys that were written to but acknowledged nothing for 10 s after the last fault."""
     never = recovery.unrecovered(recovery.measure(analysis.operations, analysis.events))
     found = [
         Anomaly(
@@ -104,7 +100,7 @@ def check_recovery(analysis: Analysis) -> list[Anomaly]:
 
 
 def check_compaction(analysis: Analysis) -> list[Anomaly]:
-    """A run in which no scan lacked an offset proves nothing about compaction."""
+    """Run the compaction checker. Give up if no scan lacked an offset, since then nothing was compacted."""
     found = compaction.check(analysis.operations)
     scans = (told.value for asked, told in analysis.operations if asked.f == "scan" and told.type == "ok")
     if not any(len(scan["records"]) < scan["end"] for scan in scans):
@@ -113,7 +109,7 @@ def check_compaction(analysis: Analysis) -> list[Anomaly]:
 
 
 def check_access(analysis: Analysis, logs: Mapping[int, Path]) -> list[Anomaly]:
-    """Who got in, beside the faults that may take the stored users from a node."""
+    """Run the access checker, telling it of the faults that may erase a node's stored users."""
     emptied = [
         (node, event.time)
         for event in analysis.events
@@ -126,10 +122,7 @@ def check_access(analysis: Analysis, logs: Mapping[int, Path]) -> list[Anomaly]:
 
 
 def check_replicas(analysis: Analysis, recorded: Recorded) -> list[Anomaly]:
-    """What the nodes hold, beside what was acknowledged, and who had to hold it.
-
-    A node that could not be read is no finding here: it is one of the troubles of the run.
-    """
+    """Run the replica checker on the nodes that could be read. The others are already among the run's troubles."""
     if not recorded.replicas:
         return [Anomaly(GAVE_UP, "no replica of any node could be read")]
     in_sync = {
@@ -144,7 +137,7 @@ def check_replicas(analysis: Analysis, recorded: Recorded) -> list[Anomaly]:
 
 
 def check_logs(logs: Mapping[int, Path], struck: Collection[int] = ()) -> list[Anomaly]:
-    """What servers wrote about themselves. Nodes that were `struck` may say that their disk failed."""
+    """Find crashes in the server logs. Nodes in `struck` may log disk errors."""
     found: list[Anomaly] = []
     count = 0
     for node, path in sorted(logs.items()):
@@ -157,7 +150,7 @@ def check_logs(logs: Mapping[int, Path], struck: Collection[int] = ()) -> list[A
 
 
 def nodes_with_struck_disks(events: Iterable[Event]) -> set[int]:
-    """Whose disks, or the bytes on them, a fault of the run has struck."""
+    """Return the nodes that a disk or corruption fault hit."""
     return {
         node
         for fault in facts.started_faults(events)
@@ -167,7 +160,7 @@ def nodes_with_struck_disks(events: Iterable[Event]) -> set[int]:
 
 
 def check(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[Anomaly]]:
-    """By the name of the checker: everything that is wrong."""
+    """Run all checkers, and return the anomalies by the name of their checker."""
     results = check_history(analysis, recorded.ends, recorded.topics)
     if recorded.keys:
         results["replicas"] = guarded("replicas", lambda: check_replicas(analysis, recorded))
@@ -175,12 +168,12 @@ def check(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[Anomaly]
 
 
 def check_again(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[Anomaly]]:
-    """The same without the replicas, which are gone when the run is over: see `record.load`."""
+    """Run all checkers except `replicas`, whose data is gone after the run (see `record.load`)."""
     return {**check_history(analysis, recorded.ends, recorded.topics), **check_servers(analysis, recorded)}
 
 
 def check_servers(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[Anomaly]]:
-    """What servers said, whom they let in, and what went wrong with the run itself."""
+    """Check the server logs and access, and add the troubles of the run itself."""
     logs = guarded("server-log", lambda: check_logs(recorded.logs, nodes_with_struck_disks(analysis.events)))
     results = {"server-log": logs, "run": recorded.troubles}
     if ACCESS in recorded.topics:

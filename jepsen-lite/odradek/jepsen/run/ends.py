@@ -1,8 +1,4 @@
-"""Where every partition ends, as its leader says.
-
-Decides: how the high watermarks and last stable offsets of a healed cluster are asked for, so that the final reads know
-when they may begin and when they are done. Does not decide: what is read (`workloads`).
-"""
+"""Asks the leaders for high watermarks and last stable offsets, which tell the final reads when to start and stop."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ _AGAIN_S = 0.1
 def await_stable(
     cluster: ServerCluster, keys: Collection[str], within_s: float
 ) -> tuple[Mapping[str, int], Mapping[str, int]]:
-    """Last stable offsets and high watermarks, once they are equal or the time is up. See `latest` for errors."""
+    """Return the last stable offsets and high watermarks once they are equal or the time is up. Raises as `latest`."""
     deadline = time.monotonic() + within_s
     while True:
         stable, high = latest(cluster, keys, read_committed=True), latest(cluster, keys)
@@ -34,7 +30,7 @@ def await_stable(
 def latest(
     cluster: ServerCluster, keys: Iterable[str], timeout_s: float = 30.0, *, read_committed: bool = False
 ) -> Mapping[str, int]:
-    """{key: high watermark or last stable offset}. Raises TimeoutError that names the keys without an answer."""
+    """Return each key's high watermark or last stable offset. Raises TimeoutError, naming the unanswered keys."""
     deadline = time.monotonic() + timeout_s
     left = set(keys)
     found: dict[str, int] = {}
@@ -64,7 +60,7 @@ def _latest(cluster: ServerCluster, key: str, read_committed: bool) -> int | Non
 
 
 def request(key: str, read_committed: bool = False) -> ListOffsetsRequest:
-    """For the latest offset that consumers may read."""
+    """Build a ListOffsets request for the latest offset that consumers may read."""
     topic, partition = split_key(key)
     asked = ListOffsetsRequest.ListOffsetsPartition(partition_index=partition, timestamp=_LATEST)
     named = ListOffsetsRequest.ListOffsetsTopic(name=topic, partitions=[asked])

@@ -1,8 +1,7 @@
-"""The phases of a run, one after the other, until everything is on disk that the checkers need.
+"""Runs the phases of a run: set-up, load, faults, healing, final reads, and reading the replicas.
 
-Decides: set-up, load, faults, healing, final reads, stopping. Does not decide: what is wrong with what was recorded
-(`checking`). Invariants: whatever ends a run, no process, mount, namespace or setting of the machine is left behind;
-the history is complete up to that moment.
+However a run ends, it leaves no process, mount, namespace or kernel setting behind, and its history is complete up to
+that moment.
 """
 
 from __future__ import annotations
@@ -53,10 +52,10 @@ from odradek.jepsen.workloads.spec import (
 )
 
 _WARM_UP_S, _WARM_WITHIN_S, _LOOK_S = 3.0, 60.0, 0.25
-_STARTS_WITHIN_S = 180.0  # of Apache Kafka on a busy machine
-_CALM_S = 2.0  # after healing: what is acknowledged then shows that the cluster serves again
+_STARTS_WITHIN_S = 180.0  # Apache Kafka needs this on a busy machine
+_CALM_S = 2.0  # load after healing, whose acknowledgements show that the cluster serves again
 _CALM_OF_TRANSACTIONS_S = 12.0  # their markers wait for the last partition, and each writes to only a few
-_QUIET_END_S = 12.0  # of load after the last heal: more than the patience of `recovery.unrecovered`
+_QUIET_END_S = 12.0  # load after the last heal, longer than the patience of `recovery.unrecovered`
 _CONVERGES_WITHIN_S = 90.0
 _STABLE_WITHIN_S = 40.0  # five times the timeout of the workload's transactions
 _FINAL_READS_S = 120.0
@@ -66,19 +65,18 @@ Say = Callable[[str], None]
 
 
 def flavour_of(options: Options) -> Flavour:
-    """What the nodes are."""
     return Kafka() if options.flavour == "kafka" else Odradek(list(options.command) or None)
 
 
 def quiet_end(seconds: float, now: float, now_ns: int, healed_ns: int | None) -> float:
-    """When the load may end, in seconds of the run's clock, which shows `now` at `now_ns`."""
+    """Return when the load may end, in seconds on the run's clock, which shows `now` at `now_ns`."""
     if healed_ns is None:
         return seconds
     return max(seconds, now - (now_ns - healed_ns) / 1e9 + _QUIET_END_S)
 
 
 class Run:
-    """One run on one cluster. With `loses_answers`, producers lose answers on purpose."""
+    """Runs the phases of one run on a new cluster. With `loses_answers`, the proxy drops some Produce responses."""
 
     def __init__(
         self, options: Options, steps: Sequence[Step], say: Say, *, loses_answers: bool = False
@@ -95,7 +93,7 @@ class Run:
         self._damaged: set[int] = set()
 
     def carry_out(self) -> Recorded:
-        """All phases. Raises OSError, TimeoutError when there is no cluster to begin with."""
+        """Run all phases and return what they recorded. Raises OSError or TimeoutError if the set-up fails."""
         options = self._options
         self._histories.mkdir(parents=True)
         journal = Journal(self._histories / f"{NEMESIS}.jsonl", time.monotonic_ns)
@@ -197,7 +195,7 @@ class Run:
             workers.close()
 
     def workers_on(self, nodes: ServerCluster) -> list[WorkerSpec]:
-        """The workers of all workloads; names and values stay unique when there are several."""
+        """Return the worker specs of all workloads, with names and record values that are unique among them."""
         specs: list[WorkerSpec] = []
         share = self._options.rate / max(1, sum(map(bool, self.recorded.topics.values())))
         for workload, topics in self.recorded.topics.items():
@@ -238,7 +236,7 @@ class Run:
         self._damaged = faults.damaged
 
     def _start_the_rest(self, nodes: Mapping[int, ServerNode]) -> None:
-        """What a nemesis left down, for whatever reason."""
+        """Start any node that a fault left down."""
         for number, node in nodes.items():
             try:
                 if node.pid is None:
@@ -249,7 +247,7 @@ class Run:
                 )
 
     def _warm_up(self) -> None:
-        """Faults come to a cluster that works: every key has acknowledged something, and some quiet seconds passed."""
+        """Wait until every key has acknowledged a record, and a little longer, so that faults hit a working cluster."""
         deadline = time.monotonic() + _WARM_WITHIN_S
         keys = {key for topics in self.recorded.topics.values() for key in keys_of(topics)}
         while missing := keys - acknowledged_keys(self._histories.glob("*-send-*.jsonl")):
@@ -282,7 +280,7 @@ class Run:
     # -- after
 
     def _end_losses(self, end: Callable[[], int | None]) -> None:
-        """Final reads do not pass through the proxy."""
+        """Stop dropping responses, so that the final reads do not pass through the proxy."""
         try:
             self.recorded.answers_lost = end()
         except ExceptionGroup as failed:
@@ -329,7 +327,7 @@ class Run:
             self._trouble("no-final-reads", f"{failure}")
 
     def _record_in_sync(self, nodes: ServerCluster) -> None:
-        """The nodes that must hold every record of a key, after the last write."""
+        """Record each key's ISR after the last write. Those nodes must hold all its records."""
         keys = self.recorded.keys
         views = nodes.view(sorted({split_key(key)[0] for key in keys})).values() if keys else ()
         seen = {key: requests.newest(view[key] for view in views if key in view) for key in keys}
@@ -340,7 +338,7 @@ class Run:
             self._trouble(GAVE_UP, f"no node knows the ISR of {', '.join(unseen)}")
 
     def _read_replicas(self, nodes: Mapping[int, ServerNode]) -> None:
-        """Of nodes that were stopped. One that cannot be read becomes a trouble of the run."""
+        """Read the logs of the stopped nodes. An unreadable node becomes a trouble of the run."""
         read: dict[int, Mapping[str, Replica]] = {}
         for number, node in nodes.items():
             if not node.image.mounted:
@@ -355,7 +353,7 @@ class Run:
         self.recorded.replicas = read
 
     def _report_ends(self, nodes: ServerCluster) -> None:
-        """Nodes that ended though no fault ended them; one whose disk or bytes were struck may end by itself."""
+        """Report nodes that exited by themselves or ignored SIGTERM, unless a disk fault hit them."""
         for node in nodes.nodes.values():
             if node.id in self._damaged:
                 continue

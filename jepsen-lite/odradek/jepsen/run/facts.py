@@ -1,8 +1,4 @@
-"""What a run was and did, in numbers, for its verdict and its report.
-
-Decides: what counts as a power cut, as a key that was read to its end, as the version of the code. Does not decide:
-whether it was enough (`checkers.verdict`).
-"""
+"""Derives a run's statistics for its verdict and report: faults, power cuts, unread keys, and the git commit."""
 
 from __future__ import annotations
 
@@ -16,7 +12,7 @@ from odradek.jepsen.checkers.observed import polled
 from odradek.jepsen.history import NEMESIS, Event, Operation, read
 from odradek.jepsen.run.record import FinalReader
 
-#: Kinds that cut the power, and whether of all nodes.
+#: The kinds that cut the power, and whether each cuts it on all nodes at once.
 POWER_CUTS = {
     "power-one": False,
     "power-rolling": False,
@@ -27,7 +23,7 @@ POWER_CUTS = {
 
 
 def started_faults(events: Iterable[Event]) -> Iterator[Mapping[str, Any]]:
-    """The values of faults that began and did something."""
+    """Yield the start event's value for each fault that had an effect."""
     for event in events:
         if event.process == NEMESIS and event.f == "fault":
             fault: Mapping[str, Any] = event.value
@@ -36,23 +32,23 @@ def started_faults(events: Iterable[Event]) -> Iterator[Mapping[str, Any]]:
 
 
 def count_faults(events: Iterable[Event]) -> dict[str, int]:
-    """By name."""
+    """Count the started faults by name."""
     return dict(Counter(fault["name"] for fault in started_faults(events)))
 
 
 def count_power_cuts(events: Iterable[Event]) -> tuple[int, int]:
-    """All, and those of all nodes. A rolling one counts once; one that left a disk as it was does not count."""
+    """Return the number of power cuts, and how many of them hit every node at once. A rolling cut counts as one."""
     names = [fault["name"] for fault in _power_cuts(events)]
     return len(names), sum(POWER_CUTS[name] for name in names)
 
 
 def lost_in_power_cuts(events: Iterable[Event]) -> int:
-    """Bytes that were not synced and were gone from a disk after the cut, over all cuts."""
+    """Return the total of unsynced bytes that the power cuts discarded."""
     return sum(int(disk.get("lost", 0)) for fault in _power_cuts(events) for disk in disks_of(fault))
 
 
 def _power_cuts(events: Iterable[Event]) -> Iterator[Mapping[str, Any]]:
-    """Those in which every disk that was struck lost its power."""
+    """Yield the power cuts that succeeded on every disk that they hit."""
     for fault in started_faults(events):
         if fault["name"] in POWER_CUTS:
             disks = disks_of(fault)
@@ -61,7 +57,7 @@ def _power_cuts(events: Iterable[Event]) -> Iterator[Mapping[str, Any]]:
 
 
 def disks_of(fault: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """What a fault, or the parts of it, did to each disk: see `nemesis.power`."""
+    """Return the result for each disk of a fault and of its parts (see `nemesis.power`)."""
     disks = list((fault.get("disks") or {}).values())
     for part in (fault.get("parts") or {}).values():
         disks += disks_of(part)
@@ -74,8 +70,10 @@ def unread(
     readers: Iterable[FinalReader],
     operations: Sequence[Operation],
 ) -> list[str]:
-    """Keys that are not known to be read: "key" when nobody says where it ends or nobody was to read it, and
-    "key (API)" for each API whose final reader did not reach its end."""
+    """Return the keys that are not known to be read to their end.
+
+    An entry is "key" if its end is unknown or it had no reader, and "key (API)" if that API's reader stopped short.
+    """
     reached: dict[tuple[str, str], int] = {}
     for operation in operations:
         if (operation.invoke.more or {}).get("final"):
@@ -96,7 +94,7 @@ def unread(
 
 
 def acknowledged_keys(histories: Iterable[Path]) -> set[str]:
-    """Keys of which a record was acknowledged, in histories that are still being written."""
+    """Return the keys with an acknowledged record. The histories may still be growing."""
     return {
         micro[1]
         for history in histories
@@ -108,7 +106,7 @@ def acknowledged_keys(histories: Iterable[Path]) -> set[str]:
 
 
 def commit_of(folder: Path) -> str:
-    """The commit of the checkout that the code was run from, with a mark when it was changed; "unknown" elsewhere."""
+    """Return the git commit of the checkout at `folder`, marked if dirty, or "unknown"."""
     try:
         asked = ["git", "-C", str(folder), "describe", "--always", "--dirty", "--abbrev=10"]
         done = subprocess.run(asked, capture_output=True, text=True, timeout=10)

@@ -1,9 +1,7 @@
-"""The plan of faults, carried out in real time.
+"""Carries out the plan of faults in real time.
 
-Decides: what happens when real time falls behind the plan, and that whatever was broken is healed. Does not decide: the
-plan (`nemesis.schedule`), nor what a fault does. Invariants: every fault that was started is stopped, also when another
-one raises; one whose healing failed is healed again at the end, twice at most, then given up and named (`unhealed`);
-a fault that could not be done is in the history as "failed" and does not count.
+Every started fault is stopped, even if another raises. A failed healing is retried up to twice at the end, and then
+listed in `unhealed`. A fault that could not be injected is recorded as "failed" and does not count.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ _DAMAGING = frozenset({*GROUPS["disk"], *GROUPS["corruption"]})
 
 
 class RunClock:
-    """Real time from now on. `delay` shifts the plan when a step takes longer than planned."""
+    """A monotonic clock that counts the seconds since its creation."""
 
     def __init__(self) -> None:
         self._began = time.monotonic()
@@ -35,7 +33,7 @@ class RunClock:
 
 
 class Faults:
-    """`build` makes the fault of a step, `await_in_sync` returns when all replicas are in sync."""
+    """Starts and stops the faults of a plan, and records them. `build` makes the fault of a step."""
 
     def __init__(
         self,
@@ -53,18 +51,18 @@ class Faults:
         self._active: dict[int, tuple[Step, Nemesis]] = {}
         self._unhealed: dict[int, tuple[Step, Nemesis]] = {}
         self.failed: list[str] = []
-        #: Nodes whose disk or bytes were struck: they may end by themselves.
+        #: The nodes that a disk fault hit, which may therefore exit by themselves.
         self.damaged: set[int] = set()
 
     @property
     def unhealed(self) -> list[str]:
-        """Faults whose healing has failed and was not repeated with success yet, by number and name."""
+        """The names and numbers of the faults that could not be healed so far."""
         return [f"{step.name} (fault {number})" for number, (step, _) in sorted(self._unhealed.items())]
 
     def carry_out(self, steps: Sequence[Step]) -> None:
-        """All steps in their order. What is active is healed at the end, whatever the end is.
+        """Run the steps in order, and heal all active faults at the end, even after an exception.
 
-        A step that is late moves all that follow, so that no quiet spell is lost to a slow one.
+        A late step delays all later ones, so that the quiet time between faults is kept.
         """
         late = 0.0
         try:
@@ -91,7 +89,7 @@ class Faults:
         except Exception as error:
             self._fail(step, "start", error)
             return
-        # Active from before its start: an interrupt in the middle of it is healed like the whole.
+        # Registered before it starts, so that an interrupted start is healed too.
         self._active[step.number] = (step, fault)
         try:
             told: Mapping[str, object] = fault.start()
@@ -119,7 +117,7 @@ class Faults:
             self._journal.fault(number, step.name, "stop", told)
 
     def _heal(self, step: Step, fault: Nemesis) -> Mapping[str, object] | None:
-        """What the fault says; None when its healing failed: then it is kept for another time."""
+        """Stop a fault and return its result. If that fails, keep it for a retry and return None."""
         try:
             told = fault.stop()
         except Exception as error:
@@ -130,7 +128,7 @@ class Faults:
         return told
 
     def heal(self) -> None:
-        """Stop what is active, the latest first, and once more what could not be stopped before."""
+        """Stop the active faults, latest first, and retry those whose healing failed."""
         for number in sorted(self._active, reverse=True):
             self._stop(number)
         for _ in range(_HEALED_AGAIN):
@@ -148,7 +146,7 @@ class Faults:
 
 
 def _short(told: Mapping[str, object]) -> str:
-    """The nodes, and the figures that fit into a line; the report has the rest."""
+    """Format a fault's nodes and main figures for a progress line. The report has the rest."""
     nodes = told.get("nodes")
     where = f" on node {', '.join(map(str, nodes))}" if isinstance(nodes, Sequence) and nodes else ""
     more = [f"{name}={value}" for name, value in told.items() if name in _SHOWN]

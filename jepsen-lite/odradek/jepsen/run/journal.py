@@ -1,7 +1,4 @@
-"""What the run itself did, as events in the history: faults that began and ended, and phases.
-
-Decides: the shape of those events. Does not decide: when a fault comes (`nemesis.schedule`).
-"""
+"""Writes the run's own events to the history: its phases, and the starts and stops of faults."""
 
 from __future__ import annotations
 
@@ -24,13 +21,13 @@ class Journal:
         self.healed_ns: int | None = None  #: when the last fault was stopped
 
     def fault(self, number: int, name: str, phase: str, told: Mapping[str, object]) -> None:
-        """`phase`: start, stop, or failed (what could not be done is no fault, but it must not be silent)."""
+        """Record a fault's `phase`: start, stop or failed."""
         if phase == "stop":
             self.healed_ns = self._now_ns()
         self._write("fault", {"fault": number, "name": name, "phase": phase, **told})
 
     def phase(self, name: str) -> None:
-        """The run enters a phase: load, faults, healing, stopping (the load ends), final-reads, replicas."""
+        """Record the start of a phase: load, faults, healing, stopping (the load ends), final-reads or replicas."""
         self._write("phase", name)
 
     def _write(self, f: str, value: object) -> None:

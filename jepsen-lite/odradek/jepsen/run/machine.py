@@ -1,8 +1,4 @@
-"""What this machine can do of what was asked for.
-
-Decides: which kinds of faults are left out, loudly, and which runs cannot take place. Does not decide: how a capability
-is found out (`db.capabilities`), nor what a kind needs (`nemesis.kinds`).
-"""
+"""Determines whether a run is possible on this machine, and which of its faults must be skipped."""
 
 from __future__ import annotations
 
@@ -17,12 +13,14 @@ from odradek.jepsen.run.options import Options, OptionsError
 
 
 class CannotRun(OSError):
-    """There is no cluster to be had on this machine; the message says why."""
+    """This machine cannot run the cluster; the message says why."""
 
 
 class Survey(NamedTuple):
-    """`able` are the kinds of faults that can be done; `lines` say what there is and what is left out. `loses_answers`:
-    the producers of `idempotent` lose answers on purpose, which takes what `acks-dropped` takes."""
+    """The fault kinds that a run can use (`able`), and `lines` of text on the capabilities and the skipped faults.
+
+    `loses_answers` says that the workload `idempotent` loses responses, which has the requirements of `acks-dropped`.
+    """
 
     able: Sequence[str]
     capabilities: Sequence[verdict.Capability]
@@ -30,7 +28,7 @@ class Survey(NamedTuple):
     loses_answers: bool
 
 
-#: What only a cluster with one more node, or another cluster, can do.
+#: The kinds that need a minimum of nodes, and those that need Odradek.
 _NEEDS_NODES = {
     "membership": 3,
     "pause-kill": 2,
@@ -44,7 +42,7 @@ _LOST_ANSWERS = "lost answers of idempotent producers"
 
 
 def survey(options: Options, found: Capabilities) -> Survey:
-    """Finds the faults that this machine can do in this run. Raises CannotRun, OptionsError, UnknownKindError."""
+    """Find the faults that this machine can run. Raises CannotRun, OptionsError and UnknownKindError."""
     reason = found.unable()
     if reason is not None:
         raise CannotRun(f"this machine cannot run a cluster: {reason}")
@@ -74,7 +72,7 @@ def survey(options: Options, found: Capabilities) -> Survey:
 
 
 def _unreadable(options: Options) -> list[str]:
-    """The kinds that TLS rules out. Raises OptionsError for one that is asked for by its name."""
+    """Return the kinds that TLS rules out. Raises OptionsError if one was requested by name."""
     if not options.secure:
         return []
     for name in (*options.nemeses, *options.at_least):

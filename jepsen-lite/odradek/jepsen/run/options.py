@@ -1,8 +1,4 @@
-"""What a run is asked to do.
-
-Decides: the options, their defaults and which combinations make no sense. Does not decide: how they are spelt on the
-command line (`cli`), nor what a name of a workload or nemesis means (`workloads`, `nemesis.registry`).
-"""
+"""The options of a run, with their defaults and validation."""
 
 from __future__ import annotations
 
@@ -17,16 +13,16 @@ FLAVOURS = ("odradek", "kafka")
 
 
 class OptionsError(ValueError):
-    """What was wrong, and what is allowed."""
+    """An option is invalid; the message says what is allowed."""
 
 
 @dataclass(frozen=True)
 class Options:
-    """`seconds` is the time under faults; set-up, healing and the final reads come on top.
+    """The options of one run. `seconds` is the time under faults, without set-up, healing and final reads.
 
-    So many of the `nodes` as `controllers` says are only controllers, and the others only brokers; 0: all are both.
+    The first `controllers` nodes are only controllers and the rest only brokers; with 0, all are both.
     `at_least` counts faults that the plan must hold, by kind or group of kinds. `acknowledged` is the number of
-    acknowledged records below which a run says "unknown": a history of nothing is no proof. `command` replaces the
+    acknowledged records below which a run says "unknown", as an empty history proves nothing. `command` replaces the
     command that starts a node (a planted fault, another build); `properties` are lines for every server.properties,
     `topic_configs` settings of every topic. `secure`: with TLS, logins and ACLs (`secured`).
     """

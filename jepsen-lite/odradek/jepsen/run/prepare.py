@@ -1,8 +1,4 @@
-"""What faults need before the nodes start, and how a step of the plan becomes a fault.
-
-Decides: what is started only for the kinds that are in the plan (the proxy, movable clocks). Does not decide: what the
-kinds are (`nemesis`).
-"""
+"""Sets up the proxy and libfaketime before the nodes start, if the run needs them."""
 
 from __future__ import annotations
 
@@ -21,19 +17,21 @@ from odradek.jepsen.ports import Nemesis
 from odradek.jepsen.proxy.controller import Proxy
 from odradek.jepsen.workloads.processes import Workers
 
-#: The fault of a step, for those workers, on those keys.
+#: A function that builds the fault of a step, given the run's workers and keys.
 Build = Callable[[Step, Workers, Sequence[str]], Nemesis]
 
 
 class Prepared(NamedTuple):
-    """`build` makes faults. `end_of_losses` lets all answers pass again, which final reads need, and returns how many
-    were lost on purpose so far, None when none had to be; it raises ExceptionGroup when a link is not healed."""
+    """The functions that `prepared` gives a run: one builds faults, the other stops dropping responses.
+
+    `end_of_losses` returns the number dropped, or None if none had to be. It raises ExceptionGroup if healing fails.
+    """
 
     build: Build
     end_of_losses: Callable[[], int | None]
 
 
-#: Where answers are lost on purpose: one of so many, from the beginning to the end.
+#: With `loses_answers`, one in this many Produce responses is dropped throughout the run.
 _ANSWERS_LOST_EVERY = 15
 
 
@@ -41,7 +39,7 @@ _ANSWERS_LOST_EVERY = 15
 def prepared(
     cluster: ServerCluster, steps: Sequence[Step], seed: int, *, loses_answers: bool
 ) -> Iterator[Prepared]:
-    """Before the nodes are started; at the end all links lead straight again, and the proxy is gone."""
+    """Prepare the clocks and the proxy for a plan, before the nodes start. Stop the proxy on exit."""
     kinds = {step.name for step in steps}
     clocks.prepare(cluster, kinds)
     with _diversions(cluster, loses_answers or bool(kinds & set(GROUPS["link"]))) as diversions:

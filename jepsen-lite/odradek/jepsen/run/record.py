@@ -1,9 +1,4 @@
-"""What a run leaves for the checkers.
-
-Decides: its shape, and what of it outlives the run, as recorded.json in the run's folder: all but the replicas, so that
-a history can be checked once more. Does not decide: how it comes about (`execute`), nor what is wrong with it
-(`checking`).
-"""
+"""Saves and loads recorded.json, which has what the checkers need to check a history again, except the replicas."""
 
 from __future__ import annotations
 
@@ -31,7 +26,7 @@ class FinalReader(NamedTuple):
 
 @dataclass
 class Recorded:
-    """What a run leaves for the checkers. `troubles` are what went wrong with the run itself.
+    """The data that a run collects for the checkers. `troubles` are the failures of the run itself.
 
     `in_sync` has the nodes that were in sync, by key, after the final reads; `replicas` those nodes that could be read.
     `answers_lost` are answers that producers lost on purpose; None when they had to lose none.
@@ -52,7 +47,7 @@ class Recorded:
         return [key for topics in self.topics.values() for key in keys_of(topics)]
 
     def to_json(self, folder: Path) -> dict[str, Any]:
-        """All but the replicas; paths as they are from the run's folder."""
+        """Return all fields except the replicas, with paths relative to the run's folder."""
         return {
             "history": [_within(path, folder) for path in self.history],
             "topics": {name: dict(topics) for name, topics in self.topics.items()},
@@ -69,7 +64,7 @@ class Recorded:
 
     @classmethod
     def from_json(cls, told: Mapping[str, Any], folder: Path) -> Recorded:
-        """Raises KeyError, TypeError, ValueError when it is not what `to_json` makes."""
+        """Parse the result of `to_json`. Raises KeyError, TypeError or ValueError if it is malformed."""
         return cls(
             history=[folder / path for path in told["history"]],
             topics=told["topics"],
@@ -86,18 +81,18 @@ class Recorded:
 
 
 def _within(path: Path, folder: Path) -> str:
-    """The path from the folder, if it is in there."""
+    """Return the path relative to the folder if it is inside, else absolute."""
     there, root = path.absolute(), folder.absolute()
     return str(there.relative_to(root) if there.is_relative_to(root) else there)
 
 
 def save(folder: Path, recorded: Recorded) -> None:
-    """Into recorded.json of the run's folder."""
+    """Write recorded.json into the run's folder."""
     (folder / FILE).write_text(json.dumps(recorded.to_json(folder), indent=1) + "\n")
 
 
 def load(folder: Path) -> Recorded:
-    """What `save` has left in a run's folder, without replicas; the folder may have moved since.
+    """Read recorded.json from a run's folder, which may have moved since. The result has no replicas.
 
     Raises FileNotFoundError when the folder has none, ValueError when it is damaged.
     """

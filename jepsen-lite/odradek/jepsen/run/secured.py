@@ -1,4 +1,4 @@
-"""Makes a cluster secured: its certificate, the settings of its nodes, its users and their ACLs."""
+"""Sets up a secured cluster: its certificate, the settings of its nodes, its users and their ACLs."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ from odradek.proto.kafka.messages.scram import (
 
 _HTTP_PORT: Final = 8080
 _SESSION_MS: Final = 30_000
-"""A login takes librdkafka 25 ms of CPU time, and the workloads have about a hundred connections."""
+"""The time between logins. Each costs librdkafka 25 ms of CPU, and the workloads have about a hundred connections."""
 _ANSWER_S: Final = 30.0
 _AGAIN_S: Final = 0.1
-# Kafka's numbers.
+# Constants of Kafka's protocol.
 _SCRAM_SHA_512: Final = 2
 _TOPIC, _GROUP, _CLUSTER, _TRANSACTIONAL_ID = 2, 3, 4, 5
 _READ, _WRITE, _CREATE, _DELETE, _DESCRIBE, _ALTER_CONFIGS = 3, 4, 5, 6, 8, 11
@@ -40,7 +40,7 @@ _LITERAL, _PREFIXED, _ALLOW = 3, 4, 3
 
 
 def configure(cluster: ServerCluster, folder: Path) -> None:
-    """Before the nodes start. Their certificate and its key go into `folder`."""
+    """Configure TLS, SASL and the authorizer before the nodes start. The certificate and key go into `folder`."""
     store, ca = write_certificate(folder, [node.address for node in cluster.nodes.values()])
     cluster.ca = str(ca)
     for node in cluster.nodes.values():
@@ -50,7 +50,7 @@ def configure(cluster: ServerCluster, folder: Path) -> None:
 
 
 def properties(store: Path, ca: Path) -> dict[str, str]:
-    """The settings of every node. gRPC and HTTP take theirs from the Kafka listeners."""
+    """Return the security settings of every node. gRPC and HTTP inherit theirs from the Kafka listeners."""
     first = (f"{logins.MECHANISM}=[name={user},password={password}]" for user, password in logins.FIRST)
     own_login = (
         "org.apache.kafka.common.security.scram.ScramLoginModule required "
@@ -77,7 +77,7 @@ def properties(store: Path, ca: Path) -> dict[str, str]:
 
 
 def write_certificate(folder: Path, addresses: Iterable[str]) -> tuple[Path, Path]:
-    """One that signs itself, for all these addresses. Returns the key store and the trust store."""
+    """Write a self-signed certificate for the addresses, and return the key store and the trust store."""
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=jepsen")
     now = datetime.now(UTC)
     hosts = x509.SubjectAlternativeName(x509.IPAddress(ipaddress.ip_address(one)) for one in addresses)
@@ -99,7 +99,7 @@ def write_certificate(folder: Path, addresses: Iterable[str]) -> tuple[Path, Pat
 
 
 def admit(cluster: ServerCluster, workers: Sequence[WorkerSpec]) -> None:
-    """Stores the ACLs of these workers and the later users, and waits until every node has them. Raises OSError."""
+    """Create the workers' ACLs and the users of `logins.LATER`, and wait until every node has them. Raises OSError."""
     broker = cluster.roles.brokers[0]
     created = cluster.ask(broker, acls_request(workers), 3, CreateAclsResponse, _ANSWER_S)
     altered = cluster.ask(broker, users_request(), 0, AlterUserScramCredentialsResponse, _ANSWER_S)
@@ -124,7 +124,7 @@ def _logs_in(cluster: ServerCluster, node: int, login: logins.Login) -> bool:
 
 
 def users_request() -> AlterUserScramCredentialsRequest:
-    """Adds the later users, changes the password of one first user, and deletes another."""
+    """Build the request that adds the later users, changes one bootstrap user's password, and deletes another."""
     salt = secrets.token_bytes(16)
     deletion = AlterUserScramCredentialsRequest.ScramCredentialDeletion(
         name=logins.DELETED_USER.user, mechanism=_SCRAM_SHA_512
@@ -143,7 +143,7 @@ def users_request() -> AlterUserScramCredentialsRequest:
 
 
 def acls_request(workers: Sequence[WorkerSpec]) -> CreateAclsRequest:
-    """What these workers need, and no more."""
+    """Build the request for exactly the ACLs that these workers need."""
     creations = [
         CreateAclsRequest.AclCreation(
             resource_type=resource,
@@ -160,7 +160,7 @@ def acls_request(workers: Sequence[WorkerSpec]) -> CreateAclsRequest:
 
 
 def _needs(spec: WorkerSpec) -> Iterator[tuple[logins.Login, int, int, str]]:
-    """Who needs which operation on which resource. A name that ends with a star is a prefix."""
+    """Yield a worker's permissions as (user, operation, resource type, name). A trailing star marks a prefix."""
     user, options = logins.WORKLOAD, spec.options
     for topic in spec.topics:
         yield from ((user, operation, _TOPIC, topic) for operation in (_READ, _WRITE))
@@ -182,7 +182,7 @@ def _needs(spec: WorkerSpec) -> Iterator[tuple[logins.Login, int, int, str]]:
 
 
 def listeners(cluster: ServerCluster) -> list[tuple[int, str, str, int]]:
-    """Node, name, host and port of every listener of every node."""
+    """Return the node, name, host and port of every listener of every node."""
     return [
         (node.id, name, node.address, port)
         for node in cluster.nodes.values()

@@ -1,7 +1,6 @@
-"""One run, from its options to its verdict on disk.
+"""Plans, executes and checks one run, and writes its results.
 
-Decides: what of the plan this machine can do, and which files a run leaves. Does not decide: how a run is carried out
-(`execute`), checked (`checking`) or told (`report`). Everything is in the run's folder:
+Everything is in the run's folder:
 
     history/*.jsonl   what clients and the nemesis did      verdict.json   the verdict, for programs
     node*/server.log  what the nodes said                   report.html    the same for people
@@ -47,13 +46,13 @@ from odradek.jepsen.workloads.spec import TRANSACTIONS, topics_for
 
 Say = Callable[[str], None]
 
-#: A run must commit one transaction for so many records that its rate asks for. A transaction has 25 on average.
+#: A run must commit one transaction per this many records that its rate asks for. A transaction has 25 on average.
 _RECORDS_PER_COMMIT = 1_000
 _COMMITS_MIN = 10
 
 
 def steps_of(options: Options, able: Sequence[str]) -> Sequence[Step]:
-    """The plan, of the kinds that this machine is able to do. Raises UnknownKindError, PlanError."""
+    """Return the plan, using only the kinds in `able`. Raises UnknownKindError and PlanError."""
     nodes = range(1, options.nodes + 1)
     at_least = {
         name: count
@@ -103,7 +102,7 @@ def perform(options: Options, command: str, machine: Survey, say: Say) -> Verdic
 
 
 def asked_of(options: Options, steps: Sequence[Step]) -> Asked:
-    """What the run has to do. Records count only if some workload sends any."""
+    """Return the minimum that the run must achieve. Records are required only if some workload sends any."""
     planned = Counter(step.name for step in steps if step.name != AWAIT_IN_SYNC)
     senders = sum(bool(topics_for(name)) for name in options.workloads)
     records = options.seconds * options.rate // max(1, senders)
@@ -119,7 +118,7 @@ def asked_of(options: Options, steps: Sequence[Step]) -> Asked:
 
 
 def _told_by(analysis: Analysis, recorded: Recorded) -> dict[str, Any]:
-    """The facts that are in the history."""
+    """Return the fields of `RunFacts` that come from the history."""
     cuts, of_all = facts.count_power_cuts(analysis.events)
     available = availability.measure(analysis.operations)
     lost_bytes, lost_answers = facts.lost_in_power_cuts(analysis.events), recorded.answers_lost
@@ -142,7 +141,7 @@ def _told_by(analysis: Analysis, recorded: Recorded) -> dict[str, Any]:
 
 
 def write(folder: Path, verdict: Verdict, analysis: Analysis) -> None:
-    """verdict.json, junit.xml and report.html."""
+    """Write verdict.json, junit.xml and report.html."""
     (folder / "verdict.json").write_text(json.dumps(verdict.to_json(), indent=1) + "\n")
     (folder / "junit.xml").write_text(junit(verdict))
     (folder / "report.html").write_text(render(verdict, analysis.events, analysis.operations))

@@ -1,4 +1,4 @@
-"""What a history of real processes shows of the nodes' clocks, and of the times when share partitions were reloaded.
+"""Estimates the nodes' clocks and the reloads of share partitions from the history of a real run.
 
 A reload is invisible to clients. So one counts as possible around every fault, and around every request of a member
 that failed or got no answer. At all other times the checker demands exact delivery counts and a single holder.
@@ -14,7 +14,7 @@ from odradek.jepsen.history import NEMESIS, NEVER, Event
 
 _SECOND: Final = 1_000 * MS
 _LATENESS: Final = 60 * _SECOND
-"""The proxy delays a request by up to 30 s, and a node is paused for up to 15 s."""
+"""The longest delay of a request: the proxy holds it for up to 30 s, and a node is paused for up to 15 s."""
 _BEFORE, _AFTER = 10 * _SECOND, 15 * _SECOND
 _DRIFT_MS: Final = 50
 """How far the machine's wall clock may move against its monotonic clock during a run."""
