@@ -1,1 +1,1 @@
-"""What clients do: operations, and the processes that carry them out through real clients."""
+"""The workloads: generators of operations, and worker processes that run them through real clients."""

@@ -1,8 +1,7 @@
-"""Tries every listener of every node again and again, as users who may get in and as users who may not.
+"""The worker that repeatedly tries every listener of every node, as users with and without access.
 
-Decides: who tries what, and how far an answer says that they got. Does not decide: what follows (`checkers.access`).
-Each listener has a thread, so that a silent node does not keep the attempts from one that is just starting. Records
-of these users are in no `send` of the history: one that is stored is `unexpected` when the topic is read.
+Each listener has its own thread, so that a silent node does not delay the attempts on one that is starting. These
+users' records are in no `send` of the history, so one that gets stored is reported as `unexpected`.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ from odradek.proto.kafka.messages.raft import DescribeQuorumResponse
 from odradek.proto.kafka.record_batch import build_new_batch
 from odradek.v1.topic_service_pb2 import GetTopicRequest, GetTopicResponse
 
-#: Who tries, with which login, and how far they should get.
+#: Each user's description, login and expected result.
 USERS: Final = (
     ("the user with ACLs", logins.READER, SERVED),
     ("the nodes' user", logins.NODE, SERVED),
@@ -57,14 +56,14 @@ _DENIALS: Final = {ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHO
 
 
 class Attempts:
-    """At one listener. Each has a connection of its own, and returns how far it got or raises OSError."""
+    """Makes access attempts at one listener, each on a new connection."""
 
     def __init__(self, spec: WorkerSpec, listener: str, host: str, port: int) -> None:
         self._ca, self._listener, self._address = spec.ca, listener, (host, port)
         ((self._topic, self._partitions),) = spec.topics.items()
 
     def attempt(self, login: Login, expected: str, record: int | None) -> str:
-        """Writes that record, or reads without one."""
+        """Try to write `record`, or to read if it is None. Return how far the attempt got, or raise OSError."""
         if self._listener == HTTP:
             return self._http(login)
         if self._listener == GRPC:
@@ -74,7 +73,7 @@ class Attempts:
                 wire.connect(self._address, self._ca, login)
             except LoginRefused:
                 return REFUSED
-            if expected == REFUSED:  # the session is the fault, also if the node cannot serve it yet
+            if expected == REFUSED:  # the login is the violation, even if the node cannot serve yet
                 return ENDED if self._listener == CONTROLLER and wire.is_closed_within(_LEARNS_S) else SERVED
             if self._listener == CONTROLLER:
                 answer = wire.ask(quorum_request(), 0, DescribeQuorumResponse)
@@ -89,7 +88,7 @@ class Attempts:
         return _result(part.error_code for topic in topics for part in topic.partitions)
 
     def _produce(self, wire: Wire, record: int) -> str:
-        """To all partitions, so that the node leads one of them."""
+        """Send the record to all partitions, so that the node leads one of them."""
         parts = []
         for number in range(self._partitions):
             entry = (int(time.time() * 1000), *payload.encode(record, f"{self._topic}/{number}"))
@@ -140,7 +139,7 @@ def _result(error_codes: Iterable[int]) -> str:
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """`rate` attempts a second at each listener. Options: "listeners" ([node, name, host, port], ...)."""
+    """Make `rate` attempts a second at each listener. Options: "listeners" ([node, name, host, port], ...)."""
     records = count(spec.first_value)
 
     def try_at(node: int, listener: str, host: str, port: int) -> None:

@@ -1,8 +1,6 @@
-"""What clients ask for next: the operations of the workloads, out of a seed.
+"""Generates the operations of the workloads from a seed.
 
-Decides: which record goes to which key, when a reader takes other partitions and where it begins in them, when a
-client is torn down. Does not decide: how operations are carried out, nor how fast (`pace`). No clock, no I/O: the
-same seed and the same answers give the same operations.
+It has no clock and no I/O, so the same seed and the same responses give the same operations.
 
 Source: jepsen.tests.kafka. A new assign or subscribe comes with probability 1/64 per operation, a third of those name
 many keys ("poll-unseen": there, every key that holds something unread; here, all keys).
@@ -28,8 +26,7 @@ _TRIES: Final = 8
 
 
 class Assign(NamedTuple):
-    """`starts`: where to begin, per key; None is wherever the newest record is. `sought`: those among them that a
-    reader goes to on purpose, which a history has to tell."""
+    """An assign operation, with each key's start offset (None: the end). `sought` has the seeks, for the history."""
 
     starts: Mapping[str, int | None]
     sought: Mapping[str, int]
@@ -51,23 +48,23 @@ ReadOperation = Assign | Subscribe | Poll | Crash
 
 
 class Sends:
-    """The records of one sending process.
+    """Generates the keys and values that one process sends.
 
-    A key has its turn for some records in a row: clients send one request for each partition, so that records which
-    change their partition one by one cost several times as much, here and at the nodes.
+    Each key gets several records in a row. Clients send a request for each partition, so changing the partition with
+    every record would cost clients and nodes several times as much.
     """
 
     def __init__(self, random: Random, keys: Sequence[str], first_value: int, turn: int = TURN) -> None:
-        """`turn`: how many records a key gets in a row, at most; half as many on average."""
+        """Give each key at most `turn` records in a row, and half as many on average."""
         self._random = random
         self._keys = list(keys)
         self._next = first_value
         self._turn = turn
 
     def next(self, limit: int, room: Callable[[str], int]) -> tuple[str, range] | None:
-        """A key and the values for it, one to `limit`, or None when a handful of keys have no room.
+        """Return a key and one to `limit` values for it, or None if several random keys had no room.
 
-        `room(key)`: how many more may be under way to it.
+        `room(key)` is the number of further records that may be in flight to the key.
         """
         for _ in range(_TRIES):
             key = self._keys[int(self._random.random() * len(self._keys))]
@@ -80,14 +77,14 @@ class Sends:
 
 
 class Transaction(NamedTuple):
-    """`steps` are micro-operations as in `history`. Who abandons a transaction drops its producer without a word."""
+    """A planned transaction: its micro-operations and its ending. To abandon it is to drop the producer silently."""
 
     steps: list[list[Any]]
     ending: Literal["commit", "abort", "abandon"]
 
 
 def transaction(random: Random, sends: Sends) -> Transaction:
-    """Two to four turns of keys, and one poll somewhere between the records."""
+    """Draw a transaction: two to four runs of records, and one poll somewhere among them."""
     steps: list[list[Any]] = []
     for _ in range(random.randint(2, 4)):
         turn = sends.next(TURN, lambda key: TURN)
@@ -102,8 +99,10 @@ def transaction(random: Random, sends: Sends) -> Transaction:
 
 @dataclass(frozen=True, slots=True)
 class Habits:
-    """Of a reader: how it comes to its partitions, how probable per operation it is that it is torn down, and whether
-    it begins at the newest records (a client that takes the place of a killed one does not read all again)."""
+    """A reader's settings: assign or subscribe, the chance of a crash per operation, and where it starts.
+
+    The replacement of a killed client starts `from_the_end`, so that it does not read everything again.
+    """
 
     mode: Literal["assign", "subscribe"]
     crash: float
@@ -111,9 +110,9 @@ class Habits:
 
 
 class Reads:
-    """The operations of one reading process, and where it is in each partition.
+    """Generates the operations of one reading process, and tracks its position in each partition.
 
-    A partition that it keeps is read on where it was; one that it comes back to as well, or from an earlier place.
+    It continues a partition that it keeps. When it returns to a partition, it sometimes rewinds.
     """
 
     def __init__(self, random: Random, keys: Sequence[str], habits: Habits) -> None:
@@ -139,11 +138,11 @@ class Reads:
         return Poll()
 
     def was_read(self, key: str, offset: int) -> None:
-        """The last record of a key in a poll."""
+        """Advance a key's position past the last record of a poll."""
         self._positions[key] = offset + 1
 
     def was_lost(self) -> None:
-        """The client reads nothing any more: it has to begin anew."""
+        """Note that the consumer has failed, so that the next operation assigns or subscribes again."""
         self._is_begun = False
 
     def _begin(self, wide: bool) -> Assign | Subscribe:
@@ -159,7 +158,7 @@ class Reads:
             if position is None:
                 starts[key] = None if self._habits.from_the_end else 0
             elif key not in self._held and random.random() < REWIND:
-                # Where it stands from now on, whether it reads anything there before it is assigned anew or not.
+                # Store the position now, since the next assign may come before anything is read.
                 position = max(0, position - random.randint(1, REWIND_RECORDS))
                 starts[key] = sought[key] = self._positions[key] = position
             else:
@@ -169,7 +168,7 @@ class Reads:
 
 
 class Crashes:
-    """When a client that sends is torn down: after `mean_s` seconds on average, never for 0. Times are in ns."""
+    """Schedules a sender's teardowns, every `mean_s` seconds on average, or never for 0. Times are in ns."""
 
     def __init__(self, random: Random, mean_s: float, now: int) -> None:
         self._random = random
@@ -177,7 +176,7 @@ class Crashes:
         self._at = self._after(now)
 
     def is_due(self, now: int) -> bool:
-        """Once; then the next one is waited for."""
+        """Return whether a teardown is due, and if so schedule the next."""
         if now < self._at:
             return False
         self._at = self._after(now)
@@ -190,7 +189,7 @@ class Crashes:
 
 
 class Lives:
-    """How long members of a group stay, and stay away: half of the mean for certain, the rest at random."""
+    """Draws how long a member stays in its group and away from it: half the mean, plus an exponential rest."""
 
     def __init__(self, random: Random, life_s: float, away_s: float) -> None:
         self._random = random

@@ -1,7 +1,4 @@
-"""What the workers of the gRPC API have in common.
-
-Decides: the names of errors (see `outcomes`), and how an asyncio program runs until it is told to stop.
-"""
+"""Helpers for the gRPC workers: error names for `outcomes`, an interruptible sleep, and a time limit."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ _LOOK_S: Final = 0.1
 
 
 def error_name(error: BaseException) -> str:
-    """Its reason, or its status; or the name of its class, if it is none of the client's own."""
+    """Return the name of an error for the history: its reason or status, or its class if it is not the client's."""
     if isinstance(error, DeliveryTimeoutError):
         return "DELIVERY_TIMEOUT" if error.is_unknown else "DELIVERY_TIMEOUT_NOT_WRITTEN"
     if isinstance(error, ClosedError):
@@ -25,14 +22,14 @@ def error_name(error: BaseException) -> str:
 
 
 async def sleep(seconds: float, stopping: threading.Event) -> None:
-    """Sleep, but not for long once it is time to stop."""
+    """Sleep for `seconds`, or until shortly after `stopping` is set."""
     while seconds > 0 and not stopping.is_set():
         await asyncio.sleep(min(seconds, _LOOK_S))
         seconds -= _LOOK_S
 
 
 async def within(seconds: float, work: Coroutine[Any, Any, Any]) -> None:
-    """Do it, or give up after so long. Errors of clients that are being closed are nobody's."""
+    """Await `work` for at most `seconds`. Client errors are ignored, because this is used to close clients."""
     try:
         async with asyncio.timeout(seconds):
             await work

@@ -1,8 +1,7 @@
-"""Reads everything once more, after the faults, through the gRPC API.
+"""The worker that does the final reads through the gRPC API.
 
-Decides: when all is read: every key up to the offset that the spec names, or the time is up. What cannot be read in
-time is left out of the history, where checkers miss it, and the worker ends with status 1. After an error a new
-consumer goes on from where the old one was.
+It reads every key up to the offset in its spec, and after an error continues with a new consumer. If time runs out it
+exits with status 1, and the checkers miss the unread records.
 """
 
 from __future__ import annotations
@@ -78,5 +77,5 @@ def _opened(spec: WorkerSpec, starts: Mapping[str, int]) -> Consumer:
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> int:
-    """Options and status: as in `kafka_final`."""
+    """Run the final reads, with the options and exit status of `kafka_final.run`."""
     return asyncio.run(_read(spec, writer, stopping))

@@ -1,7 +1,4 @@
-"""Members of a group through the gRPC API: they come, read, commit what they have read, and leave.
-
-Decides: what a member does and what the history says of it; see `kafka_member`, with whose members they share groups.
-"""
+"""The worker whose gRPC consumers join a group, read, commit and leave, beside those of `kafka_member`."""
 
 from __future__ import annotations
 
@@ -32,7 +29,7 @@ _COMMIT_S: Final = 10.0
 
 
 class GrpcMember:
-    """One life. What is revoked is everything that the member has, since the API revokes all at once."""
+    """A group member, from joining to leaving. The API revokes all its partitions at once."""
 
     def __init__(self, spec: WorkerSpec, recorder: Recorder, group: str) -> None:
         self._recorder = recorder
@@ -67,7 +64,7 @@ class GrpcMember:
         self._told("revoked", [f"{topic}/{partition}" for topic, partition in partitions])
 
     async def poll(self) -> dict[str, int] | None:
-        """Returns the next offset of each key of which there were records; None when this life is over."""
+        """Poll once, and return the next offset of each key that had records, or None if the consumer has failed."""
         more = {"group": self._group}
         op = self._recorder.invoke("poll", [["poll"]], more)
         try:
@@ -80,7 +77,7 @@ class GrpcMember:
         return {key: last + 1 for key, last in polled.last_offsets().items()}
 
     async def commit(self, offsets: Mapping[str, int]) -> None:
-        """And wait for the answer."""
+        """Commit the offsets, wait for the response, and record the outcome."""
         value = {"group": self._group, "member": self._recorder.process, "offsets": dict(offsets)}
         op = self._recorder.invoke("commit", value)
         error: str | None = None
@@ -102,7 +99,7 @@ class GrpcMember:
         self._recorder.complete(op, kind, "commit", value, error)
 
     async def leave(self) -> Recorder:
-        """Returns the recorder of the next life."""
+        """Leave the group, and return the recorder for the next member."""
         op = self._recorder.invoke("crash")
         await within(_CLOSE_S, self._consumer.close())
         self._recorder.complete(op, "info", "crash", error="left")
@@ -132,5 +129,5 @@ async def _live(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> 
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Live one life after another. Options: "group", "life_s", "away_s"; see `kafka_member`."""
+    """Run one member after another. Options: "group", "life_s", "away_s"; see `kafka_member`."""
     asyncio.run(_live(spec, writer, stopping))

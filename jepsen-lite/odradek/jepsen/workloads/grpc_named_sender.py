@@ -1,8 +1,6 @@
-"""Sends records through Publish under producer names, each request again and again until its outcome is known.
+"""The worker that calls Publish under producer names, and retries each request at random nodes.
 
-Decides: who sends what when, and at which node. Does not decide: what an error means (`named`, `outcomes`).
-A few names in one worker, each a Jepsen process with one request under way; requests hold one to eight records of one
-topic.
+Each name is a Jepsen process with one request in flight. A request has one to eight records of one topic.
 """
 
 from __future__ import annotations
@@ -64,7 +62,7 @@ class NamedSender:
         self._sequence = 0
 
     async def send(self, due: int) -> int:
-        """One request until its end; returns how many records it had."""
+        """Send one request with its retries, and return the number of its records."""
         for key, sends in self._outstanding.begin(min(due, self._random.randint(1, _RECORDS))):
             request = NamedRequest(self._sequence, [Sent(op, key, value) for op, value in sends])
             await self._deliver(request)
@@ -101,7 +99,7 @@ class NamedSender:
 
 async def _send(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
     random = Random(spec.seed + spec.incarnation)
-    sends = Sends(random, spec.keys, spec.first_value)  # values are unique among the names, as they share it
+    sends = Sends(random, spec.keys, spec.first_value)  # shared, so that values are unique across names
 
     async def one(number: int) -> None:
         sender = NamedSender(spec, Recorder(writer, f"{spec.name}-{number}"), sends, random)
@@ -114,5 +112,5 @@ async def _send(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> 
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Send at the rate of the spec until told to stop. Options: "answer_timeout_ms" (300): then it is sent again."""
+    """Send at the spec's rate until told to stop. Options: "answer_timeout_ms" (300), the wait before a retry."""
     asyncio.run(_send(spec, writer, stopping))

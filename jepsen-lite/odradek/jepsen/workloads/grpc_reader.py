@@ -1,8 +1,7 @@
-"""Reads records through the gRPC API: `odradek.client.Consumer`, with partitions of its own choice or a group's.
+"""The worker that reads through the gRPC API with `odradek.client.Consumer`, by assignment or in a group.
 
-Decides: how an operation of `generator.Reads` is carried out, and what the history says of it. A consumer of this
-client reads what it was made for, so that every assign and subscribe makes a new one.
-Invariant: a poll tells every record that it took from the client, in the order in which it came.
+That consumer's partitions or topics are fixed, so every assign and subscribe creates a new one. A poll records
+everything that it took from the client, in order.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _CLOSE_S: Final = 3.0
 
 
 def collect(records: Sequence[ConsumerRecord]) -> Polled:
-    """What a poll brought."""
+    """Decode and verify the records of a poll."""
     polled = Polled()
     for record in records:
         key = f"{record.topic}/{record.partition}"
@@ -47,7 +46,7 @@ def collect(records: Sequence[ConsumerRecord]) -> Polled:
 
 
 class GrpcReader:
-    """One Jepsen process: one consumer after another, until it is torn down."""
+    """A Jepsen process that reads with one consumer after another, until it is torn down."""
 
     def __init__(self, spec: WorkerSpec, recorder: Recorder, reads: Reads) -> None:
         self._spec = spec
@@ -99,7 +98,7 @@ class GrpcReader:
         self._recorder.complete(op, "ok", "subscribe", topics, more={"group": group})
 
     async def poll(self) -> int:
-        """Returns the number of records."""
+        """Poll once, record the result, and return the number of records."""
         assert self._consumer is not None
         op = self._recorder.invoke("poll", [["poll"]])
         try:
@@ -121,7 +120,7 @@ class GrpcReader:
         return self._recorder.successor()
 
     async def close(self) -> None:
-        """Leave the group, if that can be done soon."""
+        """Close the consumer, waiting only briefly for it to leave its group."""
         if self._consumer is not None:
             await within(_CLOSE_S, self._consumer.close())
 

@@ -1,8 +1,4 @@
-"""Sends records through the gRPC API: `odradek.client.Producer`, each record an operation of its own.
-
-Decides: what the end of a promise means for the history. Does not decide: what is sent (`generator.Sends`), how much
-is under way (`outstanding`), nor which error is which outcome (`outcomes`).
-"""
+"""The worker that sends through the gRPC API with `odradek.client.Producer`. Each record is one operation."""
 
 from __future__ import annotations
 
@@ -32,7 +28,7 @@ _GRACE_S: Final = 10.0
 
 
 class GrpcSender:
-    """One Jepsen process: one producer, until it is torn down."""
+    """A Jepsen process that sends with one producer, until it is torn down."""
 
     def __init__(self, spec: WorkerSpec, recorder: Recorder, sends: Sends) -> None:
         self._recorder = recorder
@@ -47,7 +43,7 @@ class GrpcSender:
         self.is_broken = False
 
     async def send(self, due: int) -> int:
-        """Begin up to `due` operations; returns how many."""
+        """Begin up to `due` sends, and return how many began."""
         begun = 0
         for key, sends in self._outstanding.begin(due):
             begun += len(sends)
@@ -58,7 +54,7 @@ class GrpcSender:
                     promise = await self._producer.send(
                         topic, data, name, headers=headers, partition=partition
                     )
-                except OdradekError as error:  # taken by nobody
+                except OdradekError as error:  # the producer did not accept the record
                     self.is_broken = True
                     self._outstanding.ended(op, key, value, "fail", f"REFUSED_BY_CLIENT: {error_name(error)}")
                 else:
@@ -78,14 +74,14 @@ class GrpcSender:
         self._outstanding.tell()
 
     async def finish(self) -> None:
-        """Let operations that are under way end; those that do not within the time stay open."""
+        """Wait for the sends in flight. Those that do not end in time stay open in the history."""
         deadline = monotonic_ns() + int(_GRACE_S * 1e9)
         while self._outstanding.count and monotonic_ns() < deadline:
             await asyncio.sleep(0.05)
             self.tell()
 
     async def tear_down(self) -> Recorder:
-        """Forget whatever is under way; returns the recorder of the process that comes after."""
+        """Close the producer without waiting for its sends, and return the recorder for the next process."""
         op = self._recorder.invoke("crash")
         await within(3.0, self._producer.close(timeout_ms=0))
         await asyncio.sleep(0)  # promises call back on the next turn of the loop

@@ -1,7 +1,4 @@
-"""Carries out what `metadata` asks of topics, each as one Kafka request to one node.
-
-Decides: which request an operation is, and what its answer means for the history.
-"""
+"""The worker that runs each operation of `metadata` as one Kafka request, which may raise NotSent or NoAnswer."""
 
 from __future__ import annotations
 
@@ -41,7 +38,7 @@ _NAMES: Final = {int(code): code.name for code in ErrorCode}
 
 
 def create(address: Address, topic: str, partitions: int, replication: int) -> tuple[int, bytes]:
-    """Error code and id. NotSent, NoAnswer, as all of these."""
+    """Create a topic, and return the error code and the topic id."""
     wanted = CreateTopicsRequest.CreatableTopic(
         name=topic, num_partitions=partitions, replication_factor=replication
     )
@@ -79,7 +76,7 @@ def look_up(address: Address, topic: str) -> tuple[int, bytes]:
 
 
 def look_at_config(address: Address, topic: str) -> tuple[int, int | None]:
-    """None where the topic has no value of its own."""
+    """Return the error code and the topic's retention.ms, which is None if the topic has the default."""
     resource = DescribeConfigsRequest.DescribeConfigsResource(
         resource_type=_TOPIC, resource_name=topic, configuration_keys=[_RETENTION]
     )
@@ -90,7 +87,7 @@ def look_at_config(address: Address, topic: str) -> tuple[int, int | None]:
 
 
 class KafkaAdmin:
-    """One Jepsen process, one operation at a time."""
+    """A Jepsen process that runs and records one topic operation at a time."""
 
     def __init__(self, addresses: Sequence[Address], recorder: Recorder) -> None:
         self._addresses = addresses
@@ -112,7 +109,7 @@ class KafkaAdmin:
             self._recorder.complete(op, type_, f, {**value, **told}, error, more)
 
     def _ask(self, operation: TopicOperation) -> tuple[int, Mapping[str, Any]]:
-        """Error code, and what else the answer says."""
+        """Send the operation's request, and return the error code and the response's fields for the history."""
         address = self._addresses[operation.node - 1]
         topic: str = operation.value["topic"]
         if operation.f == "topic-config":
@@ -131,7 +128,7 @@ class KafkaAdmin:
 
 
 def judge(f: str, code: int, found: Mapping[str, Any]) -> tuple[Type, str | None, Mapping[str, Any]]:
-    """Outcome, error and what is told, of an answer."""
+    """Translate a response into the outcome, error name and value of a completion."""
     error = _NAMES.get(code, f"CODE_{code}")
     if f == "topic-describe":
         if error == "NONE" or error == "LEADER_NOT_AVAILABLE":
@@ -145,13 +142,13 @@ def judge(f: str, code: int, found: Mapping[str, Any]) -> tuple[Type, str | None
 
 
 def addresses_of(bootstrap: str, ca: str = "") -> list[Address]:
-    """HOST:PORT,... in its order."""
+    """Parse HOST:PORT,... into addresses, in order."""
     pairs = [address.rpartition(":") for address in bootstrap.split(",")]
     return [Address(host, int(port), ca) for host, _, port in pairs]
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """One operation after another at the rate of the spec."""
+    """Run one operation after another at the spec's rate."""
     addresses = addresses_of(spec.bootstrap, spec.ca)
     operations = TopicOperations(Random(spec.seed + spec.incarnation), len(addresses), spec.first_value)
     admin = KafkaAdmin(addresses, Recorder(writer, spec.name))

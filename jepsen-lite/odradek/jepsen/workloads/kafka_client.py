@@ -1,7 +1,6 @@
-"""How the clients of librdkafka are set up.
+"""The configuration of the librdkafka clients.
 
-Decides: properties that all of them share. Errors that belong to no operation (a broker is down) are not recorded:
-librdkafka deals with them by itself.
+Errors that belong to no operation, such as a broker being down, are not recorded: librdkafka handles them.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.workloads.spec import WorkerSpec
 
 _QUICK: Final[dict[str, Any]] = {
-    # Nodes come back within seconds here; the library's own waits are made for machines that stay away.
+    # Nodes return within seconds here, and the library's default waits are meant for long outages.
     "reconnect.backoff.ms": 50,
     "reconnect.backoff.max.ms": 500,
     "retry.backoff.ms": 50,
@@ -29,7 +28,7 @@ _SECURED: Final[dict[str, Any]] = {
 
 
 def common(spec: WorkerSpec) -> dict[str, Any]:
-    """Properties of every client of a worker."""
+    """Return the properties that all clients of a worker share."""
     return {
         "bootstrap.servers": spec.bootstrap,
         "client.id": spec.name,
@@ -40,12 +39,12 @@ def common(spec: WorkerSpec) -> dict[str, Any]:
 
 
 def producer(spec: WorkerSpec) -> dict[str, Any]:
-    """acks=all and idempotent; a record without an acknowledgement after two minutes is an info.
+    """Return the properties of an idempotent producer with acks=all.
 
-    So long, because librdkafka gives up its place in the sequence when a record times out, and then sends again under
-    a new epoch what may have been written: from there on it is not idempotent (see `KafkaSender`).
-    The log of the workers says when a producer begins a new epoch, and why.
-    Options: "delivery_timeout_ms" (120000), "answer_timeout_ms" (5000): after so long a request is sent again.
+    The delivery timeout is long because a timeout ends idempotence: librdkafka starts a new epoch and resends records
+    that may have been written (see `KafkaSender`). The workers' log shows each new epoch and its cause.
+
+    Options: "delivery_timeout_ms" (120000), and "answer_timeout_ms" (5000), the wait before a retry.
     """
     answer_ms = int(spec.options.get("answer_timeout_ms", 5_000))
     return common(spec) | {
@@ -62,7 +61,7 @@ def producer(spec: WorkerSpec) -> dict[str, Any]:
 
 
 def transactional_producer(spec: WorkerSpec, transactional_id: str) -> dict[str, Any]:
-    """The timeout is shorter than many faults, so that coordinators have to abort transactions."""
+    """Return a transactional producer's properties. Many faults outlast its timeout, so coordinators must abort."""
     return common(spec) | {
         "transactional.id": transactional_id,
         "transaction.timeout.ms": 8_000,
@@ -71,7 +70,7 @@ def transactional_producer(spec: WorkerSpec, transactional_id: str) -> dict[str,
 
 
 def consumer(spec: WorkerSpec, group: str) -> dict[str, Any]:
-    """Reads what is acknowledged everywhere, from the oldest record where nothing says otherwise."""
+    """Return the properties of a read_committed consumer that starts at the earliest offset by default."""
     return common(spec) | {
         "group.id": group,
         "auto.offset.reset": "earliest",

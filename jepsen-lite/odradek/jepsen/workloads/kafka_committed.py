@@ -1,4 +1,4 @@
-"""Reads what groups have committed, as a stranger to them, through librdkafka."""
+"""The worker that reads the committed offsets of groups through librdkafka, without joining them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ANSWER_S: Final = 3.0
 def committed(
     consumer: Consumer, recorder: Recorder, group: str, keys: list[str], *, final: bool = False
 ) -> dict[str, int | None]:
-    """One operation: all keys at once. A key that was answered with an error is left out.
+    """Read and record a group's committed offsets in one operation, omitting keys that returned an error.
 
     A read_committed consumer waits for the offsets of open transactions (`require_stable`).
     """
@@ -47,7 +47,7 @@ def committed(
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """One group after another. Options: "groups"."""
+    """Read the offsets of each group in turn. Options: "groups"."""
     recorder = Recorder(writer, spec.name)
     consumers = {
         group: Consumer(kafka_client.consumer(spec, group)) for group in map(str, spec.options["groups"])

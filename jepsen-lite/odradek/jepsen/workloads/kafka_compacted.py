@@ -1,7 +1,7 @@
-"""Writes values and tombstones to compacted partitions, and reads each from its beginning, through librdkafka.
+"""The worker that writes values and tombstones to compacted partitions and scans them, through librdkafka.
 
-Decides: how the puts and scans of `checkers.compaction` are carried out. A few names are written all the time and most
-are written seldom, so that compaction has much to remove and old values to keep.
+`checkers.compaction` defines its operations. A few names are written constantly and most seldom, so that compaction has
+much to remove and old values to keep.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def _scan(consumer: Consumer, recorder: Recorder, key: str) -> None:
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Rounds of puts and one scan, at most `rate` of them a second. When told to stop it scans every key."""
+    """Run at most `rate` rounds a second, each of some puts and a scan. When told to stop, scan every key."""
     random, values = Random(spec.seed + spec.incarnation), count(spec.first_value)
     recorder = Recorder(writer, spec.name)
     consumer = Consumer(kafka_client.consumer(spec, f"{spec.process}-alone") | {"enable.partition.eof": True})

@@ -1,9 +1,7 @@
-"""Reads everything once more, after the faults, through librdkafka.
+"""The worker that does the final reads through librdkafka.
 
-Decides: when all is read: every key up to the offset that the spec names, or the time is up. What cannot be read in
-time is left out of the history, where checkers miss it, and the worker ends with status 1. Markers and aborted
-records are never returned, so the end of a partition with transactions is known only from the client's end-of-partition
-event.
+It reads every key up to the offset in its spec. If time runs out, the checkers miss the unread records. Markers and
+aborted records are never returned, so only the end-of-partition event shows the end of a transactional partition.
 """
 
 from __future__ import annotations
@@ -28,10 +26,10 @@ _OFFSETS_WITHIN_NS: Final = 20_000_000_000
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> int:
-    """Options: "until" ({key: offset}, exclusive; keys that are not there are not read), "limit_s" (200), "groups"
-    (whose committed offsets are read too).
+    """Run the final reads, and return the exit status: 1 if something was not read.
 
-    Returns the exit status: 1 when not all was read.
+    Options: "until" ({key: exclusive end offset} of the keys to read), "limit_s" (200), and "groups", whose committed
+    offsets are read too.
     """
     recorder = Recorder(writer, spec.name)
     left = {key: int(offset) for key, offset in spec.options["until"].items() if offset > 0}

@@ -1,8 +1,7 @@
-"""Members of a group, through librdkafka: they come, read, commit what they have read, and leave.
+"""The worker whose librdkafka consumers join a group, read, commit and leave.
 
-Decides: what a member does and what the history says of it. Each life of a member is a Jepsen process of its own, so
-that no other member ever has its name. Does not decide: how long it lives (`generator.Lives`).
-Invariants: a commit names only what a poll has told before; nothing is under way when a poll is asked for.
+Each membership is a Jepsen process of its own, so member names are never reused. A commit covers only records of
+completed polls, and no commit is in flight during a poll.
 """
 
 from __future__ import annotations
@@ -27,14 +26,14 @@ from odradek.jepsen.workloads.spec import WorkerSpec, split_key
 _MAX_RECORDS: Final = 500
 _WAIT_S: Final = 0.2
 _CLOSE_S: Final = 8.0
-#: Names of assignors, by how members give partitions up: all of them at every rebalance, or only those that go.
+#: The assignors of each rebalancing style: eager revokes all partitions, cooperative only those that move.
 ASSIGNORS: Final = {"eager": "range,roundrobin", "cooperative": "cooperative-sticky"}
 CONSUMER: Final = "consumer"
 """The style of members with `group.protocol=consumer`, whose partitions the coordinator assigns."""
 
 
 class KafkaMember:
-    """One life."""
+    """A group member, from joining to leaving."""
 
     def __init__(
         self, properties: Mapping[str, Any], recorder: Recorder, group: str, topics: list[str]
@@ -66,7 +65,7 @@ class KafkaMember:
         self._told("revoked", partitions, {"lost": True})
 
     def poll(self) -> dict[str, int]:
-        """Returns the next offset of each key of which there were records."""
+        """Poll once, and return the next offset of each key that had records."""
         recorder = self._recorder
         op = recorder.invoke("poll", [["poll"]], {"group": self._group})
         try:
@@ -81,7 +80,7 @@ class KafkaMember:
         return {key: last + 1 for key, last in polled.last_offsets().items()}
 
     def commit(self, offsets: Mapping[str, int]) -> None:
-        """And wait for the answer."""
+        """Commit the offsets, wait for the response, and record the outcome."""
         value = {"group": self._group, "member": self._recorder.process, "offsets": dict(offsets)}
         places = [TopicPartition(*split_key(key), offset) for key, offset in offsets.items()]
         op = self._recorder.invoke("commit", value)
@@ -96,7 +95,7 @@ class KafkaMember:
         self._recorder.complete(op, kind, "commit", value, error)
 
     def leave(self) -> Recorder:
-        """Returns the recorder of the next life."""
+        """Leave the group, and return the recorder for the next member."""
         op = self._recorder.invoke("crash")
         closing = threading.Thread(target=self._consumer.close, daemon=True)
         closing.start()
@@ -114,9 +113,11 @@ def _properties(spec: WorkerSpec, style: str) -> dict[str, Any]:
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Live one life after another. Options: "group", "style" ("eager", "cooperative" or "consumer"), "life_s" and
-    "away_s" (how long a member stays and stays away, on average: 10 and 1; with three of them somebody comes or goes
-    every 2 s), and "migrate_s": so often the members change between their style and the consumer protocol."""
+    """Run one member after another.
+
+    Options: "group"; "style" ("eager", "cooperative" or "consumer"); "life_s" (10) and "away_s" (1), the mean time in
+    and out of the group; "migrate_s", the period of switching between that style and the consumer protocol.
+    """
     life_s, away_s = float(spec.options.get("life_s", 10.0)), float(spec.options.get("away_s", 1.0))
     period_ns = int(float(spec.options.get("migrate_s", 0)) * 1e9)
     random = Random(spec.seed + spec.incarnation)

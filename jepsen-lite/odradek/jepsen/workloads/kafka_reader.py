@@ -1,7 +1,6 @@
-"""Reads records through librdkafka, with partitions of its own choice or those that a group gives it.
+"""The worker that reads through librdkafka, by assignment or in a group.
 
-Decides: how an operation of `generator.Reads` is carried out, and what the history says of it.
-Invariant: a poll tells every record that it took from the client, in the order in which it came.
+A poll records everything that it took from the client, in order.
 """
 
 from __future__ import annotations
@@ -29,12 +28,12 @@ _CLOSE_S: Final = 3.0
 
 
 def keys(partitions: Sequence[TopicPartition]) -> list[str]:
-    """ "topic/partition" of each."""
+    """Return the "topic/partition" of each partition."""
     return [f"{place.topic}/{place.partition}" for place in partitions]
 
 
 def collect(messages: Sequence[Any]) -> Polled:
-    """What a poll brought, out of confluent_kafka.Message."""
+    """Decode and verify the `confluent_kafka.Message` objects of a poll."""
     polled = Polled()
     for message in messages:
         error = message.error()
@@ -56,7 +55,7 @@ def collect(messages: Sequence[Any]) -> Polled:
 
 
 class KafkaReader:
-    """One Jepsen process: one consumer, until it is torn down."""
+    """A Jepsen process that reads with one consumer, until it is torn down."""
 
     def __init__(self, properties: dict[str, Any], recorder: Recorder, reads: Reads) -> None:
         self._recorder = recorder
@@ -86,7 +85,7 @@ class KafkaReader:
         self._recorder.complete(op, "ok", "subscribe", topics, more={"group": group})
 
     def poll(self) -> int:
-        """Returns the number of records."""
+        """Poll once, record the result, and return the number of records."""
         op = self._recorder.invoke("poll", [["poll"]])
         try:
             polled = collect(self._consumer.consume(_MAX_RECORDS, _WAIT_S))
@@ -106,7 +105,7 @@ class KafkaReader:
         return self._recorder.successor()
 
     def close(self) -> None:
-        """Leave the group, if that can be done soon."""
+        """Close the consumer, waiting only briefly for it to leave its group."""
         closing = threading.Thread(target=self._consumer.close, daemon=True)
         closing.start()
         closing.join(_CLOSE_S)
@@ -126,7 +125,7 @@ def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
     reads = Reads(Random(spec.seed + spec.incarnation), spec.keys, habits)
     properties = kafka_client.consumer(spec, group if mode == "subscribe" else f"{spec.process}-alone")
     if mode == "subscribe":
-        # Positions only: what a reader that comes later need not read again.
+        # These commits only save a later reader from reading everything again.
         properties |= {"enable.auto.commit": True, "auto.commit.interval.ms": 1_000}
     reader = KafkaReader(properties, Recorder(writer, spec.name), reads)
     pace = Pace(spec.rate, monotonic_ns())

@@ -1,8 +1,4 @@
-"""Sends records through librdkafka: each an operation of its own, many under way at once.
-
-Decides: what a delivery report means for the history, and when a producer is given up for a new one. Does not decide:
-what is sent (`generator.Sends`), how much is under way (`outstanding`), nor which error is which outcome (`outcomes`).
-"""
+"""The worker that sends through librdkafka. Each record is one operation, and many are in flight at once."""
 
 from __future__ import annotations
 
@@ -25,13 +21,13 @@ from odradek.jepsen.workloads.pace import Pace
 from odradek.jepsen.workloads.recorder import Recorder
 from odradek.jepsen.workloads.spec import WorkerSpec, split_key
 
-#: Records that are due are begun together, this often: so they share requests.
+#: Due records are sent together at this interval, so that they share requests.
 _TICK_NS: Final = 25_000_000
 _GRACE_S: Final = 10.0
 
 
 class KafkaSender:
-    """One Jepsen process: one producer, until it is torn down or fails for good."""
+    """A Jepsen process that sends with one producer, until it is torn down or fails fatally."""
 
     def __init__(self, properties: Mapping[str, Any], recorder: Recorder, sends: Sends) -> None:
         self._recorder = recorder
@@ -43,7 +39,7 @@ class KafkaSender:
         self.is_broken = self.is_broken or error.fatal()
 
     def send(self, due: int) -> int:
-        """Begin up to `due` operations; returns how many."""
+        """Begin up to `due` sends, and return how many began."""
         begun = 0
         for key, sends in self._outstanding.begin(due):
             begun += len(sends)
@@ -65,7 +61,7 @@ class KafkaSender:
             offset = message.offset()
             self._outstanding.acknowledged(op, key, value, None if offset is None or offset < 0 else offset)
         else:
-            # After that the producer may send twice what it still holds: it is of no more use.
+            # After a timeout the producer may duplicate the records that it still holds, so it must be replaced.
             self.is_broken = self.is_broken or error.code() == KafkaError._MSG_TIMED_OUT
             self._refused(op, key, value, error.name())
 
@@ -73,8 +69,8 @@ class KafkaSender:
         self._outstanding.ended(op, key, value, outcome("kafka", "send", error), error)
 
     def serve_until(self, deadline: int) -> None:
-        """Hear what becomes of records until then, in ns."""
-        while (left := deadline - monotonic_ns()) >= 1_000_000:  # less would be waited for in a loop
+        """Process delivery reports until the deadline (ns)."""
+        while (left := deadline - monotonic_ns()) >= 1_000_000:  # a wait below 1 ms would spin
             self._serve(left / 1e9)
 
     def _serve(self, timeout_s: float) -> None:
@@ -85,16 +81,16 @@ class KafkaSender:
         self._outstanding.tell()
 
     def finish(self, timeout_s: float) -> None:
-        """Let operations that are under way end; those that do not within the time stay open."""
+        """Wait for the sends in flight. Those that do not end in time stay open in the history."""
         deadline = monotonic_ns() + int(timeout_s * 1e9)
         while self._outstanding.count and monotonic_ns() < deadline:
             self._serve(0.1)
 
     def tear_down(self) -> Recorder:
-        """Forget whatever is under way; returns the recorder of the process that comes after.
+        """Drop the producer with its sends in flight, and return the recorder for the next process.
 
-        Not by `purge`: that leaves gaps in the sequences, for which the library begins a new epoch, under which one of
-        its threads may write again what another is still to purge.
+        `purge` would leave gaps in the sequence numbers. librdkafka then starts a new epoch, under which one of its
+        threads may resend what another has yet to purge.
         """
         op = self._recorder.invoke("crash")
         self._serve(0.0)

@@ -122,7 +122,7 @@ def _run_one(spec: WorkerSpec, link: BlockingLink, stopping: threading.Event) ->
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Options: "plan", the seed of the settings; "threads" (1); "group", "transactional_id" or "limit_s" by role."""
+    """Run the role in "threads" (1) threads. Other options: "plan" (a seed), "group", "transactional_id", "limit_s"."""
     links = [BlockingLink(spec, writer, number) for number in range(spec.options.get("threads", 1))]
     with ThreadPoolExecutor(len(links)) as pool:
         for thread in [pool.submit(_run_one, spec, link, stopping) for link in links]:

@@ -2,7 +2,7 @@
 
 Only Kafka's Java client has this protocol, and a run needs no Java. The members read no records. In the history, an
 active task is the partition that it reads, so the checkers of groups judge it. The offset of a commit is the time in
-ns: no other commit has it, and it lies behind all records.
+ns: no other commit has it, and it is above all records.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _FENCED: Final = (ErrorCode.FENCED_MEMBER_EPOCH, ErrorCode.UNKNOWN_MEMBER_ID, Er
 
 
 def topology(group: str, source: str) -> Heartbeat.Topology:
-    """Count by a new key. A subtopology has the name of the topic that it reads."""
+    """Return a topology that repartitions and counts. Each subtopology is named after the topic that it reads."""
     repartition = f"{group}-repartition"
     split = Heartbeat.Subtopology(
         subtopology_id=source, source_topics=[source], repartition_sink_topics=[repartition]
@@ -70,7 +70,7 @@ def _keys(tasks: Iterable[HeartbeatAnswer.TaskIds] | None) -> set[str]:
 
 
 class StreamsThread:
-    """One life of a member. Its requests raise NotSent and NoAnswer."""
+    """A member of a streams group, from joining to leaving. Its requests raise NotSent and NoAnswer."""
 
     def __init__(
         self, coordinator: GroupCoordinator, recorder: Recorder, source: str, process_id: str
@@ -88,7 +88,7 @@ class StreamsThread:
         self._is_revoking = False
 
     def heartbeat(self) -> None:
-        """Tasks that must go are kept for one more round, so that a commit shows if another member has them already."""
+        """Send a heartbeat. Revoked tasks are kept for one more round, so that a commit reveals a second owner."""
         request = Heartbeat(
             group_id=self._group,
             member_id=self._member_id,
@@ -147,7 +147,7 @@ class StreamsThread:
         )
 
     def commit(self) -> None:
-        """For all tasks that it believes to have."""
+        """Commit an offset for each active task that the member believes it owns."""
         if not self._active:
             return
         offset = monotonic_ns()
@@ -177,7 +177,7 @@ class StreamsThread:
             self._recorder.complete(op, "info", "commit", value, max(errors).name)
 
     def end(self, *, vanishes: bool) -> None:
-        """One that vanishes is left to its session's timeout."""
+        """Give up all tasks and leave the group. A member that `vanishes` lets its session time out instead."""
         self._hold(set(), set())
         if not vanishes:
             request = Heartbeat(group_id=self._group, member_id=self._member_id, member_epoch=_LEAVE)
@@ -207,8 +207,7 @@ def _live(spec: WorkerSpec, writer: Writer, stopping: threading.Event, number: i
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """Three members, of which two are one process to the group. Options: "group", "round_s" (0.4), and "life_s" and
-    "away_s" as for `kafka_member`."""
+    """Run three members, two with one process id. Options: "group", "round_s" (0.4), "life_s" (10), "away_s" (1)."""
     with ThreadPoolExecutor(_MEMBERS) as pool:
         for member in [pool.submit(_live, spec, writer, stopping, number) for number in range(_MEMBERS)]:
             member.result()

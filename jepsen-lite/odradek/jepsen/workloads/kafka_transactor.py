@@ -1,6 +1,4 @@
-"""Consumes, appends and commits offsets in transactions, through librdkafka (protocol V1).
-
-Decides: how a transaction is carried out, and what its outcome is. Does not decide: what it does (`generator`).
+"""The worker that consumes, appends and commits offsets in transactions, through librdkafka (protocol V1).
 
 The outcome does not depend on the error. A transaction is a fail if its commit was never requested. After any error of
 the commit it is an info, because an earlier attempt may have succeeded. Then the producer is dropped without an abort.
@@ -30,7 +28,7 @@ from odradek.jepsen.workloads.spec import WorkerSpec, split_key
 _CALL_S: Final = 5.0
 _MAX_RECORDS: Final = 500
 _WAIT_S: Final = 0.02
-#: Before the next producer. Workers that share a transactional id would otherwise do nothing but fence each other.
+#: The pause before a new producer. Without it, workers that share a transactional id would only fence each other.
 _PAUSE_S: Final = (0.2, 1.5)
 #: The pause of a fenced worker grows if its transaction took longer than this, because its rival is as slow.
 _USUAL_S: Final = 0.3
@@ -41,7 +39,7 @@ _FAILURES: Final = (KafkaException, SystemError)
 
 
 class Transactor:
-    """One Jepsen process, which replaces clients that have failed. Its group has the name of its id."""
+    """A Jepsen process that runs transactions and replaces failed clients. Its group id is its transactional id."""
 
     def __init__(self, spec: WorkerSpec, recorder: Recorder) -> None:
         self._spec = spec
@@ -54,7 +52,7 @@ class Transactor:
         self.producer: Producer | None = None
 
     def carry_out(self, planned: Transaction) -> str | None:
-        """Carries out and records a transaction. Returns its error, or None if it was committed."""
+        """Run and record a transaction. Return its error, or None if it committed."""
         op = self._recorder.invoke("txn", planned.steps, {"transactional_id": self._id, "group": self._id})
         told = [
             ["send", step[1], [None, step[2]]] if step[0] == "send" else ["poll"] for step in planned.steps
@@ -80,7 +78,7 @@ class Transactor:
         return error
 
     def _begin(self) -> Producer:
-        """Within the operation, so that a coordinator that never recovers shows as transactions that fail."""
+        """Begin a transaction. Set-up is part of the operation, so a dead coordinator shows as failed transactions."""
         if self.producer is None:
             producer = Producer(kafka_client.transactional_producer(self._spec, self._id))
             producer.init_transactions(_CALL_S)
@@ -105,7 +103,7 @@ class Transactor:
         self._recorder.complete(op, "ok", "assign", keys)
 
     def _work(self, producer: Producer, op: int, told: list[Any], more: dict[str, Any]) -> None:
-        """Fills in `told` and `more`. Records reach the log before a poll and an abort: that is what tests them."""
+        """Run the steps, filling in `told` and `more`. Flushes make a poll or an abort meet the records in the log."""
         for step in told:
             if step[0] == "send":
                 topic, partition = split_key(step[1])
@@ -125,9 +123,9 @@ class Transactor:
         self._flush(producer)
 
     def _send_offsets(self, producer: Producer, offsets: dict[str, int]) -> None:
-        """In a thread: the call ignores its timeout while it has no connection to the group's coordinator.
+        """Add the offsets to the transaction, in a thread.
 
-        Source: librdkafka's issue 5456.
+        The call ignores its timeout while it has no connection to the group's coordinator (librdkafka's issue 5456).
         """
         group = self._consumer.consumer_group_metadata()
         try:

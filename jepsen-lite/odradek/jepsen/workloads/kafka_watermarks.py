@@ -1,6 +1,5 @@
-"""Asks, a few times a second, from where to where each partition can be read.
+"""The worker that asks each partition's leader for its start and end offsets, through librdkafka.
 
-Decides: how watermarks are asked for through librdkafka. Each partition is asked by itself, at its leader.
 The consumer is read_committed, so the end is the last stable offset, which must not go back either.
 """
 
@@ -22,7 +21,7 @@ _ANSWER_S: Final = 2.0
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """One key after another, `rate` of them a second."""
+    """Query the keys in turn, `rate` of them a second."""
     recorder = Recorder(writer, spec.name)
     settings = kafka_client.consumer(spec, f"{spec.process}-alone")
     consumer = Consumer(settings)

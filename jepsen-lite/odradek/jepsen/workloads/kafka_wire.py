@@ -1,7 +1,4 @@
-"""One Kafka request of a workload to one node, and its answer.
-
-Decides: whether a request certainly never left (NotSent), or nobody knows (NoAnswer).
-"""
+"""Sends a workload's raw Kafka requests, and tells one that never left from one whose outcome is unknown."""
 
 from __future__ import annotations
 
@@ -19,7 +16,7 @@ _COORDINATOR_ANSWER_S: Final = 3.0
 
 
 class Address(NamedTuple):
-    """Of a node. `ca` is its certificate if it is secured."""
+    """A node's address. `ca` is its certificate if it is secured."""
 
     host: str
     port: int
@@ -27,7 +24,7 @@ class Address(NamedTuple):
 
 
 class NotSent(Exception):
-    """No connection could be made."""
+    """The request was certainly not sent, because no connection could be made."""
 
 
 class NoAnswer(Exception):
@@ -35,7 +32,7 @@ class NoAnswer(Exception):
 
 
 def ask(address: Address, request: Message, version: int, response: type[M], timeout_s: float) -> M:
-    """On a connection of its own. NotSent, NoAnswer."""
+    """Send one request on a new connection, and return the response. Raises NotSent and NoAnswer."""
     with Wire(timeout_s) as wire:
         try:
             wire.connect((address.host, address.port), address.ca, WORKLOAD, _CONNECT_S)
@@ -57,7 +54,7 @@ class GroupCoordinator:
         self._wire: Wire | None = None
 
     def ask(self, request: Message, version: int, response: type[M]) -> M:
-        """NotSent, NoAnswer."""
+        """Send a request to the coordinator, connecting first if needed. Raises NotSent and NoAnswer."""
         try:
             wire = self._wire or self._connect()
             wire.renew(_COORDINATOR_ANSWER_S)
@@ -67,7 +64,7 @@ class GroupCoordinator:
             raise NoAnswer(f"the coordinator of {self.group}: {error!r}") from None
 
     def forget(self) -> None:
-        """The next request looks for the coordinator again."""
+        """Close the connection, so that the next request looks for the coordinator again."""
         if self._wire is not None:
             self._wire.close()
             self._wire = None

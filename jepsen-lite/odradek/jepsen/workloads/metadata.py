@@ -1,7 +1,4 @@
-"""What clients ask of topics: created, deleted, changed and looked at, a few names only, at any node.
-
-Decides: the operations of the metadata workload, out of a seed. Does not decide: how they are carried out
-(`kafka_admin`), nor which answers contradict each other (`checkers.metadata`). No clock, no I/O.
+"""Generates the operations of the metadata workload: create, delete, change or describe a few topics at any node.
 
 Values, by `f` (one request each, to one node; `more` of the invocation and of the completion has "node"):
 
@@ -13,8 +10,8 @@ Values, by `f` (one request each, to one node; `more` of the invocation and of t
                     told with "exists", and if so with "topic_id" (asked by Metadata) or "value" (asked by
                     DescribeConfigs; null for the default), not with both: each answer comes from one moment
 
-fail is a definite answer (TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION, ...), or a request that never left; a node
-that does not answer makes an info of what changes something, and a fail of what only looks.
+fail is a definite answer (TOPIC_ALREADY_EXISTS, UNKNOWN_TOPIC_OR_PARTITION, ...), or a request that never left; an
+unanswered write is an info, and an unanswered describe is a fail.
 """
 
 from __future__ import annotations
@@ -24,13 +21,13 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 TOPICS: Final = ("m0", "m1", "m2", "m3")
-#: Of retention.ms: 115 days and more, so that nothing is deleted for it.
+#: The lowest retention.ms that is set: 115 days, so that retention deletes nothing.
 FIRST_VALUE: Final = 10**10
 _WEIGHTS: Final = {"topic-create": 5, "topic-delete": 3, "topic-config": 5, "topic-describe": 9}
 
 
 class TopicOperation(NamedTuple):
-    """`node` counts from 1, in the order of the bootstrap addresses. `by`: metadata or configs, for describe."""
+    """An operation on a topic at the `node`-th bootstrap address, from 1. A describe is `by` metadata or configs."""
 
     f: str
     value: dict[str, Any]
@@ -39,7 +36,7 @@ class TopicOperation(NamedTuple):
 
 
 class TopicOperations:
-    """The operations of one process."""
+    """Generates the topic operations of one process."""
 
     def __init__(self, random: Random, nodes: int, first_value: int, topics: Sequence[str] = TOPICS) -> None:
         self._random = random

@@ -1,11 +1,8 @@
-"""Requests of one producer name: numbered, one at a time, and sent again until somebody says what became of them.
+"""The retry rules for Publish requests under a producer name, without clock or I/O.
 
-Decides: what is in a request, and what its operations become at the end. Does not decide: how it is sent. No clock, no
-I/O.
-
-The API (record_service.proto): records under a name are numbered 0, 1, 2, ...; a request that is sent again repeats
-its number with the same records, and is written once. A request that was given up may have been written or not: the
-next one takes the next number all the same, since for these names a gap is in sequence.
+The records of a name are numbered 0, 1, 2, ... (record_service.proto). A retry repeats the number and the records, and
+is written once. An abandoned request may or may not have been written. The next one takes the next number anyway,
+because the API allows gaps.
 """
 
 from __future__ import annotations
@@ -18,7 +15,7 @@ from odradek.jepsen.outcomes import outcome
 
 
 class Sent(NamedTuple):
-    """One record of a request: an operation of its own."""
+    """A record of a Publish request, with the number of its send operation."""
 
     op: int
     key: str
@@ -26,7 +23,7 @@ class Sent(NamedTuple):
 
 
 class NamedRequest:
-    """One request until its end. All of its records are in one topic."""
+    """The state of one request across its attempts. All its records are in one topic."""
 
     def __init__(self, sequence: int, records: Sequence[Sent]) -> None:
         self.sequence = sequence
@@ -39,8 +36,7 @@ class NamedRequest:
         return self.sequence + len(self.records)
 
     def failed(self, error: str) -> Type | None:
-        """An attempt ended with that error. Returns fail if the records were certainly not written, info if it makes no
-        sense to send them again; None: send them again."""
+        """Note a failed attempt. Return None to retry, or else the final outcome: fail or info."""
         self.attempts += 1
         kind = outcome("grpc", "publish", error, unknown_before=self._is_unknown)
         if error not in FINAL:
@@ -49,11 +45,11 @@ class NamedRequest:
         return kind
 
     def given_up(self, error: str) -> Type:
-        """What the operations are when there is no time for another attempt; `error` is that of the last one."""
+        """Return the outcome when no time is left for a retry. `error` is that of the last attempt."""
         return outcome("grpc", "publish", error, unknown_before=self._is_unknown)
 
 
-#: Errors that another attempt cannot mend. After all others, also those that nobody has heard of, it is sent again.
+#: The errors that are not retried. All others are, including unknown ones.
 FINAL = frozenset(
     {
         "INVALID_ARGUMENT",

@@ -1,8 +1,7 @@
-"""Sends that are under way: what is begun, and what the history says when it ends.
+"""Limits and records the sends in flight.
 
-Decides: how many may be under way, in all and to one key (a key without a leader must not hold up the others), and the
-shape of their events. Does not decide: how a record is sent.
-Invariants: values go out in the order of their invocations; the invocation is written before the record is handed out.
+Each key has its own limit, so that one without a leader does not block the others. Values go out in the order of their
+invocations, and each invocation is written before its record is handed out.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ WINDOW_OF_KEY: Final = 32
 
 
 class Outstanding:
-    """Of one Jepsen process."""
+    """The window of sends in flight of one Jepsen process."""
 
     def __init__(self, recorder: Recorder, sends: Sends) -> None:
         self.recorder = recorder
@@ -30,7 +29,7 @@ class Outstanding:
         self.count = 0
 
     def begin(self, due: int) -> Iterator[tuple[str, list[tuple[int, int]]]]:
-        """Up to `due` sends: a key, and the number and value of each operation. They are in the history now."""
+        """Record the invocations of up to `due` sends, and yield them as (key, [(operation number, value), ...])."""
         while due > 0 and self.count < WINDOW:
             chosen = self._sends.next(min(due, WINDOW - self.count), self._room)
             if chosen is None:
@@ -45,12 +44,12 @@ class Outstanding:
         return WINDOW_OF_KEY - self._of_key[key]
 
     def acknowledged(self, op: int, key: str, value: int, offset: int | None) -> None:
-        """`offset`: None if it is not known."""
+        """Complete a send as ok. `offset` is None if it is unknown."""
         self._leave(key)
         self._told.append(self.recorder.acknowledged(op, key, value, offset))
 
     def ended(self, op: int, key: str, value: int, type_: Type, error: str) -> None:
-        """Not acknowledged: fail or info."""
+        """Complete an unacknowledged send as fail or info."""
         self._leave(key)
         self._told.append(encode(self.recorder.event(op, type_, "send", [["send", key, value]], error)))
 
@@ -59,7 +58,7 @@ class Outstanding:
         self._of_key[key] -= 1
 
     def tell(self) -> None:
-        """Write what has ended since the last time."""
+        """Write the buffered completions to the history."""
         if self._told:
             self.recorder.append(self._told)
             self._told.clear()

@@ -1,7 +1,4 @@
-"""How much is due: operations at an even rate, without catching up for long.
-
-Decides: how many operations may begin now. Times are ns of one monotonic clock, handed in.
-"""
+"""The rate limiter of the workers. Callers pass the time, in ns of one monotonic clock."""
 
 from __future__ import annotations
 
@@ -12,7 +9,7 @@ _BURST_S: Final = 0.1
 
 
 class Pace:
-    """`rate` operations a second; what was not used of the last tenth of a second may be made up for."""
+    """A token bucket for `rate` operations a second, with a burst of a tenth of a second."""
 
     def __init__(self, rate: float, now: int) -> None:
         if rate <= 0:
@@ -23,7 +20,7 @@ class Pace:
         self._then = now
 
     def due(self, now: int) -> int:
-        """How many may begin now, if none of those due before was left out: tell by `take` how many did."""
+        """Refill the bucket and return how many operations may begin. Call `take` with the number that did."""
         self._tokens = min(self._burst, self._tokens + (now - self._then) * self._rate / _NS)
         self._then = now
         return int(self._tokens)
@@ -32,5 +29,5 @@ class Pace:
         self._tokens -= count
 
     def wait_s(self) -> float:
-        """Until one is due, in seconds; at least 0."""
+        """Return the seconds until the next operation is due, or 0."""
         return max(0.0, (1.0 - self._tokens) / self._rate)

@@ -1,7 +1,6 @@
-"""What a poll brought, in the shape that histories have.
+"""The result of a poll, in the format of the history.
 
-Decides: how records, errors and records that nobody sent are told. A poll that brought a corrupt record tells it in
-`more`: "corrupt": [{"key": key, "offset": offset, "reason": text}, ...], and leaves it out of its value.
+A corrupt record is left out of the value, and listed in `more` as "corrupt": [{"key", "offset", "reason"}, ...].
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from typing import Any
 
 @dataclass(slots=True)
 class Polled:
-    """Filled record by record."""
+    """The records, errors and partition ends that one poll returned."""
 
     records: dict[str, list[list[int]]] = field(default_factory=dict)
     corrupt: list[dict[str, Any]] = field(default_factory=list)
@@ -31,14 +30,14 @@ class Polled:
             found.append([offset, value])
 
     def value(self) -> list[Any]:
-        """The micro-operation, as told."""
+        """Return the value of the poll's completion."""
         return [["poll", self.records]]
 
     def last_offsets(self) -> dict[str, int]:
         return {key: records[-1][0] for key, records in self.records.items()}
 
     def more(self, moved: Sequence[str] = (), final: bool = False) -> dict[str, Any] | None:
-        """`moved`: keys that came or went meanwhile."""
+        """Return the completion's `more`. `moved` has the keys that were assigned or revoked during the poll."""
         told: dict[str, Any] = {}
         if moved:
             told["rebalanced"] = list(moved)
@@ -54,7 +53,7 @@ class Polled:
 
 
 def end_status(name: str, left: Mapping[str, int]) -> int:
-    """Of a worker that had to read everything: 1 when keys are left, which the log of the workers names then."""
+    """Return a final reader's exit status: 1 if keys are left unread, which it then logs."""
     if left:
         sys.stderr.write(f"{name} did not read to their ends: {dict(sorted(left.items()))}\n")
     return 1 if left else 0

@@ -1,8 +1,7 @@
-"""The client processes of a run: started, killed, frozen, replaced and stopped.
+"""Starts, kills, pauses, replaces and stops the worker processes of a run.
 
-Decides: how a worker's process lives. Does not decide: what it does (`worker`), nor when it is hurt (`nemesis`).
-Invariants: a worker that is replaced is another Jepsen process with a history file of its own; a worker that ended by
-itself is never mistaken for one that did its work, also when its place was taken since; nothing outlives `close`.
+A replacement is a new Jepsen process with its own history file. A worker that exited unexpectedly is reported, even if
+it has been replaced since. No process outlives `close`.
 """
 
 from __future__ import annotations
@@ -21,12 +20,12 @@ from odradek.jepsen.workloads.spec import WorkerSpec
 
 _ENDS_WITHIN_S = 15.0
 _WORDS = 1500
-#: Statuses of workers that were told to stop: in order, or before they had begun to listen.
+#: The exit statuses after SIGTERM: a clean exit, or death before the handler was installed.
 _STOPPED = (0, -signal.SIGTERM)
 
 
 class WorkerFailed(Exception):
-    """A worker ended by itself; the message ends with what it wrote."""
+    """A worker failed or timed out. The message ends with the tail of the workers' log."""
 
 
 class _Running(NamedTuple):
@@ -35,7 +34,7 @@ class _Running(NamedTuple):
 
 
 def worker_in(namespace: str) -> Callable[[WorkerSpec], Sequence[str]]:
-    """The command of workers that run in that namespace."""
+    """Return a function that builds the command line of a worker in this namespace."""
     program = [sys.executable, "-m", "odradek.jepsen.workloads.worker", "--spec"]
     return lambda spec: entering(namespace, [*program, spec.to_json()])
 
@@ -44,30 +43,30 @@ class Workers:
     """The client processes of a run. A worker is known by the name of its first incarnation."""
 
     def __init__(self, log: Path, command: Callable[[WorkerSpec], Sequence[str]]) -> None:
-        """`log` takes what all of them write; `command` runs one."""
+        """Run each worker with `command`, and append the output of all to `log`."""
         self._log = log
         self._command = command
         self._running: dict[str, _Running] = {}
-        self._replaced: list[_Running] = []  # frozen ones whose place was taken; they wake up again
+        self._replaced: list[_Running] = []  # paused workers that were replaced, and will resume
         self._killed: set[str] = set()  # by the name of the incarnation
         self._failures: list[str] = []
 
     def start(self, specs: Iterable[WorkerSpec]) -> None:
-        """Start workers that are not there yet."""
+        """Start a worker for each spec. None of them may be running."""
         for spec in specs:
             assert spec.process not in self._running, f"{spec.process} runs already"
             self._running[spec.process] = self._spawn(spec)
 
     def _spawn(self, spec: WorkerSpec) -> _Running:
         with self._log.open("ab") as log:
-            # A pipe as its input: it ends with this process, whatever ends it.
+            # The pipe closes when this process ends in any way, which ends the worker.
             process = subprocess.Popen(self._command(spec), stdin=subprocess.PIPE, stdout=log, stderr=log)
         return _Running(spec, process)
 
     # -- for nemeses
 
     def names(self, producers: bool = False) -> Sequence[str]:
-        """Those that live, or those of them that send; in an order that does not change."""
+        """Return the sorted names of the workers, or only of the producers."""
         return sorted(
             name
             for name, running in self._running.items()
@@ -75,7 +74,7 @@ class Workers:
         )
 
     def kill(self, name: str) -> None:
-        """SIGKILL, and wait for the end."""
+        """Send SIGKILL to a worker and wait for its exit."""
         running = self._running[name]
         self._look_at(running)
         self._killed.add(running.spec.name)
@@ -83,17 +82,16 @@ class Workers:
         running.process.wait()
 
     def pause(self, name: str) -> None:
-        """SIGSTOP."""
         self._running[name].process.send_signal(signal.SIGSTOP)
 
     def resume(self, name: str) -> None:
-        """The frozen one goes on, also when its place was taken."""
+        """Resume a paused worker, even if it has been replaced."""
         for running in [self._running[name], *self._replaced]:
             if running.spec.process == name:
                 running.process.send_signal(signal.SIGCONT)
 
     def respawn(self, name: str) -> None:
-        """The next incarnation takes the place."""
+        """Start the next incarnation of a worker in its place."""
         before = self._running[name]
         self._look_at(before)
         if before.process.poll() is None:
@@ -102,20 +100,20 @@ class Workers:
         self._running[name] = self._spawn(spec)
 
     def _look_at(self, running: _Running) -> None:
-        """While it should be at work: when it has ended and was not killed, this is a failure."""
+        """Record a failure if the worker has exited without being killed."""
         status, name = running.process.poll(), running.spec.name
         if status is not None and name not in self._killed:
-            self._killed.add(name)  # told once
+            self._killed.add(name)  # so that it is reported once
             self._failures.append(f"{name} ended by itself with status {status}")
 
     # -- for the run
 
     def ended(self) -> list[str]:
-        """Names of workers that do not run, whoever ended them."""
+        """Return the names of the workers that have exited, for any reason."""
         return [name for name, running in self._running.items() if running.process.poll() is not None]
 
     def await_end(self, timeout_s: float) -> None:
-        """Until all have ended by themselves. Raises WorkerFailed for one that failed or takes too long."""
+        """Wait until all workers exit. Raises WorkerFailed if one fails or takes too long."""
         deadline = time.monotonic() + timeout_s
         for name, running in self._running.items():
             try:
@@ -127,11 +125,10 @@ class Workers:
         self._running.clear()
 
     def stop(self) -> None:
-        """Tell all to finish what is under way, and wait. Raises WorkerFailed if one of all that there ever were ended
-        badly: by itself, or with another status than that of a worker that was stopped.
+        """Send SIGTERM to all workers and wait. Raises WorkerFailed if any ever exited early or with a bad status.
 
-        One that takes too long is killed, and that is no failure: what it has not told is open in its history. (A
-        consumer of librdkafka may wait in its `close` for a coordinator that it has lost.)
+        A slow worker is killed, which is no failure: its operations stay open in the history. A librdkafka consumer may
+        hang in `close` while it waits for a lost coordinator.
         """
         everyone = [*self._running.values(), *self._replaced]
         for running in everyone:
@@ -153,7 +150,7 @@ class Workers:
             raise WorkerFailed(f"{'; '.join(failures)}\n{self._words()}")
 
     def close(self) -> None:
-        """SIGKILL to whatever is left."""
+        """Kill all remaining workers."""
         for running in [*self._running.values(), *self._replaced]:
             running.process.kill()
             running.process.wait()

@@ -1,8 +1,6 @@
-"""What a worker writes into its history: numbered operations of one Jepsen process after another.
+"""Numbers a worker's operations and writes them to its history.
 
-Decides: numbers and names of operations and processes. Does not decide: what they are.
-Invariant: `invoke` returns after the invocation was handed to the kernel, so whatever leaves the process afterwards is
-known to the history even if the process is killed.
+`invoke` returns only once the kernel has the invocation, so the history has every request even if the worker is killed.
 """
 
 from __future__ import annotations
@@ -16,7 +14,7 @@ from odradek.jepsen.history import Event, Type, Writer
 
 
 class Recorder:
-    """One Jepsen process. Several may share a writer."""
+    """Records the operations of one Jepsen process. Several recorders may share a writer."""
 
     def __init__(self, writer: Writer, name: str, lives: int = 0) -> None:
         self._writer = writer
@@ -27,11 +25,11 @@ class Recorder:
         self._quoted = json.dumps(self.process)
 
     def successor(self) -> Recorder:
-        """Of the process that takes this one's place after its client was torn down: "x", then "x+1"."""
+        """Return the recorder of the process that replaces this one after a teardown: "x", then "x+1"."""
         return Recorder(self._writer, self._name, self._lives + 1)
 
     def invoke(self, f: str, value: Any = None, more: Mapping[str, Any] | None = None) -> int:
-        """Returns the number of the operation."""
+        """Write an invocation and return its operation number."""
         self._ops += 1
         self._writer.write(Event(monotonic_ns(), self.process, self._ops, "invoke", f, value, None, more))
         return self._ops
@@ -40,7 +38,7 @@ class Recorder:
     # of topics need no escapes.
 
     def invoke_sends(self, key: str, values: range) -> range:
-        """One send for each value, that begin together, in this order. Returns the numbers of the operations."""
+        """Write the invocation of a send for each value, in order, and return their operation numbers."""
         first = self._ops + 1
         self._ops += len(values)
         numbers = range(first, self._ops + 1)
@@ -51,7 +49,7 @@ class Recorder:
         return numbers
 
     def acknowledged(self, op: int, key: str, value: int, offset: int | None) -> str:
-        """The line of a send that is ok now, to be written by `append`."""
+        """Return the line that completes a send as ok now, for a later `append`."""
         told = "null" if offset is None else offset
         begin = f'{{"time":{monotonic_ns()},"process":{self._quoted},"op":{op},"type":"ok","f":"send"'
         return f'{begin},"value":[["send","{key}",[{told},{value}]]]}}\n'
@@ -68,7 +66,7 @@ class Recorder:
         error: str | None = None,
         more: Mapping[str, Any] | None = None,
     ) -> Event:
-        """A completion of now, to be written later."""
+        """Return a completion with the current time, without writing it."""
         return Event(monotonic_ns(), self.process, op, type_, f, value, error, more)
 
     def complete(
@@ -83,6 +81,6 @@ class Recorder:
         self._writer.write(self.event(op, type_, f, value, error, more))
 
     def remark(self, f: str, value: Any, type_: Type = "ok", more: Mapping[str, Any] | None = None) -> None:
-        """Something that was not asked for, as an event of its own."""
+        """Write an event that has no invocation, such as a rebalance."""
         self._ops += 1
         self.complete(self._ops, type_, f, value, None, more)

@@ -1,8 +1,6 @@
-"""Which workers a workload consists of, and the spec of each.
+"""Defines the workloads: their topics, and the spec of each of their workers.
 
-Decides: the names of workloads and their topics, how many workers of which role, and how the work is divided.
-Does not decide: what a role does (`generator` and the modules named after the APIs). Invariants: process names and
-record values are unique in a run, over all incarnations of a worker; a spec is all that a worker knows.
+A spec is all that a worker knows. Process names and record values are unique in a run, across all incarnations.
 """
 
 from __future__ import annotations
@@ -15,19 +13,19 @@ from typing import Any, Final
 
 VALUES_OF_A_WORKER: Final = 10**12
 VALUES_OF_AN_INCARNATION: Final = 10**9
-"""Values are sent by number * 10**12 + incarnation * 10**9 + counter: to be read by people, and within 63 bits."""
+"""A value is number * 10**12 + incarnation * 10**9 + counter, which is easy to read and fits in 63 bits."""
 _LAST_WORKER: Final = 999
 
 TRANSACTIONS: Final = "transactions"
 _TRANSACTIONAL_IDS: Final = {"first": 1, "second": 1, "shared": 2}
-"""With the number of workers that use each. Each is also the name of a group."""
+"""The number of workers that use each transactional id. Each id is also the name of a group."""
 
 ACCESS: Final = "access"
-"""Every secured run has this workload, and no other run."""
+"""The workload that every secured run has, and no other run."""
 
 COMPACTION: Final = "compaction"
 COMPACTED_TOPICS: Final = {"c0": 2}
-"""Not among `topics_for`: their records are not those of `payload`, and each replica is compacted by itself."""
+"""The compacted topics. `topics_for` omits them: their records are not those of `payload`, and replicas differ."""
 COMPACTED_CONFIGS: Final = {
     "cleanup.policy": "compact",
     "segment.ms": "2000",
@@ -36,12 +34,12 @@ COMPACTED_CONFIGS: Final = {
 
 SHARE: Final = "share"
 SHARE_TOPICS: Final = {"jobs": 2, "brief": 1, "plain": 1}
-"""Not among `topics_for` either: see `share.plan`."""
+"""The topics of `share.plan`, which `topics_for` omits too."""
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerSpec:
-    """One operating system process. `process` is its first name in the history; `number` is its own in the run.
+    """The configuration of one worker process. `process` is its first name, and `number` is unique in the run.
 
     `topics` maps names to numbers of partitions; `history` is a file of this incarnation alone; `rate` is the
     target in operations a second over all its Jepsen processes. `options` by role, all with defaults. `ca` is the
@@ -69,7 +67,7 @@ class WorkerSpec:
 
     @property
     def api(self) -> str:
-        """kafka or grpc, the first part of its role."""
+        """The worker's API, kafka or grpc: the first part of its role."""
         return self.role.partition("-")[0]
 
     @property
@@ -78,11 +76,11 @@ class WorkerSpec:
 
     @property
     def first_value(self) -> int:
-        """Of the records that this incarnation sends; the next is one more."""
+        """The value of the first record that this incarnation sends. Later ones count up from it."""
         return self.number * VALUES_OF_A_WORKER + self.incarnation * VALUES_OF_AN_INCARNATION
 
     def again(self) -> WorkerSpec:
-        """For the process that takes the place of this one: another name, other values, another file."""
+        """Return the spec of the next incarnation, which has its own name, values and history file."""
         folder = Path(self.history).parent
         later = self.incarnation + 1
         return replace(self, incarnation=later, history=str(folder / f"{self.process}.{later}.jsonl"))
@@ -92,12 +90,12 @@ class WorkerSpec:
 
     @classmethod
     def from_json(cls, text: str) -> WorkerSpec:
-        """Raises ValueError, and TypeError for fields that are missing or too many."""
+        """Parse the result of `to_json`. Raises ValueError, or TypeError for missing or unknown fields."""
         return cls(**json.loads(text))
 
 
 def keys_of(topics: Mapping[str, int]) -> list[str]:
-    """ "topic/partition" for each partition."""
+    """Return the "topic/partition" of each partition of the topics."""
     return [f"{topic}/{partition}" for topic, count in topics.items() for partition in range(count)]
 
 
@@ -107,12 +105,12 @@ def split_key(key: str) -> tuple[str, int]:
 
 
 class UnknownWorkload(ValueError):
-    """The message names those that there are."""
+    """No workload has that name; the message lists the valid ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """What all workers of a run have in common."""
+    """The settings that all workers of a workload share."""
 
     workload: str
     bootstrap: str
@@ -132,7 +130,7 @@ _Lines = list[tuple[str, float, Any]]
 
 
 def _queue(place: _Place) -> _Lines:
-    """Senders and readers through both APIs, on the same keys."""
+    """Define senders and readers of both APIs, on the same keys."""
     rate = float(place.options.get("rate", 1_400))
     share = rate / 3 if place.grpc else rate / 2
     lines = place.worker("kafka-send", 2, share)
@@ -146,7 +144,7 @@ def _queue(place: _Place) -> _Lines:
 
 
 def _idempotent(place: _Place) -> _Lines:
-    """Senders that try again far sooner than they need to; readers as far as the checkers need them."""
+    """Define senders that retry far sooner than necessary, and the readers that the checkers need."""
     rate = float(place.options.get("rate", 1_000))
     named = min(60.0, rate / 2) if place.grpc else 0.0
     share = (rate - named) / 3
@@ -159,8 +157,7 @@ def _idempotent(place: _Place) -> _Lines:
 
 
 def _groups(place: _Place) -> _Lines:
-    """Groups whose members come and go: a classic one of either style, one that migrates between the classic and the
-    consumer protocol, and a streams group. The eager one has members of both APIs."""
+    """Define four groups whose members come and go: eager (with both APIs), cooperative, migrating, and streams."""
     rate = float(place.options.get("rate", 600))
     lines = place.worker("kafka-send", 1, rate)
     lines += place.worker("kafka-member", 3, 6, group="eager", style="eager")
@@ -174,7 +171,7 @@ def _groups(place: _Place) -> _Lines:
 
 
 def _transactions(place: _Place) -> _Lines:
-    """Transactions that read and append to the same keys. Of the workers of one id, one at a time gets through."""
+    """Define transactors that read and append to the same keys. Workers with the same id fence each other."""
     share = float(place.options.get("rate", 600)) / len(_TRANSACTIONAL_IDS)
     lines: _Lines = []
     for name, count in _TRANSACTIONAL_IDS.items():
@@ -185,12 +182,12 @@ def _transactions(place: _Place) -> _Lines:
 
 
 def _compaction(place: _Place) -> _Lines:
-    """One client that writes and scans."""
+    """Define one client that writes and scans."""
     return place.worker("kafka-compacted", 1, 2)
 
 
 def _share(place: _Place) -> _Lines:
-    """Two publishers, the members of two share groups, and an operator who redrives."""
+    """Define two publishers, the members of two share groups, and an operator who redrives."""
     lines = place.worker("kafka-share-send", 1, 12, plan=place.seed)
     lines += place.worker("kafka-share-send", 1, 4, plan=place.seed, transactional_id="publisher")
     lines += place.worker("kafka-share-member", 1, plan=place.seed, group="workers", threads=4)
@@ -199,12 +196,12 @@ def _share(place: _Place) -> _Lines:
 
 
 def _metadata(place: _Place) -> _Lines:
-    """Clients that create, delete, change and look at a few topics, each at a node of its choice."""
+    """Define clients that create, delete, change and describe a few topics at random nodes."""
     return place.worker("kafka-admin", 3, float(place.options.get("rate", 12)) / 3)
 
 
 def _access(place: _Place) -> _Lines:
-    """A sender that may write to the topic, and the attempts of other users at every listener."""
+    """Define a sender that may write to the topic, and the attempts of other users at every listener."""
     lines = place.worker("kafka-send", 1, float(place.options.get("rate", 100)))
     return lines + place.worker("access", 1, 1, listeners=place.options.get("listeners", []))
 
@@ -232,12 +229,11 @@ _TOPICS: Final[dict[str, dict[str, int]]] = {
 
 
 def workloads() -> list[str]:
-    """The names of all workloads."""
     return list(_WORKLOADS)
 
 
 def topics_for(workload: str) -> dict[str, int]:
-    """Name: number of partitions, of the topics that must be there before its workers start. UnknownWorkload."""
+    """Return the partition count of each topic that must exist before the workload starts. Raises UnknownWorkload."""
     if workload not in _TOPICS:
         raise UnknownWorkload(f"unknown workload {workload!r}; workloads: {', '.join(_WORKLOADS)}")
     return dict(_TOPICS[workload])
@@ -252,7 +248,7 @@ def workers_for(
     folder: Path,
     options: Mapping[str, Any] | None = None,
 ) -> list[WorkerSpec]:
-    """The workers of the main phase. Without `grpc` those of the gRPC API are left out. UnknownWorkload.
+    """Return the workers of the main phase, omitting the gRPC ones if `grpc` is empty. Raises UnknownWorkload.
 
     `options`: "rate", records a second over all senders; "listeners", those that `access` tries.
     """
@@ -274,7 +270,7 @@ def final_workers(
     until: Mapping[str, int],
     limit_s: float = 200.0,
 ) -> list[WorkerSpec]:
-    """One reader per API that reads each key from the beginning up to the offset `until` says (exclusive).
+    """Return a final reader for each API, which reads each key from its start up to `until` (exclusive).
 
     Only librdkafka tells when it has passed the markers at the end of a partition, so it alone reads transactions.
     """
@@ -286,7 +282,7 @@ def final_workers(
 
 
 def share_worker(part: str, bootstrap: str, seed: int, folder: Path, limit_s: float) -> WorkerSpec:
-    """The worker that runs before ("setup") or after ("final") the others of `share`, and ends by itself."""
+    """Return the worker that runs before ("setup") or after ("final") the others of `share`, and ends by itself."""
     place = _Place(SHARE, bootstrap, "", SHARE_TOPICS, seed, folder, {})
     return _spec(place, f"kafka-share-{part}", _LAST_WORKER, 1.0, {"plan": seed, "limit_s": limit_s})
 

@@ -1,11 +1,10 @@
-"""One worker: an operating system process that carries out what its spec says, until it is told to stop.
+"""The entry point of a worker process, which runs the role in its spec until it is told to stop.
 
     python -m odradek.jepsen.workloads.worker --spec FILE_OR_JSON
 
-Decides: which module does the work of a role, and when it ends: at SIGTERM or SIGINT, or when its standard input ends
-(so it must be given a pipe: workers do not outlive the run). Then operations that are under way get 10 s to end; what
-has no answer by then stays open in the history. Exit status 0, what the role returns (final reads: 1 when not all was
-read), or 2 for a spec that is none.
+It stops on SIGTERM, on SIGINT, or when its standard input ends, so that it cannot outlive the run. That input must be a
+pipe. Operations in flight get 10 s, and then stay open in the history. The exit status is 0, the role's result (1 if
+final reads are incomplete), or 2 for an invalid spec.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from typing import Final
 from odradek.jepsen.history import Writer
 from odradek.jepsen.workloads.spec import WorkerSpec
 
-#: Role: the module that does it. Loaded when it is needed: a worker imports only the library of its own API.
+#: The module of each role. It is imported on demand, so that a worker loads only the library of its own API.
 _ROLES: Final = {
     "kafka-send": "kafka_sender",
     "kafka-txn-send": "kafka_transactor",
@@ -47,12 +46,12 @@ _ROLES: Final = {
 
 
 def load(text: str) -> WorkerSpec:
-    """A spec from JSON, or from the file of that name. Raises OSError, ValueError, TypeError."""
+    """Load a spec from JSON text, or from the file of that name. Raises OSError, ValueError and TypeError."""
     return WorkerSpec.from_json(text if text.lstrip().startswith("{") else Path(text).read_text())
 
 
 def executor(role: str) -> Callable[[WorkerSpec, Writer, threading.Event], int | None]:
-    """What does the work of a role. Raises ValueError that names the roles there are."""
+    """Import and return the function that runs a role. Raises ValueError, listing the valid roles."""
     if role not in _ROLES:
         raise ValueError(f"no role {role!r}: there are {', '.join(_ROLES)}")
     module = import_module(f"odradek.jepsen.workloads.{_ROLES[role]}")

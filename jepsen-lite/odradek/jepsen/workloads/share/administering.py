@@ -1,4 +1,4 @@
-"""What an operator does in the share workload: counts, redrives, and looks at the logs. Requests raise OSError."""
+"""The operator of the share workload, who reads counts, offsets and dead letters, and redrives. Calls raise OSError."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ async def note_log_start(client: ShareClient, key: str) -> None:
 
 
 async def redrive(client: ShareClient, group: str, key: str) -> int:
-    """Return how many letters it did not reach."""
+    """Redrive the dead letters of a share partition, and return how many remain."""
     (topic, index), address = split_key(key), client.link.among_brokers(await client.leader(key))
     request = ManageSharePartitionRequest(
         group_id=group,

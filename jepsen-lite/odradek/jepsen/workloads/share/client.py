@@ -46,7 +46,7 @@ class UnexpectedError(Exception):
 
 
 class Link(Protocol):
-    """One client process: its connections, its clocks and its history. Connections are kept by address and purpose."""
+    """The environment of one client, real or simulated: connections (by address and purpose), clocks and history."""
 
     name: str
     random: Random
@@ -54,15 +54,15 @@ class Link(Protocol):
     def any_address(self) -> HostPort: ...
 
     def among_brokers(self, address: HostPort) -> HostPort:
-        """Return that node's listener for other brokers. Only there it takes a redrive as a Kafka request."""
+        """Return the node's inter-broker listener, the only one that accepts a redrive as a Kafka request."""
 
     async def connect(self, address: HostPort, purpose: str) -> None:
-        """Raises OSError."""
+        """Open the connection for this address and purpose, unless it is open. Raises OSError."""
 
     async def ask(
         self, address: HostPort, purpose: str, request: Message, version: int, answer: type[M]
     ) -> M:
-        """On the open connection. Raises OSError, and closes it then."""
+        """Send a request on the open connection and return the response. On OSError, close it and raise."""
 
     def close(self, purpose: str) -> None: ...
 
@@ -85,7 +85,7 @@ def require(error_code: int, what: object, *allowed: E) -> None:
 
 
 class ShareClient:
-    """Knows leaders and coordinators until `forget`. Its requests raise OSError."""
+    """A client that caches leaders and coordinators until `forget`. Its requests raise OSError."""
 
     def __init__(self, link: Link, topics: Iterable[str]) -> None:
         self.link = link
@@ -119,7 +119,7 @@ class ShareClient:
         return self._leaders[key]
 
     async def by_leader(self, keys: Iterable[str]) -> dict[HostPort, list[str]]:
-        """Leaves out the keys that nobody leads."""
+        """Group keys by the address of their leader, omitting those without one."""
         found: dict[HostPort, list[str]] = {}
         if not self._leaders.keys() >= set(keys):
             with suppress(OSError):
@@ -141,7 +141,7 @@ class ShareClient:
         return f"{topic}/{partition}"
 
     def by_topic_id(self, keys: Iterable[str]) -> dict[bytes, list[tuple[str, int]]]:
-        """Return keys and partitions."""
+        """Group keys by topic id, as (key, partition) pairs."""
         found: dict[bytes, list[tuple[str, int]]] = {}
         for key in sorted(keys):
             topic, partition = split_key(key)

@@ -20,11 +20,11 @@ _POISON_EVERY: Final = 13
 
 
 class ShareMember:
-    """One life of a member."""
+    """A member of a share group, from joining to leaving."""
 
     def __init__(self, client: ShareClient, plan: Plan, group: str, member: str, manner: Manner) -> None:
         self.held: dict[str, dict[int, int]] = {}
-        """The ids of the records that it believes to hold, by key and offset."""
+        """The ids of the records that the member believes it holds, by key and offset."""
         self.assigned: set[str] = set()
         self._client, self._link, self._random = client, client.link, client.random
         self._plan = plan
@@ -54,7 +54,7 @@ class ShareMember:
         return total
 
     async def heartbeat(self) -> None:
-        """Send one if it is due. Raises OSError."""
+        """Send a heartbeat if one is due. Raises OSError."""
         if self._link.now_s() < self._heartbeat_s:
             return
         self._heartbeat_s = self._link.now_s() + 0.2
@@ -94,7 +94,7 @@ class ShareMember:
     async def _visit(
         self, address: HostPort, keys: Collection[str], decide: Callable[[int], str] | None, is_alone: bool
     ) -> int:
-        """Unlike Kafka's client it also acknowledges what it got in an earlier session, or from an earlier leader."""
+        """Acknowledge and fetch at one leader. Unlike Kafka's client, also acknowledge records of earlier sessions."""
         if address not in self._sessions:
             name = f"{self._member}/{next(self._session_numbers)}"
             self._sessions[address] = ShareSession(

@@ -33,7 +33,7 @@ _BACKLOG: Final[list[list[dict[str, Any]]]] = [
 
 
 class Ending:
-    """What does not end by `deadline_s` is left as it is, for the checker to report."""
+    """Runs the final phase of the share workload. Work unfinished at `deadline_s` is left for the checker to report."""
 
     def __init__(self, client: ShareClient, plan: Plan, ids: Iterator[int], deadline_s: float) -> None:
         self._client, self._link = client, client.link
@@ -43,7 +43,7 @@ class Ending:
         self._members = 0
 
     async def run(self) -> None:
-        """Raises TimeoutError if a request is never answered."""
+        """Drain the groups, deliver the backlog and redrive. Raises TimeoutError if a request is never answered."""
         await self._persist(self._require_no_transaction)
         for group in self._plan.groups:
             await self._drain(group, self._member(group, _ALL), with_delayed=True)
@@ -90,7 +90,7 @@ class Ending:
         await self._note_counts(group)
 
     async def _is_empty(self, group: str, with_delayed: bool) -> bool:
-        """A partition has no counts before the group's first fetch from it."""
+        """Return whether the group has no open records. False without counts, as before a partition's first fetch."""
         try:
             found = [await administering.counts(self._client, group, key) for key in self._plan.keys]
         except OSError:

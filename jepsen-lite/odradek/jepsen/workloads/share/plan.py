@@ -86,7 +86,7 @@ def draw(random: Random) -> Plan:
 async def persist(
     client: ShareClient, attempt: Callable[[], Awaitable[T]], deadline_s: float = float("inf")
 ) -> T:
-    """Try until there is an answer. Raises TimeoutError."""
+    """Retry `attempt` after each OSError. Raises TimeoutError after the deadline."""
     while True:
         try:
             return await attempt()
@@ -97,7 +97,7 @@ async def persist(
 
 
 async def create(client: ShareClient, plan: Plan, deadline_s: float = float("inf")) -> None:
-    """The settings of the groups come first, so that a node that knows a topic knows them too. Raises TimeoutError."""
+    """Set up the groups and topics. Groups go first, so a node that knows a topic knows them. Raises TimeoutError."""
     for group in plan.groups:
         await persist(client, partial(_configure, client, group, _group_configs(plan, group)), deadline_s)
     for topic, count in plan.all_topics.items():

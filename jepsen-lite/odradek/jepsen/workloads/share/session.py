@@ -18,7 +18,7 @@ from odradek.proto.kafka.schema import Message
 
 R = TypeVar("R", ShareFetchResponse, ShareAcknowledgeResponse)
 Acks = Mapping[str, Mapping[int, str]]
-"""Types by key and offset."""
+"""Acknowledgement types by key and offset."""
 
 PURPOSE: Final = "share"
 _TYPES: Final = {ACCEPT: 1, RELEASE: 2, REJECT: 3, RENEW: 4}
@@ -32,7 +32,7 @@ _OF_PARTITIONS: Final = PASSING - {
 
 
 class Manner(NamedTuple):
-    """How a member fetches. One that `is_unordered` does so as the gateway of gRPC clients does."""
+    """A member's fetch settings. With `is_unordered` it fetches as the gRPC gateway does."""
 
     most: int
     is_record_limit: bool
@@ -42,7 +42,7 @@ class Manner(NamedTuple):
 
 
 class ShareSession:
-    """Its methods raise OSError when the session is over."""
+    """A share session with one leader. Its methods raise OSError once it has ended."""
 
     def __init__(
         self, client: ShareClient, address: HostPort, group: str, member: str, name: str, manner: Manner
@@ -61,13 +61,13 @@ class ShareSession:
 
     @property
     def is_open(self) -> bool:
-        """Whether it can take acknowledgements."""
+        """Whether the session can take acknowledgements."""
         return bool(self._keys)
 
     async def fetch(
         self, keys: Collection[str], acks: Acks, *, is_alone: bool = False
     ) -> dict[str, list[list[Any]]]:
-        """Return offset, id, delivery count and timestamp of the records that were acquired, by key."""
+        """Send a ShareFetch, and return the acquired records by key, as [offset, id, delivery count, timestamp]."""
         request = self._fetch_request(keys, acks)
         await self._link.connect(self._address, PURPOSE)
         asked_acks = self._invoke_acks(acks, None)
@@ -222,7 +222,7 @@ def _batches(types: Mapping[int, str]) -> list[dict[str, Any]]:
 
 
 def _acquired(partition: ShareFetchResponse.PartitionData) -> list[list[Any]]:
-    """An offset that was acquired and has no record in the batches gets the id None."""
+    """Return [offset, id, delivery count, timestamp] for each acquired offset. Without a record, the id is None."""
     data = bytes(partition.records or b"")
     records = [
         record
