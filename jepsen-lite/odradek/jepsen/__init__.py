@@ -1,1 +1,1 @@
-"""jepsen-lite: real processes, real sockets, real disks, real faults; histories, checkers and a verdict."""
+"""A fault-injection harness: it runs real clusters under faults and checks what their clients observed."""

@@ -1,4 +1,4 @@
-"""`python -m odradek.jepsen`; see `cli`."""
+"""The entry point of `python -m odradek.jepsen`."""
 
 from __future__ import annotations
 

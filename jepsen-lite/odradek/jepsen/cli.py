@@ -1,8 +1,7 @@
 """The command line: `python -m odradek.jepsen run|check|canary|sweep|capabilities|outcomes`.
 
-Decides: how options are spelt, what is printed, and the exit code: 0 valid, 1 invalid, 2 unknown, or a command line
-that is wrong, 3 a run that could not take place or broke down, 130 interrupted. Does not decide: what a run does
-(`run`). Invariants: an error of the harness itself is never mistaken for a verdict, nor for a wrong command line.
+Exit codes: 0 valid, 1 invalid, 2 unknown or a usage error, 3 the run could not start or broke down, 130 interrupted.
+An error in the harness is never reported as a verdict or as a usage error.
 """
 
 from __future__ import annotations
@@ -32,10 +31,10 @@ T = TypeVar("T", int, str)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command; the return value is the exit code."""
+    """Run the command and return its exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     options = _parser().parse_args(given)
-    for ending in (signal.SIGTERM, signal.SIGHUP):  # whatever ends a run, it takes its cluster down
+    for ending in (signal.SIGTERM, signal.SIGHUP):  # so that the run tears its cluster down
         signal.signal(ending, signal.default_int_handler)
     try:
         return int(options.do(options, given))
@@ -58,12 +57,12 @@ class UsageError(Exception):
 
 
 class NotRun(Exception):
-    """Nothing is wrong with the command line, but it cannot be done here; the message says why."""
+    """The command is valid but cannot run on this machine; the message says why."""
 
 
 @contextlib.contextmanager
 def _understanding() -> Iterator[None]:
-    """Turns errors in options into UsageError. The same errors elsewhere are errors of the harness."""
+    """Turn errors in options into UsageError. The same errors elsewhere are errors of the harness."""
     from odradek.jepsen.nemesis.kinds import UnknownKindError
     from odradek.jepsen.nemesis.schedule import PlanError
     from odradek.jepsen.run.machine import CannotRun
@@ -168,7 +167,7 @@ def _run(given: argparse.Namespace, arguments: Sequence[str]) -> int:
     with _understanding():
         options = options_of(given)
         machine = survey(options, probe())
-        steps_of(options, machine.able)  # a plan that cannot be made is known before anything is
+        steps_of(options, machine.able)  # rejects an impossible plan before anything is set up
     for line in machine.lines:
         say(line)
     options.folder.mkdir(parents=True)
@@ -181,7 +180,7 @@ def _run(given: argparse.Namespace, arguments: Sequence[str]) -> int:
     return verdict.exit_code
 
 
-#: What a cluster that does not sync before it acknowledges must lose when all nodes lose power.
+#: A run that must lose records: its topics are never synced, and all nodes lose power.
 _CANARY = (
     "run --workload queue --nemesis power-all --at-least power-all=2 --seconds 20 --interval 8-10 --quiet 0 "
     "--topic-config flush.messages=9223372036854775807"
@@ -207,7 +206,7 @@ def _canary(given: argparse.Namespace, arguments: Sequence[str]) -> int:
 
 
 def _check(given: argparse.Namespace, arguments: Sequence[str]) -> int:
-    """Everything that is in the folder. The replicas were gone when the run was over."""
+    """Run the checkers on a results folder, except `replicas`: the disks were removed when the run ended."""
     from odradek.jepsen.checkers.analysis import Analysis
     from odradek.jepsen.checkers.verdict import GAVE_UP, Policy
     from odradek.jepsen.history import join
@@ -244,7 +243,7 @@ def _recorded(folder: Path) -> Recorded:
 
 
 def _logs_in(folder: Path) -> dict[int, Path]:
-    """What the nodes said, by node."""
+    """Return the path of each node's server log."""
     found = {}
     for path in folder.glob("node*/server.log"):
         number = path.parent.name.removeprefix("node")
@@ -254,7 +253,7 @@ def _logs_in(folder: Path) -> dict[int, Path]:
 
 
 def _beside_verdict(folder: Path, code: int) -> int:
-    """The exit code of a check; not 0 where the run itself was found not to be valid, by what is not checked here."""
+    """Return the exit code of a check. If it found nothing, that is the run's own, which saw the replicas too."""
     verdict = folder / "verdict.json"
     if code or not verdict.exists():
         return code
@@ -266,7 +265,7 @@ def _beside_verdict(folder: Path, code: int) -> int:
 
 
 def options_of(given: argparse.Namespace) -> Options:
-    """Raises OptionsError, UnknownWorkload."""
+    """Build the options of a run from parsed arguments. Raises OptionsError and UnknownWorkload."""
     seed = secrets.randbelow(1_000_000) if given.seed is None else given.seed
     folder = given.folder or _folder_of(given.cluster, seed)
     if folder.exists():
@@ -318,7 +317,7 @@ def _split(given: str) -> list[str]:
 
 
 def pairs(option: str, given: Sequence[str], of: Callable[[str], T]) -> dict[str, T]:
-    """NAME=VALUE, ... Raises OptionsError."""
+    """Parse NAME=VALUE arguments, converting each value with `of`. Raises OptionsError."""
     found = {}
     for pair in given:
         name, equals, value = pair.partition("=")
@@ -348,7 +347,7 @@ def _range(option: str, given: str) -> tuple[float, float]:
 
 
 def _command(arguments: Sequence[str], seed: int) -> str:
-    """The command that repeats a run: with its seed, and without its folder, which must not exist."""
+    """Return the command that repeats a run: with its seed, and without its folder, which must be new."""
     options = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     options.add_argument("--folder")
     _, again = options.parse_known_args(arguments)
@@ -392,6 +391,6 @@ def _outcomes(given: argparse.Namespace, arguments: Sequence[str]) -> int:
 
 
 def say(line: str) -> None:
-    """To standard output, at once."""
+    """Print a line and flush it."""
     sys.stdout.write(line + "\n")
     sys.stdout.flush()

@@ -1,20 +1,17 @@
-"""Histories: what clients asked, what they were told, and when.
-
-Decides: the shape of an event, how histories are written, read and joined, and how an invocation meets its completion.
-Does not decide: which error is which outcome (`outcomes`), nor what is wrong with a history (`checkers`).
+"""The format of a history, which records each client's requests and results, and functions to write and read it.
 
 An event is one JSON object on one line:
 
     {"time": 81234567, "process": "kafka-3", "op": 17, "type": "invoke", "f": "send", "value": [["send", "q0/1", 42]]}
 
 `time` is CLOCK_MONOTONIC in ns, which all processes of a machine share. `type` is invoke, ok (it happened), fail (it
-did certainly not happen) or info (nobody knows, or a remark). `(process, op)` names an operation: its invocation is on
-disk before the request leaves, so a client that is killed leaves an invocation without a completion, which is an info.
-A process may have several operations in flight; it asks for them in the order of their invocations. A client that takes
+certainly did not) or info (outcome unknown, or a remark). `(process, op)` names an operation: its invocation is on disk
+before the request leaves, so a client that is killed leaves an invocation without a completion, which is an info. A
+process may have several operations in flight; it asks for them in the order of their invocations. A client that takes
 the place of a killed one is a new process ("kafka-3" is followed by "kafka-3.1").
 
 Values, by `f` (the names and shapes are those of jepsen.tests.kafka; a key is "topic/partition", a record's value an
-integer that is sent once in a run):
+integer that is sent once in a run; "asked" is the value of the invocation, "told" that of the completion):
 
     send, poll, txn  micro-operations: ["send", key, value] and ["poll"] asked; ["send", key, [offset or null, value]]
                      and ["poll", {key: [[offset, value], ...]}] told. One send or one poll is an operation of its own.
@@ -66,7 +63,7 @@ class Event(NamedTuple):
 
 
 class Operation(NamedTuple):
-    """An invocation and what became of it. Without a completion `completion` is an info at `NEVER`."""
+    """An invocation and its completion. If none was recorded, `completion` is an info at `NEVER`."""
 
     invoke: Event
     completion: Event
@@ -86,7 +83,7 @@ class HistoryError(ValueError):
 
 
 def encode(event: Event) -> str:
-    """The line, with its end. Put together by hand, which takes half the time: workers pay it for every record."""
+    """Return an event as a line of JSON. Formatting by hand halves a cost that workers pay for every record."""
     time, process, op, type_, f, value, error, more = event
     told = "" if error is None else f',"error":{_json(error)}'
     if more:
@@ -96,7 +93,7 @@ def encode(event: Event) -> str:
 
 
 def decode(line: str) -> Event:
-    """The event of a line. Raises ValueError (not JSON), KeyError (a field is missing), TypeError (no object)."""
+    """Parse a line into an event. Raises ValueError (not JSON), KeyError (missing field) or TypeError (no object)."""
     fields = json.loads(line)
     return Event(
         fields["time"],
@@ -120,7 +117,7 @@ class Writer:
         self.append("".join(map(encode, events)))
 
     def append(self, lines: str) -> None:
-        """What `encode` would have made of events."""
+        """Append lines that are already in the format of `encode`."""
         self._file.write(lines.encode())
 
     def close(self) -> None:
@@ -128,9 +125,9 @@ class Writer:
 
 
 def read(path: Path) -> Iterator[Event]:
-    """The events of one file. A last line without its end was cut off by a crash and is left out.
+    """Yield the events of a file, skipping a last line that a crash cut off.
 
-    Raises HistoryError for any other line that is no event.
+    Raises HistoryError for any other malformed line.
     """
     with path.open(encoding="utf-8") as lines:
         for number, line in enumerate(lines, 1):
@@ -143,7 +140,7 @@ def read(path: Path) -> Iterator[Event]:
 
 
 def join(paths: Iterable[Path]) -> list[Event]:
-    """The histories of several processes as one, in the order of time."""
+    """Merge the histories of several processes in time order."""
     return list(heapq.merge(*(sorted(read(path), key=_time) for path in paths), key=_time))
 
 
@@ -152,7 +149,7 @@ def _time(event: Event) -> int:
 
 
 def pair(events: Iterable[Event]) -> list[Operation]:
-    """Operations in the order of their invocations. Remarks (info and ok events without an invocation) are left out."""
+    """Pair invocations with their completions, in invocation order. Events without an invocation are skipped."""
     open_: dict[tuple[str, int], int] = {}
     invocations: list[Event] = []
     completions: list[Event | None] = []

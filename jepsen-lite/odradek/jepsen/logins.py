@@ -14,7 +14,7 @@ MECHANISM: Final = "SCRAM-SHA-512"
 
 
 class Login(NamedTuple):
-    """A user and a password. `ca` of the methods is the certificate to trust; empty for a cluster that is open."""
+    """A user and a password. The methods take `ca`, the certificate to trust, or "" for an unsecured cluster."""
 
     user: str
     password: str
@@ -36,14 +36,14 @@ class Login(NamedTuple):
         return Security(tls_ca=ca, username=self.user, password=self.password) if ca else Security(tls=False)
 
 
-# The first users, of odradek.scram.users. All are super users.
+# The bootstrap users, from odradek.scram.users. All are super users.
 NODE: Final = Login("node", "node-password")
 ADMIN: Final = Login("admin", "admin-password")
 OLD_PASSWORD: Final = Login("changed", "first-password")
 DELETED_USER: Final = Login("deleted", "deleted-password")
 FIRST: Final = (NODE, ADMIN, OLD_PASSWORD, DELETED_USER)
 
-# Stored when the cluster has started.
+# The users that are created after the cluster has started.
 WORKLOAD: Final = Login("workload", "workload-password")
 READER: Final = Login("reader", "reader-password")
 WITHOUT_ACLS: Final = Login("stranger", "stranger-password")

@@ -1,13 +1,12 @@
-"""Which error is which outcome in a history: fail (the operation did not happen) or info (the outcome is unknown).
+"""Maps client errors to outcomes: fail (the operation did not happen) or info (the outcome is unknown).
 
-Decides: fail or info for the name of an error, per API and kind of request. Does not decide: what the worker does
-next. Invariant: an error that is not in the table is info. A wrong fail makes a healthy cluster look broken (G1a: a
+An error that is not in the table is info. A wrong fail makes a healthy cluster look broken (G1a: a
 read of a record whose send failed). An info in place of a fail only proves less.
 
 Names of the Kafka API are those of librdkafka (`KafkaError.name()`; its own begin with "_"), and for admin those of
 the protocol. Names of the gRPC API are the reason of the status (ErrorInfo), else the name of the status itself.
 Sources: KAFKA-13574 (an answer NOT_LEADER_OR_FOLLOWER may follow a write), record_service.proto, the client's own
-`producer_outcomes`.
+`producer.outcomes`.
 """
 
 from __future__ import annotations
@@ -18,11 +17,11 @@ from odradek.jepsen.history import Type
 
 Api = Literal["kafka", "grpc"]
 Kind = Literal["send", "publish", "commit", "admin"]
-"""publish and admin are single requests. A client retries a send or a commit, and reports only its last error."""
+"""A kind of request. publish and admin are tried once; a send or commit is retried, and reports its last error."""
 
 
 class Outcome(NamedTuple):
-    """One line of the table."""
+    """The outcome of one error for one API and kind of request, with the reason."""
 
     api: Api
     kind: Kind
@@ -137,12 +136,12 @@ _NOT_THERE: Final[tuple[Type, str]] = ("info", "")
 
 
 def outcome(api: Api, kind: Kind, error: str, *, unknown_before: bool = False) -> Type:
-    """fail or info. `unknown_before`: an earlier attempt at the same operation ended without a definite answer."""
+    """Return fail or info for an error. `unknown_before` says that an earlier attempt had an unknown outcome."""
     return "info" if unknown_before else _ROWS.get((api, kind), {}).get(error, _NOT_THERE)[0]
 
 
 def markdown() -> str:
-    """The table that `python -m odradek.jepsen outcomes` prints."""
+    """Return the table that `python -m odradek.jepsen outcomes` prints."""
     lines = ["| API | request | error | outcome | reason |", "|---|---|---|---|---|"]
     lines += [f"| {o.api} | {o.kind} | `{o.error}` | {o.type} | {o.why} |" for o in TABLE]
     lines.append("| any | any | anything else | info | unknown |")

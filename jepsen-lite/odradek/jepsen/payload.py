@@ -1,11 +1,10 @@
-"""Records that prove themselves: a record's key, value and headers all say which integer it is and where it belongs.
+"""Encodes an integer as a self-verifying record, whose key, value and headers identify it and its partition.
 
-Decides: the bytes of a record, and when a record that was read is not one that was sent. Does not decide: which
-integers are sent. Invariant: no two of key, value and header can be exchanged between records, nor a record moved to
-another partition, nor a bit of it turned over, without `decode` noticing (but for one chance in 2**32).
+`decode` detects a flipped bit, a record in the wrong partition, and parts swapped between records, except for one
+chance in 2**32.
 
-The value is 8 bytes of integer, 4 bytes of CRC-32 over all and the "topic/partition"; the key is the integer in
-decimal digits; the headers are "at" (the "topic/partition") and "crc" (the same 4 bytes).
+The value is the integer (8 bytes), a CRC-32 of integer and partition (4 bytes), and the "topic/partition"; the key is
+the integer in decimal digits; the headers are "at" (the "topic/partition") and "crc" (the same 4 bytes).
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ Headers = list[tuple[str, bytes]]
 
 
 class Corrupt(Exception):
-    """A record that nobody sent in this form. `reason` says what does not fit."""
+    """A record differs from any that was sent. `reason` says how."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -29,7 +28,7 @@ class Corrupt(Exception):
 
 
 def encode(value: int, key: str) -> tuple[bytes, bytes, Headers]:
-    """Key, value and headers of the record for the integer `value` (0 to 2**64 - 1) in the partition `key`."""
+    """Return the record key, value and headers for the integer `value` (0 to 2**64 - 1) in the partition `key`."""
     place = key.encode()
     name = b"%d" % value
     crc = crc32(name, crc32(place))
@@ -42,10 +41,7 @@ def decode(
     headers: Iterable[tuple[str, bytes | str | None]] | None,
     key: str | None = None,
 ) -> int:
-    """The integer of a record. With `key`, the "topic/partition" where it was read, its place is checked as well.
-
-    Raises Corrupt.
-    """
+    """Verify a record and return its integer. With `key`, also verify its "topic/partition". Raises Corrupt."""
     if value is None or len(value) < _HEAD.size:
         raise Corrupt(f"the value is {value!r}")
     head: tuple[int, int] = _HEAD.unpack_from(value)

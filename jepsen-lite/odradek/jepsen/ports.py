@@ -7,9 +7,9 @@ from typing import Protocol
 
 
 class Nemesis(Protocol):
-    """One kind of fault. `start` breaks, `stop` heals what that start broke; both return what they did.
+    """A fault. `start` injects it and `stop` heals it; both return details for the history.
 
-    An instance is one fault: it is started once and stopped once, and keeps between the two what healing needs.
+    An instance is started once and stopped once, and keeps in between what healing needs.
     """
 
     @property

@@ -1,4 +1,4 @@
-"""Kafka requests on a blocking socket, without a client library: nothing is tried again behind the scenes."""
+"""Sends Kafka requests on a blocking socket, without a client library and so without hidden retries."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def salted(password: str, salt: bytes, iterations: int = ITERATIONS) -> bytes:
 
 
 class Wire:
-    """One connection, which has `timeout_s` for all it does. A context manager that closes the socket.
+    """A connection to one node, usable as a context manager. All its calls share one deadline, `timeout_s`.
 
     Its methods raise OSError (TimeoutError included) when there is no answer, and when it cannot be read.
     """
@@ -65,11 +65,11 @@ class Wire:
         self._socket.close()
 
     def renew(self, timeout_s: float) -> None:
-        """Give it that much time from now on."""
+        """Move the deadline to `timeout_s` from now."""
         self._deadline = time.monotonic() + timeout_s
 
     def connect(self, address: tuple[str, int], ca: str, login: Login, within_s: float = 60.0) -> None:
-        """With TLS and a login, unless `ca` is empty. `within_s` limits the wait for TCP. Raises LoginRefused too."""
+        """Connect over TCP within `within_s`. If `ca` is given, use TLS and log in, which may raise LoginRefused."""
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._socket.settimeout(min(within_s, self._left_s()))
         self._socket.connect(address)
@@ -100,7 +100,7 @@ class Wire:
             raise ConnectionError(str(error)) from None
 
     def is_closed_within(self, seconds: float) -> bool:
-        """Whether the node ends the connection by itself."""
+        """Wait for the node to close the connection, and return whether it did in time."""
         self._socket.settimeout(seconds)
         try:
             return not self._socket.recv(1)
@@ -108,7 +108,7 @@ class Wire:
             return not isinstance(error, TimeoutError)
 
     def _log_in(self, login: Login) -> None:
-        """SCRAM (RFC 5802). The certificate proves who the node is, so its signature is not checked."""
+        """Log in with SCRAM (RFC 5802). The server's signature is not checked, because TLS has authenticated it."""
         self.ask(SaslHandshakeRequest(mechanism=MECHANISM), 1, SaslHandshakeResponse)
         first = f"n={login.user},r={secrets.token_hex(16)}"
         challenge = self._authenticate(f"n,,{first}")

@@ -1,12 +1,9 @@
-"""Reading the logs of stopped nodes: every replica's folder, in Kafka's own segment format.
+"""Reads the partition logs of stopped Odradek or Apache Kafka nodes, in Kafka's segment format.
 
-Decides: what is a batch and where a log ends. Does not decide: whether replicas agree (`checkers.replicas`). The folder
-may have been written by Odradek or by Apache Kafka. Nothing is repaired: bytes that are no batch end the reading, as
-they would end a log that is recovered, and are told as a flaw.
+Nothing is repaired. Bytes that are not a batch end the reading, as in log recovery, and are reported as a flaw.
 
-A log has a torn tail when the bytes after the last whole batch of its last segment are no whole batch with a right
-checksum. That is what a power cut leaves; whoever stopped in order (`.kafka_cleanshutdown` beside the folder) must not
-have one.
+A log has a torn tail if its last segment ends with bytes that are not a complete batch with a valid checksum. A power
+cut may leave one, but a clean shutdown (`.kafka_cleanshutdown` beside the folder) must not.
 """
 
 from __future__ import annotations
@@ -33,29 +30,29 @@ from odradek.proto.kafka.records import Header
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 LOG_STARTS: Final = "log-start-offset-checkpoint"
 
-#: The integer of a record: its key, value, headers and the "topic/partition" where it lies. Raises payload.Corrupt.
+#: A function from a record's key, value, headers and "topic/partition" to its integer. Raises payload.Corrupt.
 Decode = Callable[[bytes | None, bytes | None, Iterable[Header], str], int]
 
 
 def folder_of(key: str) -> str:
-    """The name of the folder of a "topic/partition"."""
+    """Return the folder name of a "topic/partition"."""
     topic, _, partition = key.rpartition("/")
     return f"{topic}-{partition}"
 
 
 def key_of(folder: str) -> str:
-    """The "topic/partition" of a folder's name."""
+    """Return the "topic/partition" of a folder name."""
     topic, _, partition = folder.rpartition("-")
     return f"{topic}/{partition}"
 
 
 def read_node(data: Path, keys: Iterable[str], decode: Decode | None = decode) -> dict[str, Replica]:
-    """The replicas of `keys` in a log directory; a key without a folder has none here."""
+    """Read the replicas of `keys` in a log directory, skipping keys that have no folder there."""
     return {key: read_replica(folder, decode) for key in keys if (folder := data / folder_of(key)).is_dir()}
 
 
 def read_replica(folder: Path, decode: Decode | None = decode) -> Replica:
-    """One log, named "topic-partition". `decode` None: the records are not looked into, only the batches."""
+    """Read the log in a "topic-partition" folder. If `decode` is None, read only the batches and not their records."""
     segments = sorted(
         (path for path in folder.glob("*.log") if path.stem.isdecimal()), key=lambda path: int(path.stem)
     )
@@ -80,13 +77,13 @@ def read_replica(folder: Path, decode: Decode | None = decode) -> Replica:
 
 
 def _is_clean(folder: Path) -> bool:
-    """The mark of a clean end names the logs of which it does not speak."""
+    """Return whether the log was closed cleanly. The clean-shutdown file lists the logs that it does not cover."""
     mark = folder.parent / CLEAN_SHUTDOWN
     return mark.exists() and folder.name not in mark.read_text().splitlines()
 
 
 def _log_start(folder: Path) -> int:
-    """What the checkpoint beside the folder says; 0 when it says nothing."""
+    """Return the log start offset from the checkpoint beside the folder, or 0 if it has none."""
     try:
         lines = (folder.parent / LOG_STARTS).read_text(encoding="utf-8").splitlines()
     except (FileNotFoundError, UnicodeDecodeError):
@@ -102,7 +99,7 @@ def _log_start(folder: Path) -> int:
 def _read_segment(
     replica: Replica, key: str, content: bytes, expected: int, decode: Decode | None
 ) -> tuple[int, str] | None:
-    """Add the batches of one file; where and why the reading stopped, or None at its end."""
+    """Add a segment's batches to the replica. Return the position of invalid bytes and the reason, or None."""
     position = 0
     while position < len(content):
         header, why = _whole_batch(content, position)
@@ -147,7 +144,7 @@ def _whole_batch(content: bytes, position: int) -> tuple[BatchHeader | None, str
 
 
 def _note_place(replica: Replica, header: BatchHeader, expected: int) -> None:
-    """A batch that does not follow the one before it."""
+    """Record a flaw if the batch does not begin at the expected offset."""
     if header.base_offset > expected:
         replica.flaws.append(
             Flaw("gap", expected, f"offsets {expected} to {header.base_offset - 1} are missing")
