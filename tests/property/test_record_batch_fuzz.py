@@ -107,7 +107,7 @@ def test_decompression_of_anything(codec: int, data: bytes, cut: int) -> None:
 
 @given(st.binary(max_size=400))
 def test_reading_arbitrary_bytes(data: bytes) -> None:
-    for read in (iter_records, rb.parse_end_txn_marker, rb.peek_size):
+    for read in (iter_records, rb.parse_end_txn_marker):
         with contextlib.suppress(InvalidBatchError):
             read(data)
 

@@ -122,73 +122,84 @@ class Replica:
     def log_end_offset(self) -> int:
         return self.offsets.log_end
 
+    def advance(self) -> bool:
+        """On a leader, raise the high watermark to the offset that all in-sync replicas have. True if it moved."""
+        end = self.offsets.acknowledgeable_end
+        if end <= self.offsets.high_watermark or not self.is_leader:
+            return False
+        for follower in self._counted:
+            if follower.log_end_offset < end:
+                end = follower.log_end_offset
+        if end <= self.offsets.high_watermark or not self.has_enough_replicas or self._awaits_image:
+            return False
+        assert end <= self.offsets.log_end, f"high watermark {end} is past the log end: {self.offsets}"
+        self.offsets.high_watermark = end
+        return True
+
     # -- leadership
 
-    def is_outdated(self, partition_image: PartitionImage) -> bool:
+    def is_outdated(self, image: PartitionImage) -> bool:
         """Whether this metadata is older than the replica's state, which AlterPartition responses update too."""
-        return (
-            partition_image.leader_epoch < self.leader_epoch
-            or partition_image.partition_epoch < self.partition_epoch
-        )
+        return image.leader_epoch < self.leader_epoch or image.partition_epoch < self.partition_epoch
 
-    def become_leader(self, partition_image: PartitionImage, now_ms: int) -> bool:
+    def become_leader(self, image: PartitionImage, now_ms: int) -> bool:
         """Apply metadata that names this broker the leader. True if the leadership or its epoch is new."""
-        assert partition_image.leader == self.node_id, (
-            f"{partition_image} does not name {self.node_id} leader"
+        assert image.leader == self.node_id, f"{image} does not name {self.node_id} leader"
+        assert not self.is_outdated(image), (
+            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {image}"
         )
-        assert not self.is_outdated(partition_image), (
-            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {partition_image}"
-        )
-        is_new = not self.is_leader or partition_image.leader_epoch > self.leader_epoch
+        is_new = not self.is_leader or image.leader_epoch > self.leader_epoch
         if is_new:
             self.followers = {}
             self.proposal = None
             self.epoch_start_offset = self.offsets.log_end
-        elif partition_image.partition_epoch > self.partition_epoch:
+        elif image.partition_epoch > self.partition_epoch:
             self.proposal = None
         followers = {}
-        for broker_id in partition_image.replicas:
+        for broker_id in image.replicas:
             if broker_id != self.node_id:
-                known = self.followers.get(broker_id)
-                if known is None:
-                    known = FollowerProgress(broker_id)
-                    if broker_id in partition_image.isr:
-                        known.caught_up_ms = now_ms
-                followers[broker_id] = known
+                follower = self.followers.get(broker_id)
+                if follower is None:
+                    follower = FollowerProgress(broker_id)
+                    if broker_id in image.isr:
+                        follower.caught_up_ms = now_ms
+                followers[broker_id] = follower
         self.followers = followers
-        self.directories = dict(zip(partition_image.replicas, partition_image.directories))
+        self.directories = dict(zip(image.replicas, image.directories))
         self.is_leader = True
         self.leader = self.node_id
-        self.leader_epoch = partition_image.leader_epoch
-        self.adding = partition_image.adding_replicas
-        self._led = partition_image
-        self._has_eligible_others = bool(partition_image.eligible_leader_replicas)
+        self.leader_epoch = image.leader_epoch
+        self.adding = image.adding_replicas
+        self._led = image
+        self._has_eligible_others = bool(image.eligible_leader_replicas)
         self._awaits_image = False
-        self._set_isr(partition_image.isr, partition_image.partition_epoch)
+        self._set_isr(image.isr, image.partition_epoch)
         self.advance()
         return is_new
 
-    def become_follower(self, partition_image: PartitionImage) -> bool:
+    def become_follower(self, image: PartitionImage) -> bool:
         """Apply metadata under which this broker does not lead. True if the leader or its epoch has changed.
 
         The replica follows nobody if there is no leader, or if this broker is named leader but has lost records."""
-        assert not self.is_outdated(partition_image), (
-            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {partition_image}"
+        assert not self.is_outdated(image), (
+            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {image}"
         )
-        leader = -1 if partition_image.leader == self.node_id else partition_image.leader
-        is_new = partition_image.leader_epoch > self.leader_epoch or leader != self.leader
+        leader = -1 if image.leader == self.node_id else image.leader
+        is_new = image.leader_epoch > self.leader_epoch or leader != self.leader
         self.is_leader = False
         self.leader = leader
-        self.leader_epoch = partition_image.leader_epoch
-        self.partition_epoch = partition_image.partition_epoch
-        self.isr = partition_image.isr
-        self.adding = partition_image.adding_replicas
-        self.is_electable = self.node_id in (*partition_image.isr, *partition_image.eligible_leader_replicas)
+        self.leader_epoch = image.leader_epoch
+        self.partition_epoch = image.partition_epoch
+        self.isr = image.isr
+        self.adding = image.adding_replicas
+        self.is_electable = self.node_id in (*image.isr, *image.eligible_leader_replicas)
         self.followers = {}
         self._counted = []
-        self.proposal = self._led = None
+        self.proposal = None
+        self._led = None
         self.has_enough_replicas = True
-        self._has_eligible_others = self._awaits_image = False
+        self._has_eligible_others = False
+        self._awaits_image = False
         return is_new
 
     def check_epoch(self, current_leader_epoch: int) -> ErrorCode:
@@ -216,10 +227,10 @@ class Replica:
     def on_replicated(self, leader_high_watermark: int) -> bool:
         """Adopt the leader's high watermark on a follower, capped at its log end. True if that advanced it."""
         assert not self.is_leader, f"a leader of epoch {self.leader_epoch} replicates"
-        known = min(leader_high_watermark, self.offsets.log_end)
-        if known <= self.offsets.high_watermark:
+        committed = min(leader_high_watermark, self.offsets.log_end)
+        if committed <= self.offsets.high_watermark:
             return False
-        self.offsets.high_watermark = known
+        self.offsets.high_watermark = committed
         return True
 
     def on_truncated(self, log_end_offset: int) -> bool:
@@ -240,8 +251,8 @@ class Replica:
         follower = self.followers.get(broker_id)
         if follower is None:
             # A follower that knows the leader epoch has a newer image than this node, and should retry.
-            known = current_leader_epoch != -1
-            return ErrorCode.UNKNOWN_LEADER_EPOCH if known else ErrorCode.NOT_LEADER_OR_FOLLOWER
+            knows_epoch = current_leader_epoch != -1
+            return ErrorCode.UNKNOWN_LEADER_EPOCH if knows_epoch else ErrorCode.NOT_LEADER_OR_FOLLOWER
         if ANY_BROKER_EPOCH < broker_epoch < follower.broker_epoch:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER  # a delayed fetch from before the follower's restart
         return ErrorCode.NONE
@@ -324,7 +335,8 @@ class Replica:
 
     def low_watermark(self, live: Iterable[int], log_start_offset: int) -> int:
         """The smallest log start offset of this leader and of the followers among `live`; -1 while one is unknown."""
-        starts = [self.followers[one].log_start_offset for one in live if one in self.followers]
+        followers = self.followers
+        starts = [followers[broker_id].log_start_offset for broker_id in live if broker_id in followers]
         return min([log_start_offset, *starts])
 
     # -- settings
@@ -337,9 +349,10 @@ class Replica:
         self._count()
         return self.advance()
 
-    # -- inside
+    # -- the ISR
 
     def _propose(self, isr: tuple[int, ...], own_broker_epoch: int) -> IsrProposal:
+        assert self.proposal is None, f"{isr} is proposed while {self.proposal} has no response"
         members = []
         for broker_id in isr:
             follower = self.followers.get(broker_id)
@@ -372,16 +385,3 @@ class Replica:
             and len({*map(self.host_of, self.isr)}) >= wanted_hosts
             and not self._has_eligible_others
         )
-
-    def advance(self) -> bool:
-        """On a leader, raise the high watermark to the offset that all in-sync replicas have. True if it moved."""
-        end = self.offsets.acknowledgeable_end
-        if end <= self.offsets.high_watermark or not self.is_leader:
-            return False
-        for follower in self._counted:
-            if follower.log_end_offset < end:
-                end = follower.log_end_offset
-        if end <= self.offsets.high_watermark or not self.has_enough_replicas or self._awaits_image:
-            return False
-        self.offsets.high_watermark = end
-        return True

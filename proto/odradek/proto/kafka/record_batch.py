@@ -62,6 +62,7 @@ _HEADER: Final = struct.Struct(">qiibIhiqqqhii")
 _OFFSET_OF_LEADER_EPOCH: Final = 12
 _OFFSET_OF_CRC: Final = 17
 OFFSET_OF_ATTRIBUTES: Final = 21
+_OFFSET_OF_TIMES: Final = 27
 _OFFSET: Final = struct.Struct(">q")
 _EPOCH: Final = struct.Struct(">i")
 _CRC: Final = struct.Struct(">I")
@@ -96,7 +97,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def size(self) -> int:
-        """Bytes of the whole batch."""
+        """The size of the whole batch in bytes."""
         return self.batch_length + LOG_OVERHEAD
 
     @property
@@ -105,7 +106,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def last_sequence(self) -> int:
-        """Sequence of the last record; wraps from 2147483647 to 0. -1 without a sequence."""
+        """The sequence of the last record, which wraps from 2147483647 to 0. -1 without a sequence."""
         if self.base_sequence < 0:
             return NO_SEQUENCE
         return (self.base_sequence + self.last_offset_delta) & MAX_SEQUENCE
@@ -151,21 +152,11 @@ def parse_header(buf: Buffer, pos: int = 0) -> BatchHeader:
         raise InvalidBatchError(f"{len(buf) - pos} bytes at {pos} hold no batch header") from error
 
 
-def peek_size(buf: Buffer, pos: int = 0) -> int:
-    """Return the size of the batch at `pos` from its first 12 bytes. Raises InvalidBatchError if it is impossible."""
-    if pos + LOG_OVERHEAD > len(buf):
-        raise InvalidBatchError(f"{len(buf) - pos} bytes at {pos} hold no batch size")
-    (length,) = _EPOCH.unpack_from(buf, pos + 8)
-    if length < MIN_BATCH_LENGTH:
-        raise InvalidBatchError(f"batch length {length} at {pos}")
-    return int(length) + LOG_OVERHEAD
-
-
 def iter_headers(buf: Buffer) -> Iterator[tuple[int, BatchHeader]]:
-    """Position and header of every whole batch in `buf`.
+    """Yield the position and header of every whole batch in `buf`.
 
     Stops without an error where the bytes end inside a batch (a torn tail, or a fetch cut at its size limit).
-    InvalidBatchError at a length below a header or a magic other than 2.
+    Raises InvalidBatchError at a length below a header or a magic other than 2.
     """
     pos = 0
     end = len(buf)
@@ -187,7 +178,7 @@ def stamp(buf: bytearray | memoryview, pos: int, base_offset: int, leader_epoch:
 
 
 def compute_crc(buf: Buffer, pos: int, size: int) -> int:
-    """CRC-32C of the batch of `size` bytes at `pos`, as its header should hold it."""
+    """Compute the CRC-32C of the batch of `size` bytes at `pos`, as its header should hold it."""
     # The library takes only `bytes`. Copying in chunks reuses one small allocation instead of faulting in a
     # large one.
     start = pos + OFFSET_OF_ATTRIBUTES
@@ -218,8 +209,9 @@ def rewrite_times(
 ) -> Steps[None]:
     """Set attributes and both timestamps of the batch at `pos` and recompute its CRC."""
     struct.pack_into(">h", buf, pos + OFFSET_OF_ATTRIBUTES, attributes)
-    _TIMES.pack_into(buf, pos + 27, base_timestamp, max_timestamp)
-    _CRC.pack_into(buf, pos + _OFFSET_OF_CRC, (yield from crc_steps(memoryview(buf)[pos : pos + size])))
+    _TIMES.pack_into(buf, pos + _OFFSET_OF_TIMES, base_timestamp, max_timestamp)
+    crc = yield from crc_steps(memoryview(buf)[pos : pos + size])
+    _CRC.pack_into(buf, pos + _OFFSET_OF_CRC, crc)
 
 
 def records_area(buf: Buffer, pos: int, header: BatchHeader) -> memoryview:
@@ -232,7 +224,7 @@ def records_area(buf: Buffer, pos: int, header: BatchHeader) -> memoryview:
 
 
 def iter_records(buf: Buffer, pos: int = 0, limit: int = DEFAULT_DECOMPRESSION_LIMIT) -> list[Record]:
-    """The records of the batch at `pos`, at most `limit` bytes of them once decompressed.
+    """Return the records of the batch at `pos`, at most `limit` bytes of them once decompressed.
 
     The record of a control batch is returned like any other. Raises InvalidBatchError for a malformed batch or record.
     Does not check the CRC.
@@ -278,15 +270,16 @@ def parse_end_txn_marker(buf: Buffer, pos: int = 0) -> EndTxnMarker | None:
     records = iter_records(buf, pos)
     if not records:
         return None
-    key, value = records[0].key, records[0].value
+    key = records[0].key
+    value = records[0].value
     if key is None or len(key) < _CONTROL_KEY.size:
         raise InvalidBatchError("control record without a type")
-    _, kind = _CONTROL_KEY.unpack_from(key)
+    _version, kind = _CONTROL_KEY.unpack_from(key)
     if kind not in (CONTROL_ABORT, CONTROL_COMMIT):
         return None
     if value is None or len(value) < _END_TXN_VALUE.size:
         raise InvalidBatchError("transaction marker without a coordinator epoch")
-    _, coordinator_epoch = _END_TXN_VALUE.unpack_from(value)
+    _version, coordinator_epoch = _END_TXN_VALUE.unpack_from(value)
     return EndTxnMarker(kind == CONTROL_COMMIT, coordinator_epoch)
 
 
@@ -339,7 +332,7 @@ def build_new_batch(
     producer_epoch: int = NO_PRODUCER_EPOCH,
     base_sequence: int = NO_SEQUENCE,
 ) -> bytearray:
-    """A batch as a producer makes it, with offsets from 0 on. Faster than `build_batch`."""
+    """Build a batch as a producer makes it, with offsets from 0 on. Faster than `build_batch`."""
     base = _base_timestamp(entries)
     area, newest = encode_entries(entries, base, 0)
     header = new_header(len(entries), codec, base, newest, (producer_id, producer_epoch, base_sequence))
@@ -349,8 +342,8 @@ def build_new_batch(
 def _base_timestamp(entries: Sequence[Entry]) -> int:
     if not entries:
         raise ValueError("a batch needs records")
-    first = entries[0][0]
-    if first < 0 and max(entry[0] for entry in entries) - first >= 2**63:
+    first, *_ = entries[0]
+    if first < 0 and max(timestamp for timestamp, *_ in entries) - first >= 2**63:
         return 0  # the distance would not fit its type, and no reader could decode the batch
     return first
 
@@ -359,7 +352,22 @@ def new_header(
     count: int, attributes: int, base_ms: int, max_ms: int, producer: tuple[int, int, int]
 ) -> BatchHeader:
     """Return the header of a producer's batch, without length and CRC. `producer` is its id, epoch and sequence."""
-    return BatchHeader(0, 0, -1, MAGIC, 0, attributes, count - 1, base_ms, max_ms, *producer, count)
+    producer_id, producer_epoch, base_sequence = producer
+    return BatchHeader(
+        base_offset=0,
+        batch_length=0,
+        partition_leader_epoch=-1,
+        magic=MAGIC,
+        crc=0,
+        attributes=attributes,
+        last_offset_delta=count - 1,
+        base_timestamp=base_ms,
+        max_timestamp=max_ms,
+        producer_id=producer_id,
+        producer_epoch=producer_epoch,
+        base_sequence=base_sequence,
+        record_count=count,
+    )
 
 
 def assemble(header: BatchHeader, area: Buffer) -> bytearray:
@@ -377,7 +385,8 @@ def assemble_steps(header: BatchHeader, area: Iterable[Buffer]) -> Steps[bytearr
         out += piece
         yield
     _HEADER.pack_into(out, 0, *header._replace(batch_length=len(out) - LOG_OVERHEAD))
-    _CRC.pack_into(out, _OFFSET_OF_CRC, (yield from crc_steps(out)))
+    crc = yield from crc_steps(out)
+    _CRC.pack_into(out, _OFFSET_OF_CRC, crc)
     return out
 
 
@@ -391,12 +400,12 @@ def build_end_txn_marker(
     base_offset: int = 0,
     leader_epoch: int = -1,
 ) -> bytearray:
-    """The control batch that commits or aborts a producer's transaction on one partition."""
+    """Build the control batch that commits or aborts a producer's transaction on one partition."""
     record = Record(
-        base_offset,
-        timestamp,
-        _CONTROL_KEY.pack(0, CONTROL_COMMIT if is_commit else CONTROL_ABORT),
-        _END_TXN_VALUE.pack(0, coordinator_epoch),
+        offset=base_offset,
+        timestamp=timestamp,
+        key=_CONTROL_KEY.pack(0, CONTROL_COMMIT if is_commit else CONTROL_ABORT),
+        value=_END_TXN_VALUE.pack(0, coordinator_epoch),
     )
     return build_batch(
         [record],
@@ -409,6 +418,9 @@ def build_end_txn_marker(
 
 def gap_batch(start: int, end: int, leader_epoch: int) -> bytearray:
     """Build the empty batch, without timestamp or producer, that covers the missing offsets [start, end)."""
-    return assemble(
-        BatchHeader(start, 0, leader_epoch, MAGIC, 0, 0, end - start - 1, -1, -1, -1, -1, -1, 0), b""
+    no_producer = (NO_PRODUCER_ID, NO_PRODUCER_EPOCH, NO_SEQUENCE)
+    empty = new_header(count=0, attributes=0, base_ms=NO_TIMESTAMP, max_ms=NO_TIMESTAMP, producer=no_producer)
+    header = empty._replace(
+        base_offset=start, partition_leader_epoch=leader_epoch, last_offset_delta=end - start - 1
     )
+    return assemble(header, b"")

@@ -100,11 +100,11 @@ class Flusher(ABC):
         self.submit(_Callback(done), 0, 0, target)
 
     def has_failed_after(self, paths: Container[str]) -> bool:
-        """Whether a sync has failed. Blocks until the running syncs of `paths` have ended. From the loop thread.
+        """Whether a sync has failed. Blocks until the running syncs of `paths` have ended. Called on the loop thread.
 
         The kernel reports a failed writeback once. So another sync of these files proves nothing without this answer.
         """
-        sync_each([one for one, path in self._beside.copy().items() if path in paths])
+        sync_each([running for running, path in self._beside.copy().items() if path in paths])
         return self.failed
 
     def sync_beside(self, target: PathSync) -> None:
@@ -121,12 +121,12 @@ class Flusher(ABC):
             running.end()
 
     def _syncs_beside(self, ended: SyncRound) -> list[Syncable]:
-        """The running syncs that may have taken an error from this round. Ask before reading `failed`."""
-        return [one for one, path in self._beside.copy().items() if ended.syncs_any((path,))]
+        """Return the running syncs that may have taken an error from this round. Call it before reading `failed`."""
+        return [running for running, path in self._beside.copy().items() if ended.syncs_any((path,))]
 
     @abstractmethod
     def close(self) -> None:
-        """Sync what was submitted, report it, and stop. From the loop thread."""
+        """Sync what was submitted, report it, and stop. Called on the loop thread."""
 
     def _count(self, ended: SyncRound, elapsed_ns: int) -> None:
         self.rounds += 1
@@ -203,6 +203,7 @@ class PathSync:
 
 
 _Entry = tuple[FlushedLog, int, int, Syncable]
+"""The arguments of one `Flusher.submit`. A named tuple would add a call to each Produce."""
 
 
 class SyncRound:
@@ -212,7 +213,7 @@ class SyncRound:
 
     def __init__(self) -> None:
         self.targets: dict[Syncable, None] = {}
-        self.logs: dict[FlushedLog, tuple[int, int]] = {}
+        self.logs: dict[FlushedLog, tuple[int, int]] = {}  # with end offset and generation
 
     def add(self, entry: _Entry) -> None:
         log, end_offset, generation, target = entry
@@ -248,7 +249,6 @@ class ThreadFlusher(Flusher):
     def __init__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = True) -> None:
         super().__init__(name, on_failure)
         self._queue: SimpleQueue[_Entry | None] = SimpleQueue()
-        self._put = self._queue.put
         self._post = post
         self._pool: ThreadPoolExecutor | None = None
         self._thread: threading.Thread | None = None
@@ -262,13 +262,13 @@ class ThreadFlusher(Flusher):
         except DiskError as error:
             self.failed = True
             self._post(partial(self._on_failure, error))
-        self._put((log, end_offset, generation, target))
+        self._queue.put((log, end_offset, generation, target))
         if self._thread is None:
             self._start()
 
     def has_failed_after(self, paths: Container[str]) -> bool:
         if (running := self._running) is not None and running.syncs_any(paths):
-            with self._in_round:
+            with self._in_round:  # waits for the end of the round
                 pass
         return super().has_failed_after(paths)
 
@@ -282,46 +282,48 @@ class ThreadFlusher(Flusher):
         """Sync and report what was submitted, and wait for the thread to end."""
         self._closed = True
         if self._thread is not None:
-            self._put(None)
+            self._queue.put(None)
             self._thread.join()
         if self._pool is not None:
             self._pool.shutdown()
 
     def _run(self) -> None:
+        """The thread's loop: wait for a submission, take all that are queued, and sync them as one round."""
         queue = self._queue
         stopping = False
         while not stopping:
             round_ = SyncRound()
-            entry = queue.get()
-            while True:
-                if entry is None:
+            is_empty = False
+            while not is_empty:
+                entry = queue.get()
+                if entry is None:  # from `close`
                     stopping = True
                 else:
                     round_.add(entry)
-                if not queue.qsize():  # only this thread takes from the queue, so `get` will not block
-                    break
-                entry = queue.get()
+                is_empty = queue.empty()  # only this thread takes, so a further `get` will not block
             if self.failed or not round_.targets:
                 continue
             started_ns = perf_counter_ns()
-            self._in_round.acquire()
-            self.is_syncing, self._running = True, round_
-            try:
-                self._sync(list(round_.targets))
-                if self._beside:
-                    sync_each(self._syncs_beside(round_))
-            except Exception as error:
-                self.failed = True
-                self._post(partial(self._on_failure, error_of_sync(self._name, error)))
-            else:
-                self._count(round_, perf_counter_ns() - started_ns)
-                if not self.failed:
-                    self._post(round_.report)
-            finally:
-                self.is_syncing, self._running = False, None
-                self._in_round.release()
+            with self._in_round:
+                self.is_syncing = True
+                self._running = round_
+                try:
+                    self._sync(list(round_.targets))
+                    if self._beside:
+                        sync_each(self._syncs_beside(round_))
+                except Exception as error:
+                    self.failed = True
+                    self._post(partial(self._on_failure, error_of_sync(self._name, error)))
+                else:
+                    self._count(round_, perf_counter_ns() - started_ns)
+                    if not self.failed:
+                        self._post(round_.report)
+                finally:
+                    self.is_syncing = False
+                    self._running = None
 
     def _sync(self, targets: list[Syncable]) -> None:
+        """Sync the files of one round, in parallel if there are many. Raises DiskError."""
         count = len(targets)
         if count < PARALLEL_FROM:
             sync_each(targets)
@@ -347,8 +349,8 @@ class ThreadFlusher(Flusher):
             sync_some(targets)
         else:
             sync_some(targets[0::parts])
-            for part in running:  # all of them end before the next round begins
-                part.result()
+            for future in running:  # all of them end before the next round begins
+                future.result()
         if failures:
             raise failures[0]
 

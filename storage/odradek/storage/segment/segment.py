@@ -19,6 +19,7 @@ from typing import Final
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
+    NO_TIMESTAMP,
     BatchHeader,
     parse_header,
 )
@@ -54,10 +55,13 @@ _UNKNOWN: Final = -2
 """Stands for a largest timestamp that was not looked up yet; -1 is Kafka's "no timestamp"."""
 
 Joined = tuple[Buffer, Sequence[BatchHeader], int, int, int, bytes, bytes]
-"""A leader's batches for one write, without a Python object for each.
+"""A leader's batches for one write. It is a plain tuple, because C builds one for each Produce. Its fields:
 
-Their bytes; the headers of the first and of all with a producer id; the offset after them; their greatest timestamp,
-and the last offset of the first batch that has it; and base offsets and positions of all but the first, as in `Tail`.
+* `data`: the bytes of all batches
+* `headers`: those of the first batch and of all with a producer id
+* `end_offset`: the offset after the last batch
+* `newest_ms`, `newest_offset`: the greatest timestamp, and the last offset of the first batch that has it
+* `later_offsets`, `later_positions`: where all batches but the first begin, as the bytes of the arrays in `Tail`
 """
 
 
@@ -110,7 +114,7 @@ class Segment:
         self.max_timestamp_offset = base_offset
         self.first_timestamp: int | None = None
         self.created_ms: int | None = None
-        self._since_entry = 0
+        self._since_entry = 0  # bytes appended since the last index entry
         self.is_just_indexed = True
         """False if the last append is known to have added no index entry."""
         self.is_irregular = False
@@ -118,7 +122,7 @@ class Segment:
         self._offsets: OffsetIndex | None = None
         self._times: TimeIndex | None = None
         self._tail = Tail()
-        self._hints: dict[int, int] = {}
+        self._hints: dict[int, int] = {}  # position by offset
 
     # opening, loading and recovery
 
@@ -127,7 +131,7 @@ class Segment:
         """Return a new, empty segment. Its files are created at the first append."""
         segment = cls(disk, directory, base_offset, base_offset)
         segment._size = 0
-        segment._max_timestamp = -1
+        segment._max_timestamp = NO_TIMESTAMP
         segment.created_ms = now_ms
         segment.reset_indexes()
         return segment
@@ -142,7 +146,7 @@ class Segment:
 
     @property
     def size(self) -> int:
-        """Bytes in the data file. Raises DiskError."""
+        """The size of the data file in bytes. Raises DiskError."""
         if self._size < 0:
             self._size = self._disk.stat(self.log_path).size
         return self._size
@@ -155,7 +159,8 @@ class Segment:
         return self._max_timestamp
 
     def _look_up_max_timestamp(self) -> None:
-        data = self._read_or_empty(self.index_paths[1])
+        _, times_path = self.index_paths
+        data = self._read_or_empty(times_path)
         entry = TimeIndex.decode_entry(self.base_offset, data[-TIME_ENTRY_SIZE:])
         if entry is None:  # the index file is lost or damaged
             was_loaded = self.is_loaded
@@ -170,7 +175,7 @@ class Segment:
         """The offset index, read when first used."""
         if self._offsets is None:
             self.load()
-        assert self._offsets is not None
+        assert self._offsets is not None, f"{self.path} has no offset index after its load"
         return self._offsets
 
     @property
@@ -178,7 +183,7 @@ class Segment:
         """The time index, read when first used."""
         if self._times is None:
             self.load()
-        assert self._times is not None
+        assert self._times is not None, f"{self.path} has no time index after its load"
         return self._times
 
     @property
@@ -186,7 +191,7 @@ class Segment:
         return self._offsets is not None
 
     def open(self) -> File:
-        """The data file, opened when first used. Raises DiskError."""
+        """Return the data file, which is opened at its first use. Raises DiskError."""
         if self.file is None:
             self.file = self._disk.open(self.log_path)
             self._size = self.file.size
@@ -203,12 +208,16 @@ class Segment:
     def load(self) -> None:
         """Read both indexes, or rebuild them from the batches if they are missing or invalid. Raises DiskError."""
         self.open()
-        offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), self.size)
-        times = TimeIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[1]))
-        if offsets is None or times is None or not self._is_right(offsets) or (self.size and not times):
+        offsets, times = self._read_indexes(self.size)
+        if offsets is None or times is None or not self._matches_data(offsets) or (self.size and not times):
             self.rebuild()
         else:
             self._offsets, self._times = offsets, times
+
+    def _read_indexes(self, size: int) -> tuple[OffsetIndex | None, TimeIndex | None]:
+        """Read the index files of a data file of `size` bytes. An invalid one gives None."""
+        offsets, times = map(self._read_or_empty, self.index_paths)
+        return OffsetIndex.decode(self.base_offset, offsets, size), TimeIndex.decode(self.base_offset, times)
 
     def _read_or_empty(self, path: str) -> bytes:
         try:
@@ -216,18 +225,22 @@ class Segment:
         except MissingFileError:
             return _EMPTY
 
-    def _is_right(self, offsets: OffsetIndex) -> bool:
+    def _matches_data(self, offsets: OffsetIndex) -> bool:
         """Whether the newest entry of the offset index leads to the batch that it names."""
         entry = offsets.last_entry
         if entry is None:
             return self.size <= _SCAN_BYTES or self.next_offset == self.base_offset
-        data = self.open().pread(entry[1], PREFIX_SIZE)
-        return len(data) == PREFIX_SIZE and measure(data)[1] == entry[0]
+        indexed_offset, position = entry
+        data = self.open().pread(position, PREFIX_SIZE)
+        if len(data) < PREFIX_SIZE:
+            return False
+        _, last_offset, _ = measure(data)
+        return last_offset == indexed_offset
 
     def rebuild(self, index_interval_bytes: int = WALK_BYTES) -> None:
         """Build the indexes from the headers in the data file. Raises DiskError."""
         self.reset_indexes()
-        self._max_timestamp = -1
+        self._max_timestamp = NO_TIMESTAMP
         end = self.next_offset
         for position, header in self.scan(0):
             self.index_batches(position, (header,), index_interval_bytes)
@@ -238,8 +251,9 @@ class Segment:
     def look_up_first_timestamp(self) -> int:
         """Return the max timestamp of the first non-empty batch, from which `segment.ms` counts. Raises DiskError."""
         if self.first_timestamp is None:
-            self.first_timestamp = next((h.max_timestamp for _, h in self.scan(0) if h.record_count), None)
-        return -1 if self.first_timestamp is None else self.first_timestamp
+            timestamps = (header.max_timestamp for _, header in self.scan(0) if header.record_count)
+            self.first_timestamp = next(timestamps, None)
+        return NO_TIMESTAMP if self.first_timestamp is None else self.first_timestamp
 
     def reset_indexes(self) -> None:
         """Begin empty indexes, to be filled by `index_batches`."""
@@ -252,9 +266,7 @@ class Segment:
 
         That is the batch of the last entry that is kept. `index_batches` adds all later ones. Raises DiskError.
         """
-        size = self.open().size
-        offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), size)
-        times = TimeIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[1]))
+        offsets, times = self._read_indexes(self.open().size)
         self._tail.clear()
         self.next_offset = self.base_offset
         position = 0
@@ -262,14 +274,16 @@ class Segment:
             position = offsets.lookup(recovery_point - 1)
         if not position or offsets is None or times is None:
             self.reset_indexes()
-            self._max_timestamp = -1
+            self._max_timestamp = NO_TIMESTAMP
             return 0
         offsets.truncate_positions(position + 1)
         entry = offsets.last_entry
         assert entry is not None, f"{self.path}: no index entry at {position}"
-        times.truncate_offsets(entry[0] + 1)
+        indexed_offset, _ = entry
+        times.truncate_offsets(indexed_offset + 1)
         self._max_timestamp, self.max_timestamp_offset = times.last_entry or (-1, self.base_offset)
-        self._offsets, self._times, self._since_entry = offsets, times, 0
+        self._offsets, self._times = offsets, times
+        self._since_entry = 0
         return position
 
     def cut(self, size: int) -> None:
@@ -299,6 +313,7 @@ class Segment:
     def append_all(self, records: Buffer, headers: Sequence[BatchHeader], index_interval_bytes: int) -> int:
         """Append batches with one write, and return their position. Raises DiskError; DiskFullError changes nothing."""
         position = self._size
+        assert position >= 0, f"{self.path} is written before its size is known"
         self._size = (self.file or self.open()).append((records,))
         self.is_just_indexed = False
         self.index_batches(position, headers, index_interval_bytes)
@@ -306,17 +321,19 @@ class Segment:
 
     def index_later_batches(self, joined: Joined) -> None:
         """Index the batches after the first of a leader's write. They get no entry in the sparse indexes."""
-        data, headers, self.next_offset, newest_ms, newest_offset, offsets, positions = joined
+        data, headers, end_offset, newest_ms, newest_offset, later_offsets, later_positions = joined
+        self.next_offset = end_offset
         if newest_ms > self._max_timestamp:
             self._max_timestamp, self.max_timestamp_offset = newest_ms, newest_offset
         self._since_entry += len(data) - headers[0].size
-        self._tail.extend(offsets, positions)
+        self._tail.extend(later_offsets, later_positions)
 
     def index_batches(self, position: int, headers: Sequence[BatchHeader], interval: int) -> None:
         """Add the batches that are in the file from `position` on to the indexes, and advance the end offset."""
-        since_entry, add_to_tail = self._since_entry, self._tail.add
+        since_entry = self._since_entry
         for header in headers:
-            size, newest_ms = header.batch_length + LOG_OVERHEAD, header.max_timestamp
+            size = header.batch_length + LOG_OVERHEAD
+            newest_ms = header.max_timestamp
             if newest_ms > self._max_timestamp and size > HEADER_SIZE:  # an empty batch has no record to find
                 self._max_timestamp = newest_ms
                 self.max_timestamp_offset = header.last_offset
@@ -328,9 +345,10 @@ class Segment:
                 since_entry = 0
                 self.is_just_indexed = True
             since_entry += size
-            add_to_tail(header.base_offset, position)
+            self._tail.add(header.base_offset, position)
             position += size
-        self._since_entry, self.next_offset = since_entry, header.base_offset + header.last_offset_delta + 1
+        self._since_entry = since_entry
+        self.next_offset = header.base_offset + header.last_offset_delta + 1
 
     def finish_indexes(self) -> None:
         """Add a last entry to the time index, with the largest timestamp of the whole segment."""
@@ -340,10 +358,12 @@ class Segment:
         """Bring the index files up to the entries in memory, without syncing. Raises DiskError."""
         if self._offsets is None or self._times is None or not self._size:
             return
-        paths = self.index_paths
+        offsets_path, times_path = self.index_paths
         offsets, times = self._offsets, self._times
-        write_from(self._disk, paths[0], offsets.written * OFFSET_ENTRY_SIZE, offsets.encode(offsets.written))
-        write_from(self._disk, paths[1], times.written * TIME_ENTRY_SIZE, times.encode(times.written))
+        write_from(
+            self._disk, offsets_path, offsets.written * OFFSET_ENTRY_SIZE, offsets.encode(offsets.written)
+        )
+        write_from(self._disk, times_path, times.written * TIME_ENTRY_SIZE, times.encode(times.written))
         offsets.written = len(offsets)
         times.written = len(times)
 
@@ -360,12 +380,11 @@ class Segment:
 
     def open_end(self) -> None:
         """Scan from the last index entry to find the segment's end, so that it can be active. Raises DiskError."""
-        entry = self.offsets.last_entry
-        start = 0 if entry is None else entry[1]
+        _, start = self.offsets.last_entry or (self.base_offset, 0)
         self._hints.clear()
         self._tail.clear()
         headers = list(self.scan(start))
-        self.next_offset = headers[-1][1].last_offset + 1 if headers else self.base_offset
+        self.next_offset = max((header.last_offset + 1 for _, header in headers), default=self.base_offset)
         self.times.truncate_offsets(self.next_offset)
         self._max_timestamp, self.max_timestamp_offset = self.times.last_entry or (-1, self.base_offset)
         self._since_entry = self.size - start
@@ -388,17 +407,18 @@ class Segment:
     def scan_chunks(self, position: int) -> Iterator[tuple[int, list[BatchHeader]]]:
         """Like `scan`, but yield the headers of each read together, after the position of the first."""
         wanted = few = min(WALK_BYTES, _CHUNK_BYTES)  # at first, and after a large batch
-        lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
+        lowest = self.base_offset  # the range in which the next batch must begin
+        highest = self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
         while (left := self.size - position) >= HEADER_SIZE:  # the segment may grow while the caller pauses
             chunk = self.open().pread(position, min(wanted, left))
-            at, last, headers = 0, len(chunk) - HEADER_SIZE, []
+            headers = []
+            at = 0
+            last = len(chunk) - HEADER_SIZE
             while at <= last:
                 header = parse_header(chunk, at)
-                offset, size, delta = (
-                    header.base_offset,
-                    header.batch_length + LOG_OVERHEAD,
-                    header.last_offset_delta,
-                )
+                offset = header.base_offset
+                size = header.batch_length + LOG_OVERHEAD
+                delta = header.last_offset_delta
                 if not (HEADER_SIZE <= size <= left - at and delta >= 0 and lowest <= offset <= highest):
                     break
                 lowest = highest = offset + delta + 1  # also in a compacted log: see `gaps`
@@ -407,7 +427,8 @@ class Segment:
             if not headers:
                 return
             yield position, headers
-            position, wanted = position + at, few if size > _CHUNK_BYTES // 2 else _CHUNK_BYTES
+            position += at
+            wanted = few if size > _CHUNK_BYTES // 2 else _CHUNK_BYTES
 
     def locate(self, offset: int, pread: Read | None = None) -> int:
         """Return the position of the batch that holds `offset`, else of the next one, else `size`. Raises DiskError."""
@@ -447,6 +468,8 @@ class Segment:
         size = self._size
         if position >= size and offset < self.next_offset:
             raise self._no_batch(position, offset)
+
+        # `end` is the byte at which `end_offset` limits the read. The sparse index gives only an upper bound.
         tail = self._tail
         if end_offset >= self.next_offset:
             end = size
@@ -457,12 +480,14 @@ class Segment:
             end = size if beyond is None else beyond
         if end <= position:
             return _EMPTY
+
+        # `stop` also respects `max_bytes`, and then moves to the end of a batch.
         stop = min(position + max_bytes, end)
         try:
             if not tail.covers(offset):
                 if copied_max is None or stop - position <= copied_max:
                     pread = batch_positions.read_ahead(pread, position, min(stop + PREFIX_SIZE, size))
-                stop = self._cut(pread, offset, position, stop, end_offset)
+                stop = self._end_of_last(pread, offset, position, stop, end_offset)
             else:
                 pread = file.pread if size - position <= _FRESH_BYTES else pread
                 stop = (tail.cut(stop) or 0) if stop < end else stop
@@ -476,6 +501,8 @@ class Segment:
             data = pread(position, min(stop + PREFIX_SIZE, size) - position)
         except NotCachedError:
             raise NotCachedError(self.log_path, position, max(stop - position, 0) + PREFIX_SIZE) from None
+
+        # The CRC does not cover offsets and lengths, so a client could not notice damage to them.
         order = BatchOrder(stop - position, self.next_offset)
         if not order.take(data, stop - position):
             self._hints.clear()
@@ -483,22 +510,23 @@ class Segment:
         data = data if stop == size else memoryview(data)[: stop - position]
         return without_empty(data, order.empty) if order.empty and skips_empty else data
 
-    def _cut(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
+    def _end_of_last(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
         """Return where the last whole batch between `position` and `stop` ends, or where corruption begins."""
         if stop - position < PREFIX_SIZE:
             return position
         self._measure_first(pread, offset, position)
-        index, offsets = self.offsets, range(self.base_offset, self.next_offset)
+        index = self.offsets
+        offsets = range(self.base_offset, self.next_offset)
         entry = max(position, min(index.lookup(end_offset - 1), index.position_before(stop)))
         at, last = batch_positions.follow(pread, entry, stop, offsets, end_offset)
         if at < 0:  # bytes were inserted or lost on the way to the entry
             at, last = batch_positions.follow(pread, position, stop, offsets, end_offset)
         if last >= 0:
-            self._remember(last + 1, at)
+            self._add_hint(last + 1, at)
         return at
 
     def _measure_first(self, pread: Read, offset: int, position: int) -> tuple[int, int]:
-        """Last offset and size of the batch at `position`, which holds `offset`."""
+        """Return the last offset and size of the batch at `position`, which holds `offset`."""
         data = pread(position, PREFIX_SIZE)
         base, last, length = measure(data) if len(data) >= PREFIX_SIZE else (-1, -1, 0)
         if not length or not base <= offset <= last:
@@ -506,15 +534,16 @@ class Segment:
         return last, length
 
     def _end_of_first(self, pread: Read, offset: int, position: int, end_offset: int) -> int:
+        """Return where the batch at `position` ends, or `position` if the batch reaches `end_offset`."""
         last, length = self._measure_first(pread, offset, position)
         if last >= end_offset:
             return position
         if length > self.size - position:
             raise self._no_batch(position, offset)
-        self._remember(last + 1, position + length)
+        self._add_hint(last + 1, position + length)
         return position + length
 
-    def _remember(self, offset: int, position: int) -> None:
+    def _add_hint(self, offset: int, position: int) -> None:
         hints = self._hints
         hints[offset] = position
         if len(hints) > _MAX_HINTS:

@@ -113,16 +113,6 @@ def test_iter_headers_stops_at_a_torn_tail_and_refuses_damage():
             list(rb.iter_headers(damaged))
 
 
-def test_peek_size():
-    batch = build_batch(RECORDS)
-    assert rb.peek_size(batch[:12]) == len(batch)
-    with pytest.raises(InvalidBatchError):
-        rb.peek_size(batch[:11])
-    struct.pack_into(">i", batch, 8, 48)
-    with pytest.raises(InvalidBatchError):
-        rb.peek_size(batch)
-
-
 def test_end_txn_markers():
     for is_commit in (True, False):
         batch = rb.build_end_txn_marker(

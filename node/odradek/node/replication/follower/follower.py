@@ -131,26 +131,26 @@ class ReplicaFetcher:
         self.session = FetchSessionHandler(config.fetch_wait_ms_max, config.backoff_ms_max)
         self._pace = LaggingPace(config.response_bytes_max) if kind is FetcherKind.LAGGING else None
         self._partitions: dict[FetchState, LocalPartition] = {}
-        self._of: dict[LocalPartition, FetchState] = {}
-        self._unsynced: dict[LocalPartition, None] = {}
-        self._aside: dict[LocalPartition, Steps[ApplyResult]] = {}
+        self._states: dict[LocalPartition, FetchState] = {}
+        self._unsynced: dict[LocalPartition, None] = {}  # the next Fetch waits for their syncs
+        self._aside: dict[LocalPartition, Steps[ApplyResult]] = {}  # with their background work
         self._unsaved_starts: dict[LocalPartition, int] = {}
         """The log start offsets that are being made durable. Only then is the leader told of them."""
         self._claim = MemoryClaim(ports.memory)
         """Counts responses against the memory limit without waiting, as Produce requests holding it may need them."""
-        self._news = asyncio.Event()
+        self._has_work = asyncio.Event()
         self._synced = asyncio.Event()
         self._sent_broker_epoch = -1
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def __len__(self) -> int:
-        return len(self._of)
+        return len(self._states)
 
     def follow(
         self, partition: LocalPartition, followed: FetchState, first: Steps[ApplyResult] | None = None
     ) -> None:
         """Fetch the partition from its log end offset on, once `first` has run and the log is on disk."""
-        self._of[partition] = followed
+        self._states[partition] = followed
         self._partitions[followed] = partition
         self.session.add(followed)
         partition.on_durable = self._on_durable
@@ -160,7 +160,7 @@ class ReplicaFetcher:
             self._set_aside(partition, followed, first)
 
     def unfollow(self, partition: LocalPartition) -> None:
-        followed = self._of.pop(partition, None)
+        followed = self._states.pop(partition, None)
         if followed is not None:
             del self._partitions[followed]
             self.session.remove(followed)
@@ -177,7 +177,7 @@ class ReplicaFetcher:
             self._abandon(partition)
 
     def end_delay(self, partition: LocalPartition) -> None:
-        followed = self._of.get(partition)
+        followed = self._states.get(partition)
         if followed is not None and followed.is_delayed:
             self._report_when_durable(partition, followed)
 
@@ -185,11 +185,9 @@ class ReplicaFetcher:
 
     def _on_durable(self, partition: LocalPartition) -> None:
         """Let the next Fetch ask for more of the partition, if all of its log is on disk now."""
-        if (
-            partition in self._unsynced
-            and partition.log.log_end_offset <= partition.log.offsets.acknowledgeable_end
-        ):
-            self._report(partition, self._of[partition])
+        store = partition.log
+        if partition in self._unsynced and store.log_end_offset <= store.offsets.acknowledgeable_end:
+            self._report(partition, self._states[partition])
             self._no_longer_unsynced(partition)
 
     def _report_when_durable(self, partition: LocalPartition, followed: FetchState) -> None:
@@ -200,36 +198,33 @@ class ReplicaFetcher:
             self._unsynced[partition] = None
 
     def _report(self, partition: LocalPartition, followed: FetchState) -> None:
+        """Put the log's end into the next Fetch, which tells the leader that the records below it are safe here."""
         if followed.kind is not self._kind:
             self.unfollow(partition)
             self._source.by_kind[followed.kind].follow(partition, followed)
             return
         store = partition.log
-        if (
-            start := store.durable_start_offset
-        ) < store.offsets.log_start and partition not in self._unsaved_starts:
+        start = store.durable_start_offset
+        if start < store.offsets.log_start and partition not in self._unsaved_starts:
             self._unsaved_starts[partition] = store.offsets.log_start
             slices.later(store.save_start_offset())
         self.session.set_position(
-            followed,
-            partition.replica.leader_epoch,
-            store.log_end_offset,
-            store.latest_epoch,
-            start,
+            followed, partition.replica.leader_epoch, store.log_end_offset, store.latest_epoch, start
         )
         until_ms = max(followed.held_until_ms, self._ports.throttle.ask_at_ms(partition))
         if until_ms and until_ms > self._ports.monotonic():
             self.session.delay(followed, until_ms)
-        self._news.set()
+        self._has_work.set()
 
     def _report_saved_starts(self) -> None:
-        """Called between two requests, because a new position makes the fetcher ignore the pending response."""
-        for partition in [one for one in self._unsaved_starts if one not in self._aside]:
-            if partition.log.durable_start_offset >= min(
-                self._unsaved_starts[partition], partition.log.log_start_offset
-            ):
+        """Report the log start offsets that have become durable.
+
+        It runs between two requests, because a new position makes the fetcher ignore the pending response."""
+        for partition in [unsaved for unsaved in self._unsaved_starts if unsaved not in self._aside]:
+            start = min(self._unsaved_starts[partition], partition.log.log_start_offset)
+            if partition.log.durable_start_offset >= start:
                 del self._unsaved_starts[partition]
-                self._report(partition, self._of[partition])
+                self._report(partition, self._states[partition])
 
     def _no_longer_unsynced(self, partition: LocalPartition) -> None:
         self._unsynced.pop(partition, None)
@@ -239,6 +234,7 @@ class ReplicaFetcher:
     # -- the loop
 
     async def _run(self) -> None:
+        """Fetch until the task is cancelled. After each failure in a row, pause twice as long."""
         pause_ms = _RETRY_MS_MIN
         while True:
             try:
@@ -261,20 +257,16 @@ class ReplicaFetcher:
                 if broker_epoch != self._sent_broker_epoch:
                     self.session.start_over()  # the leader stores the broker epoch per partition
                     self._sent_broker_epoch = broker_epoch
-                ask = self.session.next_request(self._ports.monotonic(), wait_ms_max)
-                if ask is None:
-                    await self._wait_for_news()
+                wanted = self.session.next_request(self._ports.monotonic(), wait_ms_max)
+                if wanted is None:
+                    await self._wait_for_work()
                     continue
-                if await self._ask(ask, broker_epoch):
+                if await self._fetch_and_apply(wanted, broker_epoch):
                     pause_ms = _RETRY_MS_MIN
                     continue
             except (ConnectionError, TimeoutError) as error:
-                self._source.refusals.warn(
-                    "",
-                    "replication from node %d is interrupted: %s",
-                    self.leader_id,
-                    str(error) or "no answer in time",
-                )
+                text = "replication from node %d is interrupted: %s"
+                self._source.refusals.warn("", text, self.leader_id, str(error) or "no answer in time")
                 self.session.start_over()
                 self._ports.on_leader_unreachable(self.leader_id)
             except Exception:  # a bug must not end replication for good
@@ -285,23 +277,24 @@ class ReplicaFetcher:
             await asyncio.sleep(pause_ms / 1000)
             pause_ms = min(2 * pause_ms, max(self._ports.config.backoff_ms_max, _RETRY_MS_MIN))
 
-    async def _wait_for_news(self) -> None:
-        self._news.clear()
+    async def _wait_for_work(self) -> None:
+        self._has_work.clear()
         due_ms = self.session.next_deadline_ms()
         if due_ms is None:
-            await self._news.wait()
+            await self._has_work.wait()
             return
         try:
             async with asyncio.timeout(max(0, due_ms - self._ports.monotonic()) / 1000):
-                await self._news.wait()
+                await self._has_work.wait()
         except TimeoutError:
             return
 
-    async def _fetch(self, ask: FetchRequestData, broker_epoch: int) -> FetchResponse:
-        ports, config = self._ports, self._ports.config
+    async def _fetch(self, wanted: FetchRequestData, broker_epoch: int) -> FetchResponse:
+        ports = self._ports
+        config = ports.config
         max_bytes = config.response_bytes_max if self._pace is None else self._pace.next_bytes()
-        is_long = self._kind is FetcherKind.MAIN and ask.max_wait_ms > HAND_OVER_MS
-        building = fetch_request(ask, ports.node_id, broker_epoch, config, max_bytes)
+        is_long = self._kind is FetcherKind.MAIN and wanted.max_wait_ms > HAND_OVER_MS
+        building = fetch_request(wanted, ports.node_id, broker_epoch, config, max_bytes)
         if is_long:
             self._source.main_returns_soon.clear()
         try:
@@ -315,22 +308,23 @@ class ReplicaFetcher:
         assert isinstance(response, FetchResponse), f"{response!r} to a fetch"
         return response
 
-    async def _ask(self, ask: FetchRequestData, broker_epoch: int) -> bool:
+    async def _fetch_and_apply(self, wanted: FetchRequestData, broker_epoch: int) -> bool:
         """Send a Fetch to the leader and apply its response. False if the leader rejected the whole request."""
-        response = await self._fetch(ask, broker_epoch)
+        response = await self._fetch(wanted, broker_epoch)
         error = response.error_code
         self.session.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
         if error and error not in _SESSION_ERRORS:
             log.warning("node %d rejected a replica fetch: %s", self.leader_id, ErrorCode(error).name)
             return False
-        for followed in await slices.run_if_long(self._take_all(response), 1):
+        for followed in await slices.run_if_long(self._apply_response(response), 1):
             await self._find_range(followed)
         return True
 
-    def _take_all(self, response: FetchResponse) -> Steps[list[FetchState]]:
+    def _apply_response(self, response: FetchResponse) -> Steps[list[FetchState]]:
         """Apply a response to all its partitions. Return those whose fetch offset is out of range."""
         out_of_range = []
-        written = new_logs = 0
+        written = 0
+        new_logs = 0
         for topic in response.responses:
             for answer in topic.partitions:
                 yield
@@ -355,26 +349,27 @@ class ReplicaFetcher:
                 else:
                     written += bool(answer.records)
                     is_bulk = written > _BULK_FROM or self._kind is not FetcherKind.MAIN
-                    yield from self._take(partition, followed, answer, is_bulk)
+                    yield from self._apply_records(partition, followed, answer, is_bulk)
         return out_of_range
 
-    def _take(
+    def _apply_records(
         self,
         partition: LocalPartition,
         followed: FetchState,
         answer: FetchResponse.PartitionData,
         is_bulk: bool,
     ) -> Steps[None]:
-        records, high_watermark, bulk = answer.records, answer.high_watermark, self if is_bulk else None
+        """Append the records of one partition, and choose the fetcher for its next Fetch."""
+        records = answer.records
+        high_watermark = answer.high_watermark
         if records:
             self._ports.throttle.on_received(partition, len(records))
-        start, purged = (
-            answer.log_start_offset,
-            PurgePoint(*answer.purge_point) if answer.purge_point else None,
-        )
+        start = answer.log_start_offset
+        purged = PurgePoint(*answer.purge_point) if answer.purge_point else None
+        bulk = self if is_bulk else None
         work = self._ports.catch_up.apply(partition, records, high_watermark, start, bulk, purged)
-        step = yield from self._while_current(partition, followed, work)
-        if step is ApplyResult.MOVED or step is ApplyResult.STAYED:
+        result = yield from self._while_current(partition, followed, work)
+        if result is ApplyResult.MOVED or result is ApplyResult.STAYED:
             end = partition.log.log_end_offset
             if self._pace is not None and followed.high_watermark >= 0:
                 self._pace.note(end - followed.fetch_offset, high_watermark - followed.high_watermark)
@@ -382,8 +377,8 @@ class ReplicaFetcher:
             followed.kind = FetcherKind.LAGGING if end < high_watermark else FetcherKind.MAIN
             # The follower's own retention may have moved its log start, which DeleteRecords waits for.
             if followed.kind is not self._kind or followed.log_start_offset < start <= end:
-                step = ApplyResult.MOVED
-        self._settle(partition, followed, step)
+                result = ApplyResult.MOVED
+        self._settle(partition, followed, result)
 
     def _while_current(
         self, partition: LocalPartition, followed: FetchState, work: Steps[ApplyResult]
@@ -398,8 +393,8 @@ class ReplicaFetcher:
                     break
                 yield
         except StopIteration as end:
-            step: ApplyResult = end.value
-            return step
+            result: ApplyResult = end.value
+            return result
         finally:
             if self._aside.get(partition) is not work:
                 work.close()
@@ -419,17 +414,19 @@ class ReplicaFetcher:
 
         def steps() -> Steps[None]:
             try:
-                step = yield from slices.as_long_as(is_current, slices.after(wait, work))
+                result = yield from slices.as_long_as(is_current, slices.after(wait, work))
             except Exception:  # a bug must not end replication for good
                 log.exception("replication of %s failed", partition)
-                step = ApplyResult.RETRY
+                result = ApplyResult.RETRY
             if is_current():
                 del self._aside[partition]
                 backoff_ms = followed.backoff_ms
-                self._settle(partition, followed, step if step is ApplyResult.FAILED else ApplyResult.MOVED)
-                if step is ApplyResult.RETRY and partition not in self._unsynced:  # from the new position
+                is_failed = result is ApplyResult.FAILED
+                self._settle(partition, followed, ApplyResult.FAILED if is_failed else ApplyResult.MOVED)
+                if result is ApplyResult.RETRY and partition not in self._unsynced:
+                    # The retry begins at the new position, but keeps its back-off.
                     followed.backoff_ms = backoff_ms
-                    self._settle(partition, followed, step)
+                    self._settle(partition, followed, result)
 
         self.session.hold(followed)
         self._aside[partition] = work
@@ -437,7 +434,8 @@ class ReplicaFetcher:
 
     def _abandon(self, partition: LocalPartition) -> None:
         # Work that is running has taken the log directory offline, and ends by itself.
-        if (work := self._aside.pop(partition, None)) is not None and getgeneratorstate(work) != GEN_RUNNING:
+        work = self._aside.pop(partition, None)
+        if work is not None and getgeneratorstate(work) != GEN_RUNNING:
             work.close()
 
     def _on_error(self, partition: LocalPartition, followed: FetchState, error: ErrorCode) -> None:
@@ -448,24 +446,27 @@ class ReplicaFetcher:
             self._source.refusals.warn(error.name, text, partition, self.leader_id, error.name)
         self._settle(partition, followed, ApplyResult.RETRY)
 
-    def _settle(self, partition: LocalPartition, followed: FetchState, step: ApplyResult | None) -> None:
-        if step is ApplyResult.MOVED:
+    def _settle(self, partition: LocalPartition, followed: FetchState, result: ApplyResult | None) -> None:
+        """Continue after work on a partition: fetch from its new position, retry later, or give it up."""
+        if result is ApplyResult.MOVED:
             self._report_when_durable(partition, followed)
-        elif step is ApplyResult.RETRY:
+        elif result is ApplyResult.RETRY:
             self.session.back_off(followed, self._ports.monotonic())
-        elif step is ApplyResult.FAILED:
+        elif result is ApplyResult.FAILED:
             self.unfollow(partition)
 
     def _truncate(self, partition: LocalPartition, followed: FetchState, work: Steps[ApplyResult]) -> None:
+        """Run a truncation in the background, and delay the next Fetch if truncations repeat."""
+
         def steps() -> Steps[ApplyResult]:
             before = partition.log.log_end_offset
-            if (step := (yield from work)) is ApplyResult.MOVED:
-                followed.truncations = followed.truncations or TruncationBackoff(
-                    self._ports.config.backoff_ms_max
-                )
+            result = yield from work
+            if result is ApplyResult.MOVED:
+                if followed.truncations is None:
+                    followed.truncations = TruncationBackoff(self._ports.config.backoff_ms_max)
                 pause_ms = followed.truncations.on_truncated(before, partition.log.log_end_offset)
                 followed.held_until_ms = self._ports.monotonic() + pause_ms
-            return step
+            return result
 
         self._set_aside(partition, followed, steps())
 
@@ -474,27 +475,23 @@ class ReplicaFetcher:
         partition = self._partitions.get(followed)
         if partition is None:
             return
-        end = await self._listed(partition, LATEST)
-        start = await self._listed(partition, EARLIEST)
-        if self._of.get(partition) is not followed:
+        end = await self._list_offset(partition, LATEST)
+        start = await self._list_offset(partition, EARLIEST)
+        if self._states.get(partition) is not followed:
             return  # the partition has another leader by now
         own_end = partition.log.log_end_offset
         if isinstance(end, ErrorCode) or isinstance(start, ErrorCode):
             self._settle(partition, followed, ApplyResult.RETRY)
         elif end < own_end:
-            log.warning(
-                "%s: the leader's log ends at offset %d, and the log of this replica at %d",
-                partition,
-                end,
-                own_end,
-            )
+            text = "%s: the leader's log ends at offset %d, and the log of this replica at %d"
+            log.warning(text, partition, end, own_end)
             self._truncate(partition, followed, self._ports.catch_up.truncate_to(partition, end))
         elif start > own_end:
             self._set_aside(partition, followed, self._ports.catch_up.start_at(partition, start))
         else:
             self._set_aside(partition, followed, self._ports.catch_up.repair_epochs(partition))
 
-    async def _listed(self, partition: LocalPartition, position: int) -> int | ErrorCode:
+    async def _list_offset(self, partition: LocalPartition, position: int) -> int | ErrorCode:
         ports = self._ports
         request = list_offsets_request(partition, ports.node_id, position)
         timeout_ms = ports.config.request_timeout_ms
