@@ -209,7 +209,7 @@ class LogMachine(RuleBasedStateMachine):
 
     def forget_deleted(self) -> None:
         """Batches below the start of the first segment are gone from the files."""
-        first = self.log._local.segments[0].base_offset if self.log._local else 0
+        first = self.log.local.segments[0].base_offset if self.log.local else 0
         if self.batches and self.batches[-1].last < first:
             self.floor = first
         self.batches = [kept for kept in self.batches if kept.base >= first]

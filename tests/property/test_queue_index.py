@@ -17,6 +17,7 @@ from odradek.proto.kafka.record_batch import TRANSACTIONAL, Record, build_batch
 from odradek.proto.routes import Bindings
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import write_file
+from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue import due_order, taking
@@ -173,7 +174,7 @@ class World:
     def maintain(self):
         start = self.log.log_start_offset
         self.log.is_retention_due = True
-        finish(self.log.maintain(self.now_ms))
+        finish(upkeep.maintain(self.log, self.now_ms))
         do_now(self.storage.dirs.schedule.maintain_directory(self.log.log_dir, self.now_ms))
         for entry in self.entries[start : self.log.log_start_offset]:
             assert max(entry.due_ms, entry.timestamp) + RETENTION_MS < self.now_ms

@@ -41,7 +41,7 @@ LIMITS = {
     "storage.log.local_log": {"_PIECE_BYTES": 30_000},
     "storage.segment.segment": {"_CHUNK_BYTES": 61},
     "storage.log.truncation": {"_SEGMENTS_PER_CUT": 1},
-    "storage.log.partition_log": {"_QUICK_BYTES": 100},
+    "storage.log.partition_log": {"QUICK_BYTES": 100},
 }
 
 

@@ -18,6 +18,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, build_batch
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.os_disk import OsDisk
+from odradek.storage.log import saving
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
@@ -152,7 +153,7 @@ def test_the_files_of_a_running_log_are_read(classpath: str, tmp_path: Path) -> 
     dirs, log = _fill(tmp_path)
     try:
         partition = tmp_path / "topic-0"
-        log.checkpoint()
+        saving.checkpoint(log)
         active = _files(partition, ".log")[-1]
         files = [active, active.with_suffix(".index"), active.with_suffix(".timeindex")]
         shown = _dump(classpath, files, "--deep-iteration")

@@ -6,14 +6,14 @@ from tests.sim.month import memory
 from tests.sim.month.rounds import DAY, NEVER
 
 from odradek.node.groups.cleanup import OffsetCleanup
+from odradek.storage.log import upkeep
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import LogSchedule
 
 
 def _check_retention_by_deadline(patch, next_check_ms):
     """After each check a log computes the time of the next one, and no append moves that."""
-    run, deadlines = PartitionLog._run_retention, {}
+    run, deadlines = upkeep._run_retention, {}
 
     def by_deadline(log, local, now_ms):
         key = log.log_dir, log.name
@@ -23,7 +23,7 @@ def _check_retention_by_deadline(patch, next_check_ms):
             deadlines[key] = next_check_ms(log, now_ms)
         return result
 
-    patch.setattr(PartitionLog, "_run_retention", by_deadline)
+    patch.setattr(upkeep, "_run_retention", by_deadline)
 
 
 def month_size_limit_checked_once(patch):

@@ -1,10 +1,10 @@
-"""The log of one partition: appends, reads and retention, like Kafka's UnifiedLog.
+"""The log of one partition: its appends and reads, like Kafka's UnifiedLog.
 
 An append validates the batch, checks the producer's sequence, rolls the active segment if it is full, and writes to the
 page cache. The callback `flush_listener` is called when more records are durable. A failed append changes nothing. The
-node's `Replica` decides who may append and up to where clients read. `LocalLog` manages the files, and
-`truncation` shortens the log. A load or an append that needs a sync blocks, so a node first runs `load_steps` or
-`prepare_append`.
+node's `Replica` decides who may append and up to where clients read. `LocalLog` manages the files, `truncation`
+shortens the log, `upkeep` applies retention, and `saving` prepares the next start. A load or an append that needs a
+sync blocks, so a node first runs `load_steps` or `prepare_append`.
 
 Errors are returned as values. A full disk gives KAFKA_STORAGE_ERROR, which is retriable. Any other failed write takes
 the whole log directory offline, and every later call gives that error. A read of corrupt data gives CORRUPT_MESSAGE.
@@ -14,13 +14,11 @@ Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Hashable, Iterable
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import dataclass
 from typing import Final
 
-from odradek.common.slices import SharedSteps, Steps, Wait, as_long_as, collect, finish
+from odradek.common.slices import SharedSteps, Steps, Wait, collect, finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import (
     CONTROL,
@@ -31,7 +29,7 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.disk.port import DiskError, DiskFullError
+from odradek.storage.disk.port import DiskError
 from odradek.storage.disk.writability import Headroom
 from odradek.storage.log.epoch_checkpoint import StoredEpochs
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
@@ -42,7 +40,7 @@ from odradek.storage.log.producer_snapshots import StoredProducers
 from odradek.storage.log.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
 from odradek.storage.log.recovery import load_log
 from odradek.storage.log.region import Region
-from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
+from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producers.producer_entry import ProducerEntry
 from odradek.storage.producers.producer_state import ActiveProducer, Duplicate, SequenceGapPolicy
@@ -59,13 +57,10 @@ from odradek.storage.validation.batch_validator import (
 from odradek.storage.validation.plain_batches import join_plain, plain_limits
 from odradek.storage.validation.queue_records import may_have_queue_headers
 
-logger = logging.getLogger(__name__)
-
 _NONE: Final = ErrorCode.NONE
 _STORAGE_ERROR: Final = ErrorCode.KAFKA_STORAGE_ERROR
-_QUICK_BYTES: Final = 128 * 1024
-_TRUNCATION_MS: Final = 1000
-"""How long retention stays away from a log that is being truncated."""
+QUICK_BYTES: Final = 128 * 1024
+"""Recovery scans this many bytes so quickly that no file is written to spare it the work."""
 _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
 
 
@@ -108,8 +103,6 @@ class PartitionLog:
         "_hold",
         "_is_released",
         "_jitter_ms",
-        "_loading",
-        "_local",
         "_plain_limits",
         "_scheduler",
         "_stored_high_watermark",
@@ -117,6 +110,8 @@ class PartitionLog:
         "epochs",
         "flush_listener",
         "is_retention_due",
+        "loading",
+        "local",
         "log_dir",
         "name",
         "offsets",
@@ -145,16 +140,17 @@ class PartitionLog:
         self.topic_id = topic_id
         self.name = f"{topic}-{partition}"
         self._scheduler = scheduler
-        """Asks `LogSchedule` to call a log's `maintain` at a time (ms)."""
+        """Asks `LogSchedule` to run `upkeep` on a log at a time (ms)."""
         self.flush_listener: Callable[[PartitionLog], None] | None = None
         self.offsets = PartitionOffsets()
         self._stored_high_watermark = log_dir.high_watermarks.get(self.name, -1)
-        self._local: LocalLog | None = None
-        self._loading: SharedSteps | None = None
+        self.local: LocalLog | None = None
+        """The segment files, or None while the log is not loaded. Unlike `load`, it ignores a failed directory."""
+        self.loading: SharedSteps | None = None
         self._hold: Wait | None = None
         self._is_released = False
         self.is_retention_due = False
-        """Whether the next `maintain` applies the limits of age and size. `LogSchedule` sets it at each interval."""
+        """Whether the next `upkeep` applies the limits of age and size. `LogSchedule` sets it at each interval."""
         self.queue: QueueIndex | None = None
         self._configure(config)
 
@@ -174,18 +170,18 @@ class PartitionLog:
 
     @property
     def is_loaded(self) -> bool:
-        return self._local is not None
+        return self.local is not None
 
     @property
     def is_truncating(self) -> bool:
-        return self._local is not None and self._local.is_truncating
+        return self.local is not None and self.local.is_truncating
 
     @property
     def is_blank(self) -> bool:
         """Whether the log has no files. Then all its offsets are 0, and it need not be loaded."""
-        return self._local is None and self.name not in self.log_dir.names
+        return self.local is None and self.name not in self.log_dir.names
 
-    def _found(self) -> LocalLog | None:
+    def _existing(self) -> LocalLog | None:
         """Return the loaded log, or None if it has no files or is offline."""
         return None if self.is_blank else self.load()
 
@@ -197,22 +193,22 @@ class PartitionLog:
     @property
     def damaged_offset(self) -> int:
         """The offset of the first record known to be lost or corrupt (see `damage`), or -1. Loads nothing."""
-        if self._local is None:
+        if self.local is None:
             return 0 if self.name in self.log_dir.lost_names else -1
-        return self._local.damaged_offset
+        return self.local.damaged_offset
 
     @property
     def log_start_offset(self) -> int:
         """The log start offset. Reading it, `log_end_offset` or `flushed_offset` loads the log if necessary."""
-        return self.offsets.log_start if self._local or self._found() else 0
+        return self.offsets.log_start if self.local or self._existing() else 0
 
     @property
     def log_end_offset(self) -> int:
-        return self.offsets.log_end if self._local or self._found() else 0
+        return self.offsets.log_end if self.local or self._existing() else 0
 
     @property
     def flushed_offset(self) -> int:
-        return self.offsets.durable_end if self._local or self._found() else 0
+        return self.offsets.durable_end if self.local or self._existing() else 0
 
     @property
     def high_watermark(self) -> int:
@@ -227,60 +223,61 @@ class PartitionLog:
 
     def size_steps(self) -> Steps[int]:
         """Return the size of all segments in bytes, yielding to the event loop after each one."""
-        local, sizes = self._local, None
-        if local is not None:
-            sizes = yield from local.unless_changed(collect(one.size for one in local.segments), None)
+        sizes = None
+        if (local := self.local) is not None:
+            sizes = yield from local.unless_changed(collect(segment.size for segment in local.segments), None)
         return sum(sizes) if sizes else (yield from self.log_dir.size_of(self.name))
 
     @property
     def latest_epoch(self) -> int:
-        """Leader epoch of the last batch, -1 if there is none."""
-        return self.epochs.cache.latest_epoch if self._found() is not None else -1
+        """The leader epoch of the last batch, -1 if there is none."""
+        return self.epochs.cache.latest_epoch if self._existing() is not None else -1
 
     @property
     def purge_point(self) -> PurgePoint:
-        return local.purge_point if (local := self._local or self._found()) else NOTHING_PURGED
+        return local.purge_point if (local := self.local or self._existing()) else NOTHING_PURGED
 
     def update_first_unstable(self) -> None:
         """Recompute the first unstable offset after the producer state or the high watermark has changed."""
         self.offsets.first_unstable = self.producers.state.first_unstable_offset(self.offsets.high_watermark)
 
     def epoch_at(self, offset: int) -> int:
-        """Leader epoch of the record at `offset`, -1 if unknown."""
-        return self.epochs.cache.epoch_for(offset) if self._found() is not None else -1
+        """Return the leader epoch of the record at `offset`, -1 if unknown."""
+        return self.epochs.cache.epoch_for(offset) if self._existing() is not None else -1
 
     def end_offset_for_epoch(self, epoch: int) -> EpochEndOffset:
         """Return the largest known leader epoch not above `epoch` and its end offset, or (-1, -1)."""
         end = self.log_end_offset
-        return self.epochs.cache.end_offset_for(epoch, end) if self._local else EpochEndOffset(-1, -1)
+        return self.epochs.cache.end_offset_for(epoch, end) if self.local else EpochEndOffset(-1, -1)
 
     def active_producers(self) -> Iterable[ActiveProducer]:
-        return self.producers.state.active_producers() if self._found() is not None else []
+        return self.producers.state.active_producers() if self._existing() is not None else []
 
     def producer(self, producer_id: int) -> ProducerEntry | None:
         """Return the state of one producer id, which the caller must not change."""
-        return self.producers.state.entry(producer_id) if self._found() is not None else None
+        return self.producers.state.entry(producer_id) if self._existing() is not None else None
 
     # loading and closing
 
     def load(self, now_ms: int = 0) -> LocalLog | None:
         """Load and recover the log if necessary, which may scan segments. Returns None if the log is offline."""
-        if self._local is None:
+        if self.local is None:
             finish(self.load_steps(now_ms))
-        return self._local if self.log_dir.error is None else None
+        return self.local if self.log_dir.error is None else None
 
     def load_steps(self, now_ms: int = 0) -> Steps[LocalLog | None]:
         """As `load`, but yield to the event loop. Concurrent callers share one load."""
-        if self._local is None and not self.is_offline:
-            self._loading = self._loading or SharedSteps(self._load(now_ms))
-            for wait in self._loading.join():
+        if self.local is None and not self.is_offline:
+            self.loading = self.loading or SharedSteps(self._load(now_ms))
+            for wait in self.loading.join():
                 yield wait
                 if self.is_offline:
                     break
-        return self._local if self.log_dir.error is None else None
+        return self.local if self.log_dir.error is None else None
 
     def _load(self, now_ms: int, *, is_repairing: bool = False) -> Steps[None]:
-        log_dir, interval = self.log_dir, self.config.index_interval_bytes
+        log_dir = self.log_dir
+        interval = self.config.index_interval_bytes
         try:
             found = yield from load_log(
                 log_dir, self.name, self.topic_id, interval, now_ms, is_repairing=is_repairing
@@ -293,20 +290,20 @@ class PartitionLog:
                 found.epochs, is_saved=is_saved, is_durable=is_saved and found.was_clean
             )
             self.producers = StoredProducers(found, local)
-            if len(local.segments) > 1 or local.active.size > _QUICK_BYTES:
+            if len(local.segments) > 1 or local.active.size > QUICK_BYTES:
                 self.epochs.save(local)
         except DiskError as error:
             log_dir.on_write_error(error)
             return
         finally:
-            self._loading = None
+            self.loading = None
         self.offsets.log_start = found.log_start_offset
         local.require_true_start()
         # The checkpoint may be that of a deleted log.
         self._stored_high_watermark = min(self._stored_high_watermark, local.end_offset)
         self.update_first_unstable()
-        self._local = local
-        self._schedule(NEVER if self.queue is None else now_ms + INDEX_DELAY_MS)
+        self.local = local
+        self._scheduler(self, NEVER if self.queue is None else now_ms + INDEX_DELAY_MS)
 
     def reload_intact_part(self, on_loaded: Callable[[], object]) -> None:
         """Unload the log, and have the next load cut it at its first corrupt batch."""
@@ -316,12 +313,12 @@ class PartitionLog:
             on_loaded()
 
         self.unload()
-        self._loading = SharedSteps(load())
+        self.loading = SharedSteps(load())
 
     def give_up_lost_start(self) -> None:
         """Move the log start offset to the first segment, because no replica has the lost records before it."""
         self.log_dir.forget_loss(self.name)
-        if (local := self._found()) is not None:
+        if (local := self._existing()) is not None:
             self.advance_log_start_offset(local.segments[0].base_offset)
             if local.damaged_offset == local.end_offset:
                 local.damaged_offset = -1
@@ -331,74 +328,27 @@ class PartitionLog:
             config.flush_ms < self.config.flush_ms or config.flush_messages < self.config.flush_messages
         )
         self._configure(config)
-        if self._local is not None:
+        if self.local is not None:
             if is_stricter:
-                self._local.flush_due_ms = 0  # `maintain` syncs what waits
-            if self.offsets.waits_for_sync and self._local.needs_flush:
-                self.log_dir.backlog.add(self.topic, self._local.submit_pending)
-            self._schedule(0)
-
-    @property
-    def is_changed(self) -> bool:
-        """Whether the producer snapshot or the leader epoch checkpoint is outdated, so a clean close must write it."""
-        local = self._local
-        if local is None or not local.has_directory:
-            return False
-        return self.producers.offset != local.end_offset or not self.epochs.is_durable
-
-    @property
-    def is_quick_to_recover(self) -> bool:
-        """Whether so little was appended since the last producer snapshot that recovery would be quick."""
-        return self._local is not None and self.producers.unsaved_bytes <= _QUICK_BYTES
-
-    def checkpoint(self) -> None:
-        """Write the epoch file, the active segment's indexes and, if due, a producer snapshot. Raises DiskError."""
-        local = self._local
-        if local is not None:
-            self.epochs.save(local)
-            local.active.write_indexes()
-            if self.producers.is_due:
-                self.producers.save()
-
-    def record_offsets(self, recovery_point: int) -> None:
-        """Put the log's offsets into the next checkpoint files of its log directory."""
-        log_dir, name = self.log_dir, self.name
-        if self.is_truncating or self._loading is not None:
-            return
-        log_dir.recovery_points[name] = recovery_point
-        if self.log_start_offset or name in log_dir.log_start_offsets:  # no entry means 0
-            log_dir.log_start_offsets[name] = self.log_start_offset
-        if self.high_watermark >= 0:
-            log_dir.high_watermarks[name] = self.high_watermark
-
-    def close(self, *, submit: bool = True, clean: bool = True) -> None:
-        """Close the files. With `clean`, first write indexes, producer snapshot and leader epochs, so that the next
-        start needs no recovery. They are durable after the next sync. Raises DiskError.
-        """
-        local = self._local
-        if local is None or self.log_dir.error is not None:
-            return
-        try:
-            if clean and self.is_changed:
-                local.finish_active()
-                self.producers.save()
-                self.epochs.save(local, durable=True)
-        finally:
-            local.close(submit=submit)
+                self.local.flush_due_ms = 0  # `upkeep` syncs what waits
+            if self.offsets.waits_for_sync and self.local.needs_flush:
+                self.log_dir.backlog.add(self.topic, self.local.submit_pending)
+            self._scheduler(self, 0)
 
     def release(self) -> None:
         """Close a log that is being deleted, for good: another topic may have its name by now."""
         self._is_released = True
-        self.flush_listener = self._loading = None
+        self.flush_listener = None
+        self.loading = None
         self.unload()
         if self.queue is not None:
             self.queue.close()
 
     def unload(self) -> None:
         """Forget the state in memory. The next use recovers it from the files."""
-        if self._local is not None:
-            self._local.abandon()
-            self._local = None
+        if self.local is not None:
+            self.local.abandon()
+            self.local = None
         if self.queue is not None:
             self.queue.forget()
 
@@ -407,7 +357,7 @@ class PartitionLog:
     @property
     def is_ready(self) -> bool:
         """Whether an append would begin at once. Otherwise the caller runs `prepare_append` first."""
-        local = self._local
+        local = self.local
         if local is None:
             return self.is_blank and self.log_dir.is_name_free(self.name)
         if local.prerequisites or (self._hold is not None and not self._hold.is_over):
@@ -415,7 +365,7 @@ class PartitionLog:
         return local.has_directory or self.log_dir.is_name_free(self.name)
 
     def hold_appends(self) -> Wait:
-        """Let `prepare_append` wait until the caller, which completes a move of the log, ends the result."""
+        """Make `prepare_append` wait until the returned `Wait` is ended, so that a move of the log can complete."""
         if self._hold is not None:
             self._hold.end()
         self._hold = Wait()
@@ -452,38 +402,52 @@ class PartitionLog:
         `gaps` decides whether skipped sequence numbers get a retriable error. `bulk` identifies a write to many
         partitions, whose syncs are queued (`backlog`). `checked` is the result of a validation done in advance.
         """
-        local = self._local if self._local and self.log_dir.error is None else self.load(now_ms)
+        local = self.local if self.local and self.log_dir.error is None else self.load(now_ms)
         if local is None:
             return _UNAVAILABLE
-        config, base_offset, position = self.config, self.offsets.log_end, local.active.size
+        config = self.config
+        producers = self.producers.state
+        base_offset = self.offsets.log_end
+        position = local.active.size
         batches = records if isinstance(records, list) else [records or bytearray()]
-        producers, append_ms = self.producers.state, NO_TIMESTAMP
+
+        # Most batches are plain, and one call checks them all. Any other gets the full validation.
         joined = None
         if checked is None:
             joined = join_plain(batches, base_offset, position, leader_epoch, now_ms, self._plain_limits)
-            if config.queue_enable and joined and may_have_queue_headers(joined[0]):
+        if joined is not None:
+            data, headers, end_offset, newest_ms, _newest_offset, later_offsets, _later_positions = joined
+            append_ms = NO_TIMESTAMP
+            if (config.queue_enable and may_have_queue_headers(data)) or not producers.are_next(headers):
                 joined = None
-        if joined is None or not producers.are_next(joined[1]):
+        if joined is None:
             if batches is records:
                 return _NOT_PLAIN
-            found = self._check(batches[0], leader_epoch, now_ms, produce_version, gaps, checked)
-            if isinstance(found, AppendResult):
-                return found
-            header, append_ms = found.header, found.log_append_time_ms
-            joined = found.records, [header], header.last_offset + 1, header.max_timestamp, -1, b"", b""
-        data, headers, end_offset, newest_ms, _, later_offsets, _ = joined
-        size, first = len(data), headers[0]
+            valid = self._check(batches[0], leader_epoch, now_ms, produce_version, gaps, checked)
+            if isinstance(valid, AppendResult):
+                return valid
+            data = valid.records
+            headers = [valid.header]
+            end_offset = headers[0].last_offset + 1
+            newest_ms = headers[0].max_timestamp
+            later_offsets = b""
+            append_ms = valid.log_append_time_ms
+
+        size = len(data)
+        first = headers[0]
         try:
-            part = Headroom.REPLICATION if first.attributes & CONTROL else Headroom.PRODUCE
-            self.log_dir.writability.admit(size, part)
+            headroom = Headroom.REPLICATION if first.attributes & CONTROL else Headroom.PRODUCE
+            self.log_dir.writability.admit(size, headroom)
             self.make_room(local, size, end_offset - 1, newest_ms, now_ms)
             if later_offsets and (local.active.size != position or size > config.segment_bytes):
-                return _NOT_PLAIN
+                return _NOT_PLAIN  # the batches do not all fit at `position`
             if leader_epoch != self.epochs.cache.latest_epoch:
                 self.epochs.assign(local, leader_epoch, base_offset)
             local.append_all(data, (first,), config.index_interval_bytes, joined if later_offsets else None)
         except DiskError as error:
             return AppendResult(self.log_dir.on_write_error(error), error_message=error.reason)
+        assert self.offsets.log_end == end_offset, f"{self.name}: wrote to {end_offset}, but {self.offsets}"
+
         for header in headers:
             if header.producer_id >= 0:
                 producers.update(header, None, now_ms)
@@ -504,7 +468,8 @@ class PartitionLog:
         checked: Validated | Rejected | None,
     ) -> Validated | AppendResult:
         """Validate a batch that is not plain and check its sequence. Returns it, or why it is not to be appended."""
-        config, offset = self.config, self.offsets.log_end
+        config = self.config
+        offset = self.offsets.log_end
         if checked is None:
             checked = validate(batch, config, offset, leader_epoch, now_ms, version)
         elif isinstance(checked, Validated):
@@ -565,14 +530,15 @@ class PartitionLog:
         if not found.headers:
             return AppendResult(_NONE, log_start_offset=self.offsets.log_start)
         headers = [header for _, header in found.headers]
-        first, last_offset = headers[0], headers[-1].last_offset
+        first = headers[0]
+        last_offset = headers[-1].last_offset
         if first.base_offset != self.offsets.log_end:
             message = f"offset {first.base_offset} comes after {local.end_offset - 1}"
             return AppendResult(ErrorCode.INVALID_RECORD, error_message=message)
-        newest = max([header.max_timestamp for header in headers])
+        newest_ms = max([header.max_timestamp for header in headers])
         try:
             self.log_dir.writability.admit(found.size, Headroom.REPLICATION)
-            self.make_room(local, found.size, last_offset, newest, now_ms)
+            self.make_room(local, found.size, last_offset, newest_ms, now_ms)
             for header in headers:
                 if header.partition_leader_epoch > self.epochs.cache.latest_epoch:
                     self.epochs.assign(local, header.partition_leader_epoch, header.base_offset)
@@ -583,7 +549,7 @@ class PartitionLog:
         self.producers.take_in(records, found.headers, now_ms)
         self.update_first_unstable()
         self._after_append(local, found.size, now_ms, bulk)
-        return AppendResult(_NONE, first.base_offset, last_offset, -1, self.offsets.log_start)
+        return AppendResult(_NONE, first.base_offset, last_offset, NO_TIMESTAMP, self.offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> Steps[ErrorCode]:
         """Durably adopt the leader's purge point, the offset up to which compaction removed tombstones."""
@@ -598,12 +564,12 @@ class PartitionLog:
         local.require_sync(f"{local.path}/{PURGE_POINT}", names=True)
         return (yield from self.prepare_append())
 
-    def make_room(self, local: LocalLog, size: int, last_offset: int, newest: int, now_ms: int) -> None:
+    def make_room(self, local: LocalLog, size: int, last_offset: int, newest_ms: int, now_ms: int) -> None:
         """Roll if the batch needs a new segment, and open the active file. A DiskError changes nothing."""
         if local.prerequisites:
             finish(local.settle())
         if local.is_sealed or must_roll(
-            local.active, self.config, size, last_offset, newest, now_ms, self._jitter_ms
+            local.active, self.config, size, last_offset, newest_ms, now_ms, self._jitter_ms
         ):
             self.epochs.save(local)
             self.roll(local, now_ms)
@@ -622,6 +588,7 @@ class PartitionLog:
         local.is_sealed = False
 
     def _after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
+        """Count the new bytes towards the next checkpoint, and have them synced as the topic requires."""
         self.producers.unsaved_bytes += size
         log_dir = self.log_dir
         log_dir.changed[self.name] = None
@@ -629,9 +596,9 @@ class PartitionLog:
         if self.offsets.waits_for_sync:
             local.submit(bulk)
         elif (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:
-            self._schedule(due_ms)
+            self._scheduler(self, due_ms)
         if self.queue is not None:
-            self._schedule(now_ms + INDEX_DELAY_MS)
+            self._scheduler(self, now_ms + INDEX_DELAY_MS)
 
     def _on_flush(self) -> None:
         if self.flush_listener is not None:
@@ -687,10 +654,11 @@ class PartitionLog:
                 self.set_start(local, offset)
             except DiskError as error:
                 return self.log_dir.on_error(error)
-            self._schedule(0)
+            self._scheduler(self, 0)
         return _NONE
 
     def set_start(self, local: LocalLog, offset: int) -> None:
+        """Set the log start offset, and forget the epochs and transactions below it. Raises DiskError."""
         self.epochs.truncate_from_start(local, offset)  # the only call that can fail, so it comes first
         if 0 <= local.damaged_offset < offset:
             local.damaged_offset = offset if offset < local.segments[0].base_offset else -1
@@ -699,82 +667,9 @@ class PartitionLog:
         self.update_first_unstable()
         self.log_dir.on_log_start_offset(self.name, offset, self.request_maintenance)
 
-    # maintenance
-
-    def _schedule(self, due_ms: int) -> None:
-        self._scheduler(self, due_ms)
-
     def request_maintenance(self) -> None:
-        """Have `maintain` called soon, because segments that retention had to keep may be deleted now."""
+        """Have `upkeep` run soon, because segments that retention had to keep may be deleted now."""
         self._scheduler(self, 0)
-
-    def maintain(self, now_ms: int) -> Steps[int]:
-        """Apply `flush.ms`, producer expiry and retention as far as they are due. Returns when to run again (ms)."""
-        index_ms = (yield from self.queue.maintain(now_ms)) if self.queue and self.is_loaded else NEVER
-        local, log_dir = self.load() if self.is_loaded else None, self.log_dir
-        if local is None:
-            return NEVER
-        if local.flush_due_ms <= now_ms:
-            local.flush_due_ms = NEVER
-            log_dir.backlog.add("flush.ms", local.submit_pending)
-        if self.is_retention_due:
-            self.producers.state.expire(now_ms, log_dir.producer_expiration_ms)
-        try:
-            retention = local.unless_changed(self._run_retention(local, now_ms), False)
-            if not (yield from as_long_as(lambda: log_dir.responds and not local.is_truncating, retention)):
-                return now_ms + _TRUNCATION_MS * local.is_truncating
-        except DiskError as error:
-            log_dir.on_error(error)
-        self.is_retention_due = False
-        return min(index_ms, local.flush_due_ms)
-
-    def _run_retention(self, local: LocalLog, now_ms: int) -> Steps[bool]:
-        """Delete the segments that retention does not keep, and return True. Raises DiskError.
-
-        A failure or a crash between any two steps leaves a consistent log.
-        """
-        if self.is_retention_due:
-            config = None
-        elif self.offsets.log_start <= local.segments[0].base_offset:
-            return True
-        else:  # after DeleteRecords, only segments below the log start go: age and size wait for their check
-            config = replace(self.config, retention_ms=-1, retention_bytes=-1)
-        summaries: list[SegmentSummary] = []
-        summary = partial(self.queue.summary, local, self.config, now_ms) if self.queue else local.summary
-        while len(summaries) < len(local.segments) - 1:  # the log may roll during a pause
-            summaries.append(summary(local.segments[len(summaries)]))
-            yield
-        summaries.append(summary(local.active))
-        limit = local.end_offset if self.high_watermark < 0 else min(self.high_watermark, local.end_offset)
-        count = plan_retention(summaries, config or self.config, self.offsets.log_start, limit, now_ms)
-        if count == len(local.segments):
-            local.drop_ahead()
-            if local.prerequisites:
-                yield from local.settle()
-                return False
-            try:
-                self.roll(local, now_ms, "retention")
-            except DiskFullError:  # the older segments make room for the next check
-                count -= 1
-        start = local.segments[count].base_offset
-        if count and start > self.offsets.log_start:
-            logger.info("%s: records below offset %d are deleted", local.path, start)
-            self.set_start(local, start)
-        start = self.offsets.log_start
-        if self.log_dir.may_drop_files(self.name) and not local.is_compacting:
-            yield from local.drop_swap_mark()
-            while self.drop_oldest(local, start, now_ms + self.config.file_delete_delay_ms):
-                yield
-        yield from self.queue.drop_below(local.segments[0].base_offset) if self.queue else ()
-        return True
-
-    def drop_oldest(self, local: LocalLog, start: int, due_ms: int) -> bool:
-        """Drop the oldest segment if it ends at or below `start`. Its files are removed at `due_ms`."""
-        if len(local.segments) < 2 or local.segments[1].base_offset > start or local.swap_mark:
-            return False
-        self.producers.on_removed(local.segments[0].base_offset, local.segments[1].base_offset)
-        local.drop_oldest(1, due_ms)
-        return True
 
 
 def _not_appended(verdict: Duplicate | ErrorCode, config: LogConfig, log_start_offset: int) -> AppendResult:

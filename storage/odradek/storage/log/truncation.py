@@ -22,6 +22,7 @@ from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.producer_replay import Replayed
+from odradek.storage.log.upkeep import drop_oldest
 
 _SEGMENTS_PER_CUT: Final = 4
 
@@ -115,7 +116,7 @@ class _Truncation:
             self._on_cut()
             with suppress(DiskFullError):  # the truncation will free space
                 yield from log.log_dir.log_start_offsets.write()
-            while log.drop_oldest(local, start, 0):
+            while drop_oldest(log, local, start, 0):
                 yield
         yield from self._empty(offset)
 

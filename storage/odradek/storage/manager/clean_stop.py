@@ -14,6 +14,7 @@ from typing import Final
 from odradek.storage.disk.failed_sync import clear_failed_sync
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskFullError, DiskSyncError, replace_file
+from odradek.storage.log import saving
 from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN
 from odradek.storage.log.log_dir import SYNCED, LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
@@ -28,10 +29,10 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
     log_dir.syncs.close()
     log_dir.backlog.clear()
     loaded = {log: local for log in logs if log.is_loaded and (local := log.load()) is not None}
-    changed = {log for log in loaded if log.is_changed}
+    changed = {log for log in loaded if saving.is_changed(log)}
     left = set()
     if len(changed) > MANY_LOGS:
-        slow = [log for log in loaded if log in changed and not log.is_quick_to_recover]
+        slow = [log for log in loaded if log in changed and not saving.is_quick_to_recover(log)]
         slow.sort(key=lambda log: log.producers.unsaved_bytes)
         left = changed.difference(slow[-_CLEAN_LOGS_MAX:])
     unsynced = (changed - left).union(log for log, local in loaded.items() if local.needs_flush)
@@ -41,7 +42,7 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
         is_together = len(unsynced) > MANY_LOGS and log_dir.disk.sync_volume(log_dir.path)
         for log in loaded:
             try:
-                log.close(submit=not is_together, clean=log not in left)
+                saving.close(log, submit=not is_together, clean=log not in left)
             except DiskFullError as error:
                 full = full or error
     finally:
@@ -57,7 +58,7 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
         raise full
     for log, local in loaded.items():
         if local.has_directory or log.name in log_dir.lost_names:
-            log.record_offsets(local.end_offset)
+            saving.record_offsets(log, local.end_offset)
     do_now(log_dir.write_checkpoints())
     if not log_dir.suspects:
         clear_failed_sync(log_dir.disk, log_dir.path)

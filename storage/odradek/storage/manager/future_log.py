@@ -30,6 +30,7 @@ from odradek.storage.disk.port import (
     replace_file,
 )
 from odradek.storage.disk.writability import Headroom
+from odradek.storage.log import saving
 from odradek.storage.log.checkpoints import LEADER_EPOCHS, PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT
 from odradek.storage.log.folder_names import FUTURE_SUFFIX
@@ -312,7 +313,7 @@ class FutureLog:
     def _copy_rest(self) -> list[str]:
         """Close the log cleanly, and copy all that is missing. Returns the paths that must be synced."""
         unsynced = self._last_files = [f"{self.path}/{PARTITION_METADATA}"]
-        self.source.close(submit=False)
+        saving.close(self.source, submit=False)
         self.step(self.lag_bytes() + 1)
         assert self.lag_bytes() == 0, f"{self.path}: {self.lag_bytes()} bytes behind"
         self._close()

@@ -18,6 +18,7 @@ from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.storage.compaction.plan import may_be_due
 from odradek.storage.disk.maintenance_steps import MaintenanceSteps
 from odradek.storage.disk.port import DiskError, DiskFullError, MissingFileError
+from odradek.storage.log import saving, upkeep
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
@@ -157,10 +158,10 @@ class LogSchedule:
         changed, changed_bytes = list(log_dir.changed), log_dir.changed_bytes
         for name in changed:
             if name in log_dir.changed and (log := self._find(name)) is not None:
-                log.record_offsets(log.flushed_offset)
+                saving.record_offsets(log, log.flushed_offset)
                 if with_indexes:
-                    if len(changed) <= MANY_LOGS or not log.is_quick_to_recover:
-                        log.checkpoint()
+                    if len(changed) <= MANY_LOGS or not saving.is_quick_to_recover(log):
+                        saving.checkpoint(log)
                     log_dir.changed.pop(name, None)
             yield None
         yield from log_dir.recovery_points.write()
@@ -183,7 +184,9 @@ class LogSchedule:
                 yield from self._maintain_log(log, now_ms)
 
     def _maintain_log(self, log: PartitionLog, now_ms: int) -> Steps[None]:
-        again_ms = (yield from log.maintain(now_ms)) if log.log_dir.responds else now_ms + _VISIT_INTERVAL_MS
+        again_ms = (
+            (yield from upkeep.maintain(log, now_ms)) if log.log_dir.responds else now_ms + _VISIT_INTERVAL_MS
+        )
         self.add(log, max(again_ms, now_ms + 1))
         yield
 

@@ -6,6 +6,7 @@ from tests.support.in_process.truncating import repair
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
+from odradek.storage.log import upkeep
 
 FOLDER = "data/t-0"
 BASES = [0, 16, 32, 48]
@@ -266,5 +267,5 @@ def test_an_emptied_segment_stays_for_its_retention_because_other_replicas_may_h
     log.load()
     for age_ms, start in (SMALL.retention_ms, 0), (SMALL.retention_ms + 1, 40):
         log.is_retention_due = True
-        do_now(log.maintain(NOW_MS + age_ms))
+        do_now(upkeep.maintain(log, NOW_MS + age_ms))
         assert log.log_start_offset == start

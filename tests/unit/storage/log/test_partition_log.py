@@ -9,6 +9,7 @@ from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
 from odradek.storage.disk.memory_disk import MemoryDisk
+from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log.timestamps import search_newest, search_timestamp
 from odradek.storage.log_config import LogConfig
@@ -213,7 +214,7 @@ def test_jitter_spreads_the_rolls(storage):
     log = max(logs, key=lambda log: log._jitter_ms)
     append(log, timestamp=NOW_MS)
     append(log, timestamp=NOW_MS + 100_001 - log._jitter_ms)
-    assert log._local is not None and len(log._local.segments) == 2
+    assert log.local is not None and len(log.local.segments) == 2
 
 
 def test_a_jitter_beyond_the_age_of_a_segment_does_not_roll_at_once(storage):
@@ -293,7 +294,7 @@ def test_a_broken_disk_takes_the_directory_offline_for_good(storage):
         assert truncate(each, 0) == ErrorCode.KAFKA_STORAGE_ERROR
         assert each.advance_log_start_offset(1) == ErrorCode.KAFKA_STORAGE_ERROR
         assert finish(search_timestamp(each, 0)) == ErrorCode.KAFKA_STORAGE_ERROR
-        assert finish(each.maintain(NOW_MS)) == NEVER
+        assert finish(upkeep.maintain(each, NOW_MS)) == NEVER
 
 
 def test_a_failed_sync_acknowledges_nothing(storage, log):

@@ -4,7 +4,7 @@ from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
 from tests.support.in_process.truncating import start_over, truncate
 
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log import log_dir
+from odradek.storage.log import log_dir, saving
 from odradek.storage.log.producer_snapshots import SNAPSHOT_BYTES
 
 
@@ -38,9 +38,9 @@ def test_a_new_one_inside_the_active_segment_replaces_the_one_before(storage, lo
     assert _snapshots(storage)[-2:] == [active, 5]
     _append(log, 1)
     log.producers.unsaved_bytes += SNAPSHOT_BYTES
-    log.checkpoint()
+    saving.checkpoint(log)
     assert _snapshots(storage)[-2:] == [active, 6]
-    log.checkpoint()
+    saving.checkpoint(log)
     assert not log.producers.is_due
 
 

@@ -6,7 +6,7 @@ from tests.support.in_process.truncating import repair
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log import log_dir
+from odradek.storage.log import log_dir, saving
 from odradek.storage.segment.segment import Segment
 
 LOG = "data/t-0/00000000000000000000.log"
@@ -36,7 +36,7 @@ def _check(log, end):
 def test_a_clean_start_reads_the_end_alone(storage, log):
     for _ in range(30):
         append(log, 2, value=b"v" * 20)
-    assert log._local is not None and len(log._local.segments) > 3
+    assert log.local is not None and len(log.local.segments) > 3
     storage.restart()
     log = storage.open(SMALL)
     storage.memory.log = []
@@ -239,7 +239,7 @@ def test_an_old_epoch_file_is_not_believed(storage):
     """The file is replaced without a sync: a power cut may bring back the one before."""
     _fill(storage, 3)
     storage.flush()
-    storage.open().checkpoint()
+    saving.checkpoint(storage.open())
     old = storage.disk.read("data/t-0/leader-epoch-checkpoint")
     log = _fill(storage, 5, epoch=1)
     log = _fill(storage, 5, epoch=2)
@@ -327,8 +327,8 @@ def test_what_a_failed_sync_left_in_the_page_cache_is_written_again(storage):
 
 def test_a_closed_segment_without_its_batches_ends_the_log(storage):
     log = _fill(storage)
-    assert log._local is not None
-    bases = [segment.base_offset for segment in log._local.segments]
+    assert log.local is not None
+    bases = [segment.base_offset for segment in log.local.segments]
     storage.flush()
     hollow = storage.disk.open(f"data/t-0/{bases[-2]:020}.log")
     hollow.truncate(0)

@@ -49,7 +49,7 @@ def test_deleted_records_do_not_count():
 def test_the_newest_before_an_offset_is_found_in_every_segment():
     times = [900, 10, 0, 50, 10, 950, 20, 1000, 30, 30] * 4
     log = _log(times)
-    assert log._local is not None and len(log._local.segments) > 3
+    assert log.local is not None and len(log.local.segments) > 3
     for end in range(log.log_end_offset + 1):
         stamps = [time + index for time in times for index in range(3)][:end]
         newest = max(stamps, default=None)

@@ -14,6 +14,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.disk.worker import Worker
+from odradek.storage.log import upkeep
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.future_log import TAIL_BYTES_MAX, SourceGoneError, future_name
 
@@ -466,7 +467,7 @@ def test_an_old_log_that_comes_back_loses_to_the_moved_one_although_it_is_larger
     end = moved.offsets.high_watermark = moved.flushed_offset
     moved.advance_log_start_offset(22)
     finish(moved.log_dir.write_start_offsets())
-    finish(moved.maintain(NOW_MS))
+    finish(upkeep.maintain(moved, NOW_MS))
     storage.disk.sync_dir(moved.path)
     storage.crash()
     assert (storage.open().log_start_offset, storage.open().log_end_offset) == (22, end)

@@ -12,6 +12,7 @@ from odradek.proto.kafka.record_batch import Record, build_batch, gap_batch
 from odradek.proto.routes import Bindings
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError, write_file
+from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue import index, runs
@@ -184,7 +185,7 @@ def test_a_segment_that_is_not_indexed_yet_is_not_deleted_for_its_age(storage, m
     log = storage.open(QUEUE)
     add(log, *[URGENT] * 20, {"delay.ms": 5_000_000})
     log.is_retention_due = True
-    assert finish(log.maintain(NOW_MS + 1_000_000)) == NOW_MS + 1_000_000
+    assert finish(upkeep.maintain(log, NOW_MS + 1_000_000)) == NOW_MS + 1_000_000
     assert log.queue.end_offset < 21 and log.log_start_offset == 0
 
 
@@ -210,7 +211,7 @@ def test_an_idle_partition_writes_a_large_run_and_then_rests():
     for after_ms, count in ((500, 0), (60_000, 0), (60_500, 1)):
         maintain(storage, NOW_MS + after_ms)
         assert len(files(storage, log)) == count
-    assert finish(log.maintain(NOW_MS + 80_000)) > NOW_MS + 200_000
+    assert finish(upkeep.maintain(log, NOW_MS + 80_000)) > NOW_MS + 200_000
 
 
 def test_a_backlog_hides_no_other_lane_and_is_taken_in_ranges(monkeypatch):

@@ -15,6 +15,7 @@ from odradek.node.replication.assignments import BROKER
 from odradek.node.replication.follower.catch_up import PIECE_BATCHES_MAX
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError
+from odradek.storage.log import saving
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log_config import LogConfig
 
@@ -329,7 +330,7 @@ async def test_other_partitions_are_replicated_while_a_truncation_waits_for_the_
     cluster.part(1, 2)
     await cluster.result(one.produce(batch(), acks=1))
     log, waits = one.partition().log, []
-    log.record_offsets(2)
+    saving.record_offsets(log, 2)
     log.log_dir.syncs.add = waits.append
     cluster.elect(2, (1, 2))
     cluster.heal()

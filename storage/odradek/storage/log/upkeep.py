@@ -1,0 +1,94 @@
+"""The periodic work on one loaded log: `flush.ms`, the expiry of producers, a queue's index, and retention.
+
+`LogSchedule` decides when it runs, and `retention` which segments go.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from odradek.common.slices import Steps, as_long_as
+from odradek.storage.disk.port import DiskError, DiskFullError
+from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
+
+logger = logging.getLogger(__name__)
+
+_TRUNCATION_MS: Final = 1000
+"""How long retention stays away from a log that is being truncated."""
+
+
+def maintain(log: PartitionLog, now_ms: int) -> Steps[int]:
+    """Apply `flush.ms`, producer expiry and retention as far as they are due. Returns when to run again (ms)."""
+    index_ms = (yield from log.queue.maintain(now_ms)) if log.queue and log.is_loaded else NEVER
+    local = log.load() if log.is_loaded else None
+    log_dir = log.log_dir
+    if local is None:
+        return NEVER
+    if local.flush_due_ms <= now_ms:
+        local.flush_due_ms = NEVER
+        log_dir.backlog.add("flush.ms", local.submit_pending)
+    if log.is_retention_due:
+        log.producers.state.expire(now_ms, log_dir.producer_expiration_ms)
+    try:
+        retention = local.unless_changed(_run_retention(log, local, now_ms), False)
+        if not (yield from as_long_as(lambda: log_dir.responds and not local.is_truncating, retention)):
+            return now_ms + _TRUNCATION_MS * local.is_truncating
+    except DiskError as error:
+        log_dir.on_error(error)
+    log.is_retention_due = False
+    return min(index_ms, local.flush_due_ms)
+
+
+def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[bool]:
+    """Delete the segments that retention does not keep, and return True. Raises DiskError.
+
+    A failure or a crash between any two steps leaves a consistent log.
+    """
+    if log.is_retention_due:
+        config = None
+    elif log.offsets.log_start <= local.segments[0].base_offset:
+        return True
+    else:  # after DeleteRecords, only segments below the log start go: age and size wait for their check
+        config = replace(log.config, retention_ms=-1, retention_bytes=-1)
+    summaries: list[SegmentSummary] = []
+    summary = partial(log.queue.summary, local, log.config, now_ms) if log.queue else local.summary
+    while len(summaries) < len(local.segments) - 1:  # the log may roll during a pause
+        summaries.append(summary(local.segments[len(summaries)]))
+        yield
+    summaries.append(summary(local.active))
+    limit = local.end_offset if log.high_watermark < 0 else min(log.high_watermark, local.end_offset)
+    count = plan_retention(summaries, config or log.config, log.offsets.log_start, limit, now_ms)
+    if count == len(local.segments):
+        local.drop_ahead()
+        if local.prerequisites:
+            yield from local.settle()
+            return False
+        try:
+            log.roll(local, now_ms, "retention")
+        except DiskFullError:  # the older segments make room for the next check
+            count -= 1
+    start = local.segments[count].base_offset
+    if count and start > log.offsets.log_start:
+        logger.info("%s: records below offset %d are deleted", local.path, start)
+        log.set_start(local, start)
+    start = log.offsets.log_start
+    if log.log_dir.may_drop_files(log.name) and not local.is_compacting:
+        yield from local.drop_swap_mark()
+        while drop_oldest(log, local, start, now_ms + log.config.file_delete_delay_ms):
+            yield
+    yield from log.queue.drop_below(local.segments[0].base_offset) if log.queue else ()
+    return True
+
+
+def drop_oldest(log: PartitionLog, local: LocalLog, start: int, due_ms: int) -> bool:
+    """Drop the oldest segment if it ends at or below `start`. Its files are removed at `due_ms`."""
+    if len(local.segments) < 2 or local.segments[1].base_offset > start or local.swap_mark:
+        return False
+    log.producers.on_removed(local.segments[0].base_offset, local.segments[1].base_offset)
+    local.drop_oldest(1, due_ms)
+    return True
