@@ -7,13 +7,19 @@ can be watched.
 from __future__ import annotations
 
 import argparse
+import errno
 import os
+import shlex
+import socket
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from odradek.common.addresses import format_address
 from odradek.node import cli
+from odradek.node.config import ConfigError, load_config
 from odradek.node.runtime.reports import Listening, StartFailed
 from odradek.node.runtime.supervisor import Exited, StopRequestedError, Supervisor
 
@@ -36,6 +42,9 @@ def show(
         say(f"  {name}  {serving[name].addresses[0]}  pid {pids[name]}")
     if consoles := [url for name in nodes if (url := serving[name].console_url)]:
         say(f"Console: {'  '.join(consoles)}")
+    if any("--grpc" in arguments for arguments in nodes.values()):
+        grpc = ",".join(address for name in nodes if (address := serving[name].grpc_address))
+        say(f"gRPC is not at its usual ports:\n  export ODRADEK_SERVER={shlex.quote(grpc)}")
     victim = list(nodes)[-1]
     again = [part.removeprefix(f"{ROOT}/") for part in (PROGRAM, *nodes[victim])]
     say(
@@ -47,6 +56,33 @@ def show(
         f"  {' '.join(again)}  # starts it again\n"
         "Ctrl-C stops all nodes.\n"
     )
+
+
+def reserve_grpc_port(name: str, file: Path, held: ExitStack) -> list[str]:
+    """Keep a node's gRPC port free, and return the arguments for another one if it is too late for that.
+
+    50051 and the next ports lie in the range from which the kernel takes the source ports of outgoing connections.
+    Linux passes over a port that is bound, and lets the node bind it too.
+    """
+    try:
+        address = load_config(file=str(file)).config.grpc_listener
+    except ConfigError:
+        return []  # the node reports it
+    if address is None:
+        return []
+    with socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET) as reserved:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            reserved.bind(address)
+        except OSError as error:
+            # If a server has the port, the node refuses to start: its clients would reach that server.
+            if error.errno == errno.EADDRINUSE and reserved.connect_ex(address):
+                say(f"{name}: an outgoing connection has port {address[1]}, so gRPC takes a free one")
+                return ["--grpc", format_address(address[0], 0)]
+        else:
+            if sys.platform == "linux":
+                held.enter_context(reserved.dup())
+    return []
 
 
 def live(supervisor: Supervisor, nodes: Mapping[str, Sequence[str]]) -> None:
@@ -77,15 +113,22 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--data", type=Path, metavar="DIR", help="data in DIR/<name>, instead of log.dirs")
     options = parser.parse_args(argv)
     nodes: dict[str, list[str]] = {}
+    ports = ExitStack()
     files = options.files or sorted((ROOT / "deploy" / "cluster").glob("*.properties"))
     are_names_unique = len({file.stem for file in files}) == len(files)
     for number, file in enumerate(files, start=1):
         name = file.stem if are_names_unique else f"node{number}"
         data = ["--data", str(options.data.absolute() / name)] if options.data else []
-        nodes[name] = ["start", "--config", str(file.absolute()), *data]
+        nodes[name] = [
+            "start",
+            "--config",
+            str(file.absolute()),
+            *data,
+            *reserve_grpc_port(name, file, ports),
+        ]
     os.chdir(ROOT)
     code = 1
-    with Supervisor() as supervisor:
+    with ports, Supervisor() as supervisor:
         try:
             live(supervisor, nodes)
         except StopRequestedError:
