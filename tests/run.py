@@ -1,13 +1,7 @@
-"""`make test`: all tests but tests/arch and those marked `long` or `clients`, in three lanes that run at once.
+"""Runs a level of tests: `make test`, `make test-ci` or `make test-all`.
 
-* Tests of real processes wait most of the time. Two files run at once, at most one of them with a cluster (see
-  tests/compat/conftest).
-* Tests with sockets and timers in their own process are divided between the processors. tests/jepsen follows them,
-  because both remove what killed runs of jepsen-lite left on the machine.
-* Tests that only compute have a low priority: they use the processors while the others wait. Then the
-  tests of the paths that have C run again, with its twins in Python.
-
-tests/support/make_targets names the make target that runs a marked test.
+A level has lanes that run at once, and a lane has calls of pytest that follow each other. Tests of real processes wait
+most of the time, so tests that only compute run beside them at a low priority. Only one lane hurts clusters.
 
 All parts always run. Arguments go to each (`-k`, `-x`, ...); a part of which they leave nothing is no failure as long
 as another one has something.
@@ -28,7 +22,8 @@ from tests.support.places import ROOT
 
 INTERRUPTED, NO_TESTS = 2, 5
 
-REAL_PROCESSES = ["tests/compat", "tests/docs", "tests/languages"]
+CLUSTERS = ["tests/compat/cluster"]
+REAL_PROCESSES = ["tests/compat", "tests/promises", "tests/docs", "tests/languages"]
 #: The longest tests first: the end of this part is then made of short ones.
 COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios"]
 JEPSEN = ["tests/jepsen"]
@@ -46,8 +41,8 @@ WITH_TWINS = [
 ]
 IN_MAKE_CHECK = ["tests/arch"]
 ALL_OTHERS = ["tests", *(f"--ignore={one}" for one in REAL_PROCESSES + COMPUTING + JEPSEN + IN_MAKE_CHECK)]
-BY_FILE = ["-n", "2", "--dist", "loadfile", "--no-loadscope-reorder"]
-BY_TEST = ["-n", "auto", "--maxprocesses", "7", "--dist", "worksteal"]
+OTHER_PROCESSES = [*REAL_PROCESSES, f"--ignore={CLUSTERS[0]}"]
+BY_TEST = ["-n", "auto", "--maxprocesses", "6", "--dist", "worksteal"]
 
 
 class Part(NamedTuple):
@@ -68,21 +63,46 @@ class Outcome(NamedTuple):
     failures: list[str]
 
 
-LANES = [
-    [Part("real processes", [*BY_FILE, *REAL_PROCESSES])],
-    [Part("in process", [*BY_TEST, *ALL_OTHERS], first_slice=2), Part("jepsen", JEPSEN)],
-    [
-        # The timeout includes the time in which a test waits for a processor.
-        Part("computing", [*BY_TEST, "--timeout=900", *COMPUTING], first_slice=9, niceness=10),
-        Part("pure Python", WITH_TWINS, environment={"ODRADEK_PURE_PYTHON": "1"}),
+QUICK = ["-m", "not ci and not long"]
+#: The timeout includes the time to fetch a tool, or to wait for a processor.
+PATIENT = "--timeout=900"
+TWINS = {"ODRADEK_PURE_PYTHON": "1"}
+
+
+def thorough_lanes(chosen: list[str], of_jepsen: list[str]) -> list[list[Part]]:
+    chosen = [*chosen, "--no-skips", PATIENT]
+    return [
+        [Part("three nodes", [*chosen, *CLUSTERS]), Part("computing", [*chosen, *COMPUTING], niceness=10)],
+        [
+            Part("real processes", [*chosen, *OTHER_PROCESSES], first_slice=1),
+            Part("in process", [*chosen, *ALL_OTHERS], first_slice=1),
+            # In one lane with its unit tests, because both remove what killed runs left on the machine.
+            Part("jepsen", [*of_jepsen, *JEPSEN], first_slice=1),
+            Part("browser", ["--no-skips", "tests/browser"], first_slice=1),
+        ],
+    ]
+
+
+LEVELS = {
+    "test": [
+        [
+            Part("three nodes", [*QUICK, *CLUSTERS]),
+            Part("pure Python", [*QUICK, *WITH_TWINS], environment=TWINS),
+        ],
+        [Part("real processes", [*QUICK, *OTHER_PROCESSES], first_slice=1)],
+        [Part("in process", [*QUICK, *BY_TEST, *ALL_OTHERS], first_slice=2)],
+        [Part("computing", [*QUICK, *BY_TEST, PATIENT, *COMPUTING], first_slice=9, niceness=10)],
     ],
-]
+    # The faults of jepsen-lite need root, which only the last level demands.
+    "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=["-m", "ci or not long", "-rfEs"]),
+    "test-all": thorough_lanes([], of_jepsen=["--no-skips"]),
+}
 
 
 def run_part(part: Part, arguments: Sequence[str]) -> Outcome:
     """Print each line of pytest behind the name of the part."""
     command = ["nice", "-n", str(part.niceness), sys.executable, "-m", "pytest", "-q"]
-    command += ["-m", "not ci and not long", *part.arguments, *arguments]
+    command += [*part.arguments, *arguments]
     environment = os.environ | part.environment | {"TESTS_FIRST_PORT_SLICE": str(part.first_slice)}
     began, failures = time.monotonic(), []
     with subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE) as process:
@@ -94,7 +114,7 @@ def run_part(part: Part, arguments: Sequence[str]) -> Outcome:
     return Outcome(part.name, process.returncode, time.monotonic() - began, failures)
 
 
-def main(arguments: Sequence[str]) -> int:
+def main(level: str, arguments: Sequence[str]) -> int:
     """The exit code of pytest: that of the first part that failed."""
     # Hundreds of processes import the same modules: they share the bytecode.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -111,8 +131,8 @@ def main(arguments: Sequence[str]) -> int:
         return [run_part(part, arguments) for part in lane if not interrupts]
 
     began = time.monotonic()
-    with ThreadPoolExecutor(len(LANES)) as pool:
-        outcomes = [outcome for lane in pool.map(run_lane, LANES) for outcome in lane]
+    with ThreadPoolExecutor(len(LEVELS[level])) as pool:
+        outcomes = [outcome for lane in pool.map(run_lane, LEVELS[level]) for outcome in lane]
     if interrupts:
         return INTERRUPTED
     # The report of a part that ends early is far above by now, and CI services show the end of a log.
@@ -127,4 +147,4 @@ def main(arguments: Sequence[str]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(main(sys.argv[1], sys.argv[2:]))

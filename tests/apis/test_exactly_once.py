@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from tests.support.processes.grpc_cluster import Doors
+from tests.support.processes.grpc_cluster import GrpcCluster
 
 from odradek.client import Admin, Consumer, OutputRecord, Producer, TransactionAbortedError
 
@@ -14,17 +14,16 @@ COUNT = 3000
 @pytest.mark.long
 @pytest.mark.timeout(300)
 async def test_the_output_equals_the_input_although_a_node_is_killed(tmp_path):
-    doors = Doors(tmp_path)
-    with doors.cluster as cluster:
+    with GrpcCluster(tmp_path) as cluster:
         await asyncio.to_thread(cluster.start)
         source, middle, sink = [
-            await asyncio.to_thread(doors.topic, name) for name in ("in", "middle", "out")
+            await asyncio.to_thread(cluster.topic, name) for name in ("in", "middle", "out")
         ]
-        servers, got = doors.addresses(1), []
+        servers, got = cluster.addresses(), []
 
         def reader(topic, node):
             """It knows one address at first, so that a stream is at each node."""
-            return Consumer(doors.doors[node], topics=[topic], group_id=topic, exactly_once=True)
+            return Consumer(cluster.grpc[node], topics=[topic], group_id=topic, exactly_once=True)
 
         async def by_node(node):
             async with reader(source, node) as consumer:

@@ -1,38 +1,21 @@
-"""The nodes and clusters that the tests of real processes share, and how xdist divides these tests."""
+"""The nodes and clusters that the tests of real processes share."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
-from tests.support.processes.clusters import Cluster
+from tests.support.processes.grpc_cluster import GrpcCluster
 from tests.support.processes.presets import (
     OF_THREE,
     PROPERTIES,
     QUICK_GROUPS,
     CreateTopic,
-    cluster_flavour,
     create_topic,
     flavour,
 )
 from tests.support.processes.servers import Server
-from xdist.scheduler import LoadFileScheduling
-
-
-class FilesAndClusters(LoadFileScheduling):  # type: ignore[misc]
-    """Where tests are divided between processes, files stay together with the nodes that they have started, and only
-    one cluster of three is hurt at a time."""
-
-    def _split_scope(self, nodeid: str) -> str:
-        file: str = super()._split_scope(nodeid)
-        return "three nodes" if file.startswith("tests/compat/") and "cluster" in file else file
-
-
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadFileScheduling | None:
-    """Not by the marks of `--dist loadgroup`, which pytest 9.2 made xdist 3.8 lose without a word."""
-    return FilesAndClusters(config, log) if config.getvalue("dist") == "loadfile" else None
 
 
 @pytest.fixture(scope="session")
@@ -59,21 +42,13 @@ def topic(node: Server) -> CreateTopic:
     return lambda partitions=1: create_topic(node, partitions)
 
 
-@pytest.fixture(scope="module")
-def _shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """For one file: a start takes less CPU time than the heartbeats of three nodes during all other files."""
-    with Cluster(
-        cluster_flavour(), tmp_path_factory.mktemp("cluster"), properties=OF_THREE | QUICK_GROUPS
-    ) as cluster:
-        cluster.start()
+@pytest.fixture(scope="session")
+def _shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GrpcCluster]:
+    with GrpcCluster(tmp_path_factory.mktemp("cluster"), OF_THREE | QUICK_GROUPS) as cluster:
         yield cluster
 
 
 @pytest.fixture
-def cluster(_shared_cluster: Cluster) -> Cluster:
-    """Three nodes that a test may hurt: they are whole again for the next one."""
-    for node in _shared_cluster.running:
-        _shared_cluster.resume(node)
-    gone = [node for node in _shared_cluster.nodes if node not in _shared_cluster.running]
-    _shared_cluster.start(gone)
-    return _shared_cluster
+def cluster(_shared_cluster: GrpcCluster) -> GrpcCluster:
+    """Three nodes that a test may hurt: they are whole again for the next one. Its topics and settings stay."""
+    return _shared_cluster.heal()

@@ -52,7 +52,7 @@ pytestmark = pytest.mark.skipif(on_kafka(), reason="Apache Kafka speaks no gRPC"
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """host:port of the gRPC door of a node."""
+    """host:port of the gRPC listener of a node."""
     address = f"{HOST}:{free_port()}"
     properties = PROPERTIES | {"odradek.grpc.listener": address}
     with Server(Odradek(), tmp_path_factory.mktemp("node"), properties) as node:

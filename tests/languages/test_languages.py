@@ -14,7 +14,7 @@ from tests.languages.running import Running, Seen, acknowledged, seen
 from tests.support.clients import confluent
 from tests.support.clients.audit import end_offset
 from tests.support.processes.clusters import Cluster
-from tests.support.processes.grpc_cluster import NODES, PARTITIONS, Doors
+from tests.support.processes.grpc_cluster import NODES, PARTITIONS, GrpcCluster
 from tests.support.waiting import wait_until
 
 from odradek.client.sync import Admin, Producer
@@ -26,19 +26,14 @@ KEYS = 100
 
 
 @pytest.fixture(scope="module")
-def _doors(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Doors]:
-    doors = Doors(tmp_path_factory.mktemp("cluster"))
-    with doors.cluster:
-        doors.cluster.start()
-        yield doors
+def _cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[GrpcCluster]:
+    with GrpcCluster(tmp_path_factory.mktemp("cluster")) as cluster:
+        yield cluster
 
 
 @pytest.fixture
-def doors(_doors: Doors) -> Iterator[Doors]:
-    """All three nodes run, for the next test too."""
-    yield _doors
-    gone = [node for node in NODES if node not in _doors.cluster.running]
-    _doors.cluster.start(gone)
+def cluster(_cluster: GrpcCluster) -> GrpcCluster:
+    return _cluster.heal()
 
 
 @pytest.fixture(params=LANGUAGES, ids=str, scope="module")
@@ -80,11 +75,11 @@ def assert_once_and_in_order(records: Sequence[tuple[Seen, int]], count: int) ->
 
 @pytest.mark.parametrize("asked", ["at the leader that is killed", "at another node"])
 def test_a_leader_is_killed_while_both_run(
-    doors: Doors, programs: Programs, asked: str, tmp_path: Path
+    cluster: GrpcCluster, programs: Programs, asked: str, tmp_path: Path
 ) -> None:
-    cluster, topic = doors.cluster, doors.topic("killed")
+    topic = cluster.topic("killed")
     victim = cluster.leader_of(topic, 0)
-    addresses = doors.addresses(
+    addresses = cluster.addresses(
         victim if asked == "at the leader that is killed" else victim % len(NODES) + 1
     )
     consume = [addresses, topic, f"group-{topic}", str(COUNT)]
@@ -112,9 +107,9 @@ def test_a_leader_is_killed_while_both_run(
 
 
 def test_a_consumer_that_is_told_to_end_leaves_what_it_has_read_behind(
-    doors: Doors, programs: Programs, tmp_path: Path
+    cluster: GrpcCluster, programs: Programs, tmp_path: Path
 ) -> None:
-    topic, addresses = doors.topic("ended"), doors.addresses(1)
+    topic, addresses = cluster.topic("ended"), cluster.addresses()
     arguments = [addresses, topic, f"group-{topic}"]
     for name, count in (("first", 1000), ("second", 10)):
         with Running(
@@ -132,11 +127,11 @@ def test_a_consumer_that_is_told_to_end_leaves_what_it_has_read_behind(
 
 
 def test_workers_finish_a_queue_while_a_worker_and_a_node_are_killed(
-    doors: Doors, programs: Programs, tmp_path: Path
+    cluster: GrpcCluster, programs: Programs, tmp_path: Path
 ) -> None:
-    cluster, queue, count = doors.cluster, doors.topic("jobs"), COUNT // 4
+    queue, count = cluster.topic("jobs"), COUNT // 4
     victim = cluster.leader_of(queue, 0)
-    addresses = doors.addresses(victim)
+    addresses = cluster.addresses(victim)
     with Admin(addresses) as admin, Producer(addresses) as producer:
         admin.create_queue(queue, lock_duration_ms=15_000)  # what a killed node's streams held waits so long
         producer.publish(queue, b"seven")

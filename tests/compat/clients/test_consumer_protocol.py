@@ -128,6 +128,7 @@ def test_a_transaction_commits_the_offsets_of_a_member_but_not_of_one_that_left(
     assert successor.client.committed([TopicPartition(group.name, 0)], 30)[0].offset == 3
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("strategy", ["range", pytest.param("cooperative-sticky", marks=pytest.mark.long)])
 def test_a_group_migrates_and_goes_back_while_its_members_read(group, strategy):
     def step(kind):

@@ -35,7 +35,7 @@ pytestmark = pytest.mark.skipif(on_kafka(), reason="Apache Kafka speaks no gRPC"
 
 
 class Node:
-    """A node, and the address of its gRPC door."""
+    """A node, and the address of its gRPC listener."""
 
     def __init__(self, server: Server, address: str) -> None:
         self.server = server

@@ -17,7 +17,7 @@ from tests.support.places import CACHE
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
 JAVA, FRANZ_GO = (pytest.param(name, marks=pytest.mark.long) for name in ("java", "franz-go"))
-CLIENTS = [pytest.param("librdkafka", marks=pytest.mark.long), JAVA, FRANZ_GO]
+CLIENTS = [pytest.param("librdkafka", marks=pytest.mark.ci), JAVA, FRANZ_GO]
 _numbers = itertools.count()
 
 

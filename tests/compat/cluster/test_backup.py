@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from tests.support.clients.toolchains import needed
-from tests.support.processes.grpc_cluster import Doors
+from tests.support.processes.grpc_cluster import GrpcCluster
 from tests.support.processes.presets import PROPERTIES
 from tests.support.processes.roles import Isolated
 from tests.support.processes.servers import HOST, quiet_ports
@@ -118,14 +118,14 @@ def separate_roles(folder, brokers):
     return cluster, ",".join(listeners.values())
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.timeout(600)
 def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
-    doors, folder, backups = Doors(tmp_path / "old"), tmp_path / "backups", {}
-    servers = doors.addresses(1)
-    with doors.cluster as cluster:
+    cluster, folder, backups = GrpcCluster(tmp_path / "old"), tmp_path / "backups", {}
+    servers = cluster.addresses()
+    with cluster:
         cluster.start()
-        topic = doors.topic("orders")
+        topic = cluster.topic("orders")
         writers = [Writer(cluster.bootstrap, f"writer{number}", topic) for number in range(4)]
         for writer in writers:
             writer.start()
@@ -174,7 +174,7 @@ def test_a_cluster_is_backed_up_under_traffic_destroyed_and_restored(tmp_path):
         run("backup", "create", folder, "-s", servers)
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_replicas_of_a_log_that_begins_late_survive_their_leader(tmp_path):
     with BrokerThread(grpc=True) as source, source.producer() as producer:
         source.create_queue("q", partition_count=1)
@@ -183,17 +183,16 @@ def test_replicas_of_a_log_that_begins_late_survive_their_leader(tmp_path):
         run("topic", "trim-prefix", "q", "-p", 0, "-o", 40, "-s", source.grpc_servers)
         run("backup", "create", tmp_path / "backups", "-s", source.grpc_servers)
         original = read(source.grpc_servers, "q")
-    doors = Doors(tmp_path)
-    with doors.cluster as cluster:
+    with GrpcCluster(tmp_path) as cluster:
         cluster.start()
-        run("backup", "restore", tmp_path / "backups", "--replicas", 3, "-s", doors.addresses(1))
+        run("backup", "restore", tmp_path / "backups", "--replicas", 3, "-s", cluster.addresses())
         cluster.kill(cluster.leader_of("q"))
-        assert read(doors.addresses(1), "q") == original and len(original) == 10
-        with sync.QueueConsumer(doors.addresses(1), "q") as worker:
+        assert read(cluster.addresses(), "q") == original and len(original) == 10
+        with sync.QueueConsumer(cluster.addresses(), "q") as worker:
             assert worker.receive(30_000).offset == 40
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_records_that_an_unclean_election_has_replaced_are_copied_again(tmp_path):
     def publish(*keys):
         with sync.Producer(servers) as producer:

@@ -1,19 +1,38 @@
-"""Clients as they come, with their defaults: each goes on when the leader that it talks to is killed."""
+"""Clients as they come, with their defaults: each goes on when the leader that it talks to is killed.
+
+The nodes advertise IPv6 addresses, which only work if each side gets the brackets right."""
 
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
+from pathlib import Path
 
 import aiokafka
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
-from tests.support.clients import confluent
+from tests.support.clients import confluent, toolchains
 from tests.support.processes.clusters import Cluster
+from tests.support.processes.grpc_cluster import GrpcCluster
 from tests.support.processes.presets import replicated_topic
 
-pytestmark = pytest.mark.timeout(180)
+from odradek.client import sync
+
+pytestmark = [pytest.mark.ci, pytest.mark.timeout(180)]
 BEFORE = [str(number).encode() for number in range(50)]
 AFTER = [str(number).encode() for number in range(50, 100)]
+
+
+@pytest.fixture(scope="module")
+def _on_ipv6(tmp_path_factory):
+    with GrpcCluster(tmp_path_factory.mktemp("cluster"), host="::1") as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(_on_ipv6):
+    return _on_ipv6.heal()
 
 
 def test_confluent(cluster: Cluster) -> None:
@@ -77,3 +96,49 @@ async def test_aiokafka(cluster: Cluster) -> None:
             for value in AFTER:
                 await producer.send_and_wait(topic, value)
             assert [(await consumer.getone()).value for _ in AFTER] == AFTER
+
+
+def test_the_python_client_finds_the_other_nodes_from_one(cluster) -> None:
+    topic = replicated_topic(cluster)
+    leader = cluster.leader_of(topic)
+    with (
+        sync.Producer(cluster.grpc[leader]) as producer,
+        sync.Consumer(cluster.grpc[leader], topics=[topic], group_id=topic) as consumer,
+    ):
+        records = iter(consumer)
+        for values in BEFORE, AFTER:
+            for value in values:
+                producer.send(topic, value)
+            producer.flush()
+            assert [next(records).value for _ in values] == values
+            consumer.commit()
+            cluster.kill(leader)
+
+
+def test_kcat_and_java(cluster) -> None:
+    topic = replicated_topic(cluster)
+    kcat = toolchains.needed("kcat", "a Debian package of the same name")
+    toolchains.run([kcat, "-b", cluster.bootstrap, "-P", "-t", topic], stdin="a\n")
+    reading = f"--bootstrap-server {cluster.bootstrap} --topic {topic} --from-beginning --max-messages 1"
+    assert toolchains.kafka_tool(
+        "org.apache.kafka.tools.consumer.ConsoleConsumer", *reading.split()
+    ).endswith("a\n")
+
+
+def test_the_commands_that_dial_other_nodes(tmp_path) -> None:
+    def odradek(line, stdin="", codes=(0,)):
+        command = [Path(sys.executable).with_name("odradek"), "-s", cluster.grpc[1], *line.split()]
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, cwd=tmp_path)
+        assert done.returncode in codes, done
+        return done.stdout
+
+    with GrpcCluster(tmp_path, host="::1") as cluster:
+        cluster.start()
+        odradek("topic create t --partitions 3 --replicas 2")
+        odradek("produce t", "a\n")
+        assert f"PLAINTEXT://{cluster.nodes[2].bootstrap}" in odradek("cluster brokers")
+        assert "::1" not in odradek("doctor", codes=(0, 1))  # it also judges this machine's disk
+        odradek("backup create backups")
+        odradek("cluster decommission 1 --yes")
+        cluster.grpc[1] = cluster.grpc[2]
+        assert odradek("consume t -e") == "a\n"

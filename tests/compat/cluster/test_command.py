@@ -13,16 +13,17 @@ from typing import Any, NamedTuple
 
 import pytest
 from tests.support.processes.clusters import Cluster
-from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
-from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.processes.grpc_cluster import GrpcCluster
+from tests.support.processes.presets import on_kafka
 from tests.support.processes.terminal import at_terminal
 from tests.support.waiting import wait_until
 
 from odradek.client.cli import exits
 
 pytestmark = [
+    pytest.mark.ci,
     pytest.mark.timeout(240),
-    pytest.mark.skipif(on_kafka(), reason="Apache Kafka has no gRPC door"),
+    pytest.mark.skipif(on_kafka(), reason="Apache Kafka has no gRPC listener"),
 ]
 NODES = (1, 2, 3)
 PROGRAM = Path(sys.executable).parent / "odradek"
@@ -39,7 +40,7 @@ class Diagnosis(NamedTuple):
 
 
 class CommandLine:
-    """`odradek` told of the gRPC doors of a cluster."""
+    """`odradek` told of the gRPC listeners of a cluster."""
 
     def __init__(self, cluster: Cluster, servers: str) -> None:
         self.cluster = cluster
@@ -100,16 +101,11 @@ class CommandLine:
 
 @pytest.fixture(scope="module")
 def odradek(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
-    ports = dict(zip(NODES, quiet_ports(len(NODES)), strict=True))
-    own = {node: {"odradek.grpc.listener": f"{HOST}:{port}"} for node, port in ports.items()}
-    with Cluster(
-        cluster_flavour(), tmp_path_factory.mktemp("cluster"), properties=OF_THREE, own=own
-    ) as cluster:
-        cluster.start()
-        yield CommandLine(cluster, ",".join(f"{HOST}:{port}" for port in ports.values()))
+    """Not the shared cluster: the doctor would report what other tests have left."""
+    with GrpcCluster(tmp_path_factory.mktemp("cluster")) as cluster:
+        yield CommandLine(cluster.heal(), cluster.addresses())
 
 
-@pytest.mark.long
 def test_a_topic_moves_to_another_node_and_back(odradek: CommandLine) -> None:
     code, said = odradek.run("topic", "create", "moves", "-a", "1,2", "-a", "2,1")
     assert (code, said) == (exits.OK, "moves: created (2 partitions, 2 replicas)\n")
@@ -142,7 +138,6 @@ def test_a_move_to_fewer_replicas_says_so_and_asks(odradek: CommandLine) -> None
     assert odradek.run("topic", "delete", "thin")[0] == exits.OK
 
 
-@pytest.mark.long
 def test_a_node_that_stops_is_named(odradek: CommandLine) -> None:
     assert odradek.run("topic", "create", "held", "-a", "1")[0] == exits.OK
     wait_until(
@@ -165,7 +160,6 @@ def test_a_node_that_stops_is_named(odradek: CommandLine) -> None:
     assert odradek.run("topic", "delete", "held")[0] == exits.OK
 
 
-@pytest.mark.long
 def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
     code, said = odradek.run(
         "topic", "create", "lost", "-a", "1,2,3", "-a", "2,3,1", "-c", "min.insync.replicas=2"
@@ -198,7 +192,6 @@ def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
     odradek.await_health(90)
 
 
-@pytest.mark.long
 def test_the_doctor_sees_a_group_whose_members_flap(odradek: CommandLine) -> None:
     assert odradek.run("topic", "create", "flap", "-p", "3", "-r", "3")[0] == exits.OK
     over = threading.Event()

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import shutil
 
+import pytest
 from tests.support.clients.compacted import put, read_table
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.presets import OF_THREE
 from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.record_batch import iter_headers, iter_records
+
+pytestmark = pytest.mark.ci
 
 TOPIC = "table"
 SETTINGS = {"cleanup.policy": "compact", "max.compaction.lag.ms": "100", "delete.retention.ms": "1"}

@@ -15,11 +15,12 @@ from tests.support.waiting import wait_until
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log.checkpoints import encode_partition_metadata
 
+pytestmark = pytest.mark.ci
+
 TOPIC = "orders"
 PAIRS = [(b"key", b"%3000d" % number) for number in range(300)]  # more than a Fetch copies
 
 
-@pytest.mark.long
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("byte", [7, 100], ids=["base offset", "record"])
 def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
@@ -53,7 +54,6 @@ def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
         assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
 
 
-@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_records(tmp_path):
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
@@ -74,7 +74,6 @@ def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_rec
         assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
 
 
-@pytest.mark.long
 def test_a_disk_comes_back_with_an_older_topic_of_the_same_name(tmp_path):
     first, second, away = tmp_path / "first", tmp_path / "second", tmp_path / "away"
     with Cluster(OdradekFromFile(), tmp_path, 1, PROPERTIES | {"log.dirs": f"{first},{second}"}) as cluster:
@@ -98,7 +97,6 @@ def test_a_disk_comes_back_with_an_older_topic_of_the_same_name(tmp_path):
         assert len(read_table(cluster, TOPIC, partition)) == 3
 
 
-@pytest.mark.long
 @pytest.mark.timeout(180)
 def test_each_node_has_lost_another_partition_of_a_topic(tmp_path):
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
@@ -115,7 +113,6 @@ def test_each_node_has_lost_another_partition_of_a_topic(tmp_path):
         assert [len(read_table(cluster, TOPIC, partition)) for partition in range(3)] == [len(PAIRS)] * 3
 
 
-@pytest.mark.long
 @pytest.mark.timeout(150)
 @pytest.mark.parametrize(
     ("why", "is_unmounted"),

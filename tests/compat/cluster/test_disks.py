@@ -18,6 +18,7 @@ from tests.support.processes.servers import ServerFailed
 from odradek.storage.log.checkpoints import encode_partition_metadata
 
 pytestmark = [
+    pytest.mark.ci,
     pytest.mark.timeout(180),
     pytest.mark.skipif(on_kafka(), reason="Apache Kafka wants its disks formatted"),
 ]
@@ -33,8 +34,7 @@ def _nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture
 def nodes(_nodes: Cluster) -> Cluster:
     """A cluster of our own: other tests' topics need not be fetched again."""
-    _nodes.start([node for node in _nodes.nodes if node not in _nodes.running])
-    return _nodes
+    return _nodes.heal()
 
 
 def data_of(cluster: Cluster, node: int) -> Path:
@@ -53,7 +53,6 @@ def change_directory_id(cluster: Cluster, node: int) -> None:
 
 
 @pytest.mark.parametrize("harm", ["another disk", "another id"])
-@pytest.mark.long
 def test_two_nodes_that_were_hurt_one_after_the_other_lead_when_the_third_is_gone(
     nodes: Cluster, harm: str
 ) -> None:
@@ -80,7 +79,6 @@ def test_two_nodes_that_were_hurt_one_after_the_other_lead_when_the_third_is_gon
     assert_exactly_once_in_order(nodes, topic, load)
 
 
-@pytest.mark.long
 def test_a_cluster_all_of_whose_directories_have_other_ids_has_everything(nodes: Cluster) -> None:
     topic = replicated_topic(nodes, PARTITIONS)
     load = Load(nodes, topic, per_s=2000, enable_idempotence=True, message_timeout_ms=120_000)
@@ -115,7 +113,6 @@ def test_the_only_replica_is_not_begun_anew_while_its_disk_is_not_mounted(nodes:
     assert confluent.send(nodes, "alone", [b"next"], index) == [1]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("before", ["it could not be listed", "the other disk got an older topic's folder"])
 def test_a_disk_that_is_not_mounted_is_missed(tmp_path: Path, before: str) -> None:
     first, second = tmp_path / "first", tmp_path / "second"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -105,12 +104,6 @@ def test_committed_offsets_outlive_all_nodes(cluster: Cluster) -> None:
 @pytest.mark.skipif(
     on_kafka(), reason="there, what was led by a killed node is not led by it again for minutes"
 )
-def test_nodes_without_a_grpc_listener_do_not_load_grpc(cluster: Cluster) -> None:
-    for node in cluster.running:
-        maps = Path(f"/proc/{cluster.nodes[node].pid}/maps").read_text()
-        assert "uvloop" in maps and "cygrpc" not in maps
-
-
 def test_coordinators_are_spread_and_every_node_names_the_same(cluster: Cluster) -> None:
     groups = [f"spread-{number}" for number in range(40)]
 

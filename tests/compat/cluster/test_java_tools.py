@@ -44,6 +44,7 @@ def described(cluster: Cluster, topic: str) -> dict[int, dict[str, list[int]]]:
     return found
 
 
+@pytest.mark.ci
 def test_topics(cluster: Cluster) -> None:
     name = f"java-{time.monotonic_ns()}"
     topics(cluster, "--create", "--topic", name, "--partitions", "6", "--replication-factor", "3")
@@ -101,6 +102,7 @@ def test_configs_of_topics_and_brokers(cluster: Cluster) -> None:
     )
 
 
+@pytest.mark.ci
 def test_partitions_are_reassigned(cluster: Cluster, tmp_path: Path) -> None:
     topic = f"java-{time.monotonic_ns()}"
     plan = tmp_path / "plan.json"
@@ -181,6 +183,7 @@ def test_leaders_are_elected(cluster: Cluster) -> None:
     assert "Valid replica already elected" in again
 
 
+@pytest.mark.ci
 def test_the_quorum_is_described(cluster: Cluster) -> None:
     status = tool(cluster, QUORUM, "describe", "--status")
     leader = re.search(r"LeaderId:\s+(\d+)", status)

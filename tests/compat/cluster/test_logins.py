@@ -220,6 +220,7 @@ def test_java(secured, provider, java, login):
     assert toolchains.run([*java, allowed, "Logins", *arguments], timeout_s=180) == "hello\n"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("login", WAYS, indirect=True)
 def test_librdkafka(login):
     assert through_librdkafka(login) == "hello"
@@ -263,6 +264,7 @@ def test_kafka_delegation_tokens(secured):
     assert token_id not in secured.tokens("--describe")
 
 
+@pytest.mark.ci
 def test_all_nodes_restart_without_the_first_users(secured):
     secured.kill_all()
     for node in secured.nodes.values():
@@ -271,6 +273,7 @@ def test_all_nodes_restart_without_the_first_users(secured):
     assert through_librdkafka(secured.login("SCRAM-SHA-256")) == "hello"
 
 
+@pytest.mark.ci
 def test_nodes_log_in_to_each_other_with_oauthbearer_and_plain(tmp_path, provider):
     with Secured(tmp_path, 3, provider, between=("OAUTHBEARER", "PLAIN")) as cluster:
         cluster.start()

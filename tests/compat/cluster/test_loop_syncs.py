@@ -11,6 +11,8 @@ from tests.support.processes.clusters import Cluster, OdradekFromFile, make_topi
 from tests.support.processes.presets import OF_THREE
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.ci
+
 WATCHED = f"""
 import os, runpy, sys
 watch = runpy.run_path({loop_syncs.__file__!r})["watch"]

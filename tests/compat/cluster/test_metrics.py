@@ -109,6 +109,7 @@ def differences(told: list[dict[str, float]]) -> list[str]:
     return found
 
 
+@pytest.mark.ci
 def test_each_series_of_the_cluster_comes_from_one_node(cluster: Cluster, ports: dict[int, int]) -> None:
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
     for number in range(PARTITIONS * 10):
@@ -216,7 +217,7 @@ def test_any_process_has_the_whole_lag_with_an_authorizer(tmp_path: Path) -> Non
         await_lags([port, port + step], ["t"])
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_queue_is_reported_once_with_separate_roles_and_after_failures(tmp_path: Path) -> None:
     cluster = Isolated(tmp_path, brokers=2, properties={"broker.session.timeout.ms": "60000"})
     ports, (door,) = with_http(cluster), quiet_ports(1)
@@ -258,6 +259,7 @@ def await_ready(port: int) -> None:
     wait_until(lambda: get(port, "/healthz/ready") == ready, 30, lambda: f"{get(port, '/healthz/ready')}")
 
 
+@pytest.mark.ci
 def test_a_node_without_its_cluster_is_alive_and_not_ready(cluster: Cluster, ports: dict[int, int]) -> None:
     for port in ports.values():
         await_ready(port)

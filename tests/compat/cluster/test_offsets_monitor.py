@@ -16,7 +16,7 @@ from odradek.proto.kafka.record_batch import build_batch
 from odradek.testing import Broker
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.timeout(240)
 def test_a_monitor_gets_the_same_records_while_controllers_are_killed(tmp_path):
     with Isolated(tmp_path, brokers=1, properties={"offsets.topic.num.partitions": "3"}) as cluster:

@@ -11,7 +11,7 @@ from tests.support.processes.presets import OF_THREE, replicated_topic
 from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.ci
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ def error_of(producer, topic):
     return errors[0] and errors[0].code()
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("form", FORMS)
 def test_acls_outlive_kill_9_and_decide_for_producers_consumers_and_nodes(form, tmp_path):

@@ -113,7 +113,7 @@ def test_one_address_leads_a_client_to_all_processes(tmp_path):
         )
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_folder_goes_from_one_process_to_two_and_back(tmp_path):
     grpc, http = f"{HOST}:{free_port()}", free_port()
     settings = {"odradek.processes.port.step": str(STEP), "odradek.grpc.listener": grpc}

@@ -5,40 +5,21 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Iterator
 from functools import partial
-from typing import NamedTuple
 
 import pytest
-from tests.support.processes.clusters import Cluster
-from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
-from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.processes.presets import on_kafka
 from tests.support.waiting import until
 
 from odradek.client import Consumer, ConsumerRecord, Producer, RecordMetadata
 
 pytestmark = [
     pytest.mark.timeout(300),
-    pytest.mark.skipif(on_kafka(), reason="Apache Kafka has no gRPC door"),
+    pytest.mark.skipif(on_kafka(), reason="Apache Kafka has no gRPC listener"),
 ]
 NODES = (1, 2, 3)
 PARTITIONS = 6
 KEYS = 40
-
-
-class Doors(NamedTuple):
-    cluster: Cluster
-    bootstrap: str
-
-
-@pytest.fixture(scope="module")
-def doors(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Doors]:
-    ports = dict(zip(NODES, quiet_ports(len(NODES)), strict=True))
-    own = {node: {"odradek.grpc.listener": f"{HOST}:{port}"} for node, port in ports.items()}
-    folder = tmp_path_factory.mktemp("cluster")
-    with Cluster(cluster_flavour(), folder, properties=OF_THREE, own=own) as cluster:
-        cluster.start()
-        yield Doors(cluster, ",".join(f"{HOST}:{port}" for port in ports.values()))
 
 
 class Load:
@@ -117,8 +98,9 @@ async def read(bootstrap: str, topic: str, count: int, group_id: str | None = No
     return found
 
 
-async def test_every_node_is_killed_once(doors: Doors) -> None:
-    cluster, bootstrap = doors
+@pytest.mark.ci
+async def test_every_node_is_killed_once(cluster) -> None:
+    bootstrap = cluster.addresses()
     cluster.create_topic("numbers", PARTITIONS, 3)
     cluster.await_in_sync({"numbers": PARTITIONS}, 3)
     load = Load(bootstrap, "numbers")
@@ -158,8 +140,8 @@ async def test_every_node_is_killed_once(doors: Doors) -> None:
     )
 
 
-async def test_a_member_that_is_gone_leaves_its_partitions(doors: Doors) -> None:
-    cluster, bootstrap = doors
+async def test_a_member_that_is_gone_leaves_its_partitions(cluster) -> None:
+    bootstrap = cluster.addresses()
     cluster.create_topic("shared", PARTITIONS, 3)
     settings = {"topics": ["shared"], "group_id": "sharers"}
     async with Consumer(bootstrap, **settings) as first:  # type: ignore[arg-type]

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 from tests.support.processes.earlier_code import unpack_commit
-from tests.support.processes.grpc_cluster import NODES, Doors
+from tests.support.processes.grpc_cluster import NODES, GrpcCluster
 from tests.support.processes.presets import on_kafka
 from tests.support.waiting import until
 
@@ -17,7 +17,7 @@ from odradek.client.patterns.dead_letters import attempts_of
 from odradek.testing import Broker
 
 pytestmark = [
-    pytest.mark.long,
+    pytest.mark.ci,
     pytest.mark.timeout(400),
     pytest.mark.skipif(on_kafka(), reason="Apache Kafka has no gRPC listener"),
 ]
@@ -51,17 +51,17 @@ asyncio.run(worker.run())
 
 
 async def test_no_job_is_lost_when_a_worker_and_each_node_are_killed(tmp_path):
-    doors, done = Doors(tmp_path), tmp_path / "done"
+    cluster, done = GrpcCluster(tmp_path), tmp_path / "done"
     done.touch()
-    (tmp_path / "tasks.py").write_text(MODULE.format(doors.addresses(1)))
+    (tmp_path / "tasks.py").write_text(MODULE.format(cluster.addresses()))
     command = [sys.executable, "-c", "import sys; from odradek.node.cli import main; sys.exit(main())"]
 
     async def have_done(count):
         await until(lambda: len(set(done.read_bytes().split())) >= count, timeout_s=90)
 
-    with doors.cluster as cluster:
+    with cluster:
         cluster.start()
-        async with Admin(doors.addresses(1)) as admin, Producer(doors.addresses(1)) as producer:
+        async with Admin(cluster.addresses()) as admin, Producer(cluster.addresses()) as producer:
             await admin.create_queue("jobs", partition_count=3, replication_factor=3)
             workers = [subprocess.Popen([*command, "worker", "tasks:worker"], cwd=tmp_path) for _ in range(3)]  # noqa: ASYNC220
             try:
@@ -88,12 +88,11 @@ async def test_no_job_is_lost_when_a_worker_and_each_node_are_killed(tmp_path):
 
 
 async def test_a_worker_outlasts_a_frozen_leader_and_gets_its_message_from_the_successor(tmp_path):
-    doors = Doors(tmp_path)
-    with doors.cluster as cluster:
+    with GrpcCluster(tmp_path) as cluster:
         cluster.start()
-        topic = doors.topic("jobs")
+        topic = cluster.topic("jobs")
         leaders = [cluster.leader_of(topic, partition) for partition in range(3)]
-        frozen, door = leaders[0], doors.doors[leaders[1]]
+        frozen, door = leaders[0], cluster.grpc[leaders[1]]
         async with Admin(door) as admin:
             await admin.create_queue(topic)
         async with Producer(door) as producer, QueueConsumer(door, topic, credit=2) as worker:

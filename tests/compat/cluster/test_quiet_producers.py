@@ -1,5 +1,6 @@
 """librdkafka's producers go on with few retries after a partition has forgotten them."""
 
+import pytest
 from tests.support.clients import confluent
 from tests.support.clients.kafka_messages import ask
 from tests.support.processes.clusters import Cluster
@@ -7,6 +8,8 @@ from tests.support.processes.presets import OF_THREE, cluster_flavour, replicate
 from tests.support.waiting import wait_until
 
 from odradek.proto.kafka.api import ApiKey
+
+pytestmark = pytest.mark.ci
 
 SOON = dict.fromkeys(
     (

@@ -19,7 +19,7 @@ pytestmark = [
 VOTERS = "controller.quorum.voters"
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_one_node_becomes_three_and_three_become_one(tmp_path: Path) -> None:
     with Cluster(cluster_flavour(), tmp_path, properties=OF_THREE) as cluster:
         first = cluster.nodes[1]

@@ -41,6 +41,7 @@ def copy_in_a_transaction(cluster, member, count, *, commits=True):
     writer.commit_transaction(60) if commits else writer.abort_transaction(60)
 
 
+@pytest.mark.ci
 def test_groups_and_transactions_outlive_the_active_controller_and_a_broker(tmp_path):
     with Isolated(tmp_path, brokers=2, properties={"group.initial.rebalance.delay.ms": "0"}) as cluster:
         cluster.start()
@@ -124,6 +125,7 @@ def test_offsets_join_a_transaction_after_an_outage_of_the_controller(tmp_path):
         consumer.close()
 
 
+@pytest.mark.ci
 def test_the_settings_of_a_broker_count_for_its_groups_and_new_topics(tmp_path):
     with Isolated(tmp_path, brokers=1, controllers=1) as cluster:
         cluster.nodes[1].configure(
@@ -202,6 +204,7 @@ def test_a_node_with_both_roles_takes_in_a_broker_while_it_runs(tmp_path):
         assert_exactly_once_in_order(cluster, "t", load)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_overtaken", [False, True])
 def test_a_broker_keeps_its_records_when_the_controller_has_lost_its_disk(tmp_path, is_overtaken):
     same_id = {"odradek.cluster.id": "4L6g3nShT-eMCtK--X86sw"}

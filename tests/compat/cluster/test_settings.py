@@ -26,6 +26,7 @@ def check_identity(server, cluster_id, node_id):
     return ask(server, ApiKey.API_VERSIONS, 5, cluster_id=cluster_id, node_id=node_id, **software).error_code
 
 
+@pytest.mark.ci
 def test_separate_roles_have_group_settings_and_log_levels_of_each_node(tmp_path):
     grpc = f"{HOST}:{free_port()}"
     with Isolated(tmp_path, brokers=2, controllers=1) as cluster, sync.Admin(grpc) as admin:

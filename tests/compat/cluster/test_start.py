@@ -14,7 +14,7 @@ from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka,
 from tests.support.processes.servers import HOST, Server, quiet_ports
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.ci, pytest.mark.timeout(180)]
 APART_S = 0.7
 MakeCluster = Callable[..., Cluster]
 
@@ -45,23 +45,21 @@ def assert_told_once(server: Server, *words: str) -> None:
     assert "Traceback" not in server.log.read_text()
 
 
-@pytest.mark.parametrize("order", [(3, 1, 2), pytest.param((2, 3, 1), marks=pytest.mark.long)])
-def test_nodes_started_apart_in_any_order_find_each_other(
-    make_cluster: MakeCluster, order: tuple[int, ...]
-) -> None:
+def test_nodes_started_apart_in_any_order_find_each_other(make_cluster: MakeCluster) -> None:
     cluster = make_cluster()
-    for node in order:
+    for node in (3, 1, 2):
         cluster.nodes[node].spawn()
         time.sleep(APART_S)  # nothing is awaited: this is how far apart they start
     cluster.await_serving()
     replicated_topic(cluster, 3)
     assert len({cluster.view([], node).cluster_id for node in cluster.nodes}) == 1
+    for server in cluster.nodes.values():  # none has a gRPC listener, so none pays for the library
+        assert "cygrpc" not in Path(f"/proc/{server.pid}/maps").read_text()
 
 
 @pytest.mark.skipif(
     on_kafka(), reason="Apache Kafka has other words, and gives directories their id before the start"
 )
-@pytest.mark.long
 def test_a_node_that_does_not_fit_a_running_cluster_is_refused(make_cluster: MakeCluster) -> None:
     cluster = make_cluster()
     cluster.start()

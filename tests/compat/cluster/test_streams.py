@@ -24,7 +24,7 @@ from tests.compat.cluster.programs import PATIENCE_S, Program, repeating, wait_f
 from tests.support.clients import confluent, toolchains
 from tests.support.clients.raw_producer import over
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.ci, pytest.mark.timeout(1200)]
 SEED = int(os.environ.get("ODRADEK_STREAMS_SEED", "1"))
 PARTITIONS = 3
 CHANGELOG = "wordcount-words-changelog"

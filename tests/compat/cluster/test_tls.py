@@ -11,6 +11,8 @@ from tests.support.processes.tls_cluster import TlsCluster
 from tests.support.security.pki import PASSWORD
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.ci
+
 VALUES = [b"%02d" % number * 100_000 for number in range(30)]
 MUTUAL = {"inter.broker.listener.name": "SSL", "ssl.client.auth": "required"}
 
@@ -67,7 +69,6 @@ def test_one_node_with_tls_12_says_why_it_refuses_a_client(tmp_path):
             assert on_kafka() or cluster.nodes[1].log.read_text().count(cause) == 1
 
 
-@pytest.mark.long
 def test_three_nodes_replace_their_certificates_while_they_replicate(tmp_path):
     with TlsCluster(
         cluster_flavour(), tmp_path, 3, OF_THREE | MUTUAL | {"min.insync.replicas": "3"}

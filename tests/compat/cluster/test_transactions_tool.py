@@ -37,6 +37,7 @@ def await_aborted(cluster, topic):
     assert [record.value for record in read(cluster, topic)] == [b"plain"]
 
 
+@pytest.mark.ci
 def test_an_open_transaction_is_shown_and_terminated(cluster):
     topic, producer = open_transaction(cluster)
     (listed,) = [row for row in tool(cluster, "list") if row["TransactionalId"] == topic]

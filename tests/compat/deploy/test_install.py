@@ -18,7 +18,7 @@ from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 from odradek.common.version import VERSION
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.ci, pytest.mark.timeout(900)]
 
 UV = (sys.executable, "-m", "uv")
 

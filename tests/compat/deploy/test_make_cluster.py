@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -12,11 +13,13 @@ from pathlib import Path
 import pytest
 from tests.support.places import ROOT
 from tests.support.processes.clusters import Cluster, make_topic
+from tests.support.processes.grpc_cluster import GrpcCluster
 from tests.support.processes.presets import cluster_flavour, on_kafka
 from tests.support.waiting import wait_until
 
 from odradek.client.cli.connecting.local_cluster import next_addresses
 from odradek.client.cli.connecting.profiles import DEFAULT_SERVER
+from odradek.common.addresses import split_address
 from odradek.node.config import NodeConfig, load_config
 
 FILES = sorted((ROOT / "deploy" / "cluster").glob("*.properties"))
@@ -56,7 +59,11 @@ def test_each_node_has_a_console_for_this_machine() -> None:
 
 def test_three_nodes_live_and_end_together(tmp_path: Path) -> None:
     # It is not started here: it makes files with free ports.
-    cluster = Cluster(cluster_flavour(), tmp_path, properties={"odradek.http.listener": "127.0.0.1:0"})
+    cluster = GrpcCluster(tmp_path, {"odradek.http.listener": "127.0.0.1:0"})
+    # A closed connection keeps its source port for a minute. This one has the gRPC port of node 2.
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        socket.create_connection(other.getsockname(), source_address=split_address(cluster.grpc[2])).close()
+        other.accept()[0].close()
     files = [str(server.folder / "server.properties") for server in cluster.nodes.values()]
     output = tmp_path / "output"
     with output.open("wb") as file:
@@ -66,6 +73,9 @@ def test_three_nodes_live_and_end_together(tmp_path: Path) -> None:
         wait_until(lambda: "Try it" in output.read_text(), 60, output.read_text)
         assert "3 nodes are one cluster" in output.read_text()
         assert re.search(r"^Console:( +http://127.0.0.1:[1-9]\d+/){3}$", output.read_text(), re.M)
+        assert re.search(
+            rf"ODRADEK_SERVER={cluster.grpc[1]},127.0.0.1:\d+,{cluster.grpc[3]}", output.read_text()
+        )
         pids = [int(pid) for pid in re.findall(r"pid (\d+)", output.read_text())]
         assert len(pids) == 3
         os.kill(pids[2], signal.SIGKILL)

@@ -1,7 +1,4 @@
-"""Kafka's own tool, org.apache.kafka.tools.DumpLogSegments, reads the files we write: live, rolled and closed.
-
-The jars come from `odradek.jepsen.db.kafka_jars`; without Java or Maven the tests are skipped and say so.
-"""
+"""Kafka's own tool, org.apache.kafka.tools.DumpLogSegments, reads the files we write: live, rolled and closed."""
 
 from __future__ import annotations
 
@@ -13,7 +10,7 @@ import pytest
 from tests.support.in_process.compacting import COMPACT, compact, seal
 from tests.support.in_process.storage_kit import Storage, end_txn, produce
 
-from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath, missing_toolchain
+from odradek.jepsen.db.kafka_jars import kafka_classpath
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, build_batch
 from odradek.storage.disk.flusher import SteppedFlusher
@@ -23,9 +20,8 @@ from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 
-pytestmark = pytest.mark.timeout(1200)  # the jars may have to be fetched first
+pytestmark = [pytest.mark.ci, pytest.mark.timeout(1200)]  # the jars may have to be fetched first
 NOW_MS = 1_700_000_000_000
-pytestmark = pytest.mark.long
 
 TOPIC_ID = bytes(range(16))
 CONFIG = LogConfig(segment_bytes=40_000, index_interval_bytes=1000)
@@ -34,19 +30,8 @@ BATCHES = 200
 COMPLAINTS = ("Mismatches", "Index offset:", "Index timestamp:", "Found timestamp", "not found", "Error")
 
 
-@pytest.fixture(scope="module")
-def classpath() -> str:
-    reason = missing_toolchain()
-    if reason is not None:
-        pytest.skip(f"DumpLogSegments did not check our files: {reason}")
-    try:
-        return kafka_classpath()
-    except JarsMissing as error:
-        pytest.skip(f"DumpLogSegments did not check our files: {error}")
-
-
-def _dump(classpath: str, files: list[Path], *arguments: str) -> str:
-    command = ["java", "-Xmx256m", "-cp", classpath, "org.apache.kafka.tools.DumpLogSegments"]
+def _dump(files: list[Path], *arguments: str) -> str:
+    command = ["java", "-Xmx256m", "-cp", kafka_classpath(), "org.apache.kafka.tools.DumpLogSegments"]
     command += ["--files", ",".join(map(str, files)), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=110)
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
@@ -91,8 +76,8 @@ def _files(partition: Path, suffix: str) -> list[Path]:
     return files
 
 
-def test_every_record_is_read_back(classpath: str, closed: Path) -> None:
-    shown = _dump(classpath, _files(closed, ".log"), "--deep-iteration", "--print-data-log")
+def test_every_record_is_read_back(closed: Path) -> None:
+    shown = _dump(_files(closed, ".log"), "--deep-iteration", "--print-data-log")
     offsets = [int(found) for found in re.findall(r"^\| offset: (\d+) ", shown, re.MULTILINE)]
     assert offsets == list(range(BATCHES * 10))
     assert shown.count("isvalid: true") == BATCHES
@@ -102,8 +87,8 @@ def test_every_record_is_read_back(classpath: str, closed: Path) -> None:
     assert "invalid" not in shown.lower().replace("isvalid", "")
 
 
-def test_both_indexes_agree_with_the_data(classpath: str, closed: Path) -> None:
-    shown = _dump(classpath, _files(closed, ".index") + _files(closed, ".timeindex"))
+def test_both_indexes_agree_with_the_data(closed: Path) -> None:
+    shown = _dump(_files(closed, ".index") + _files(closed, ".timeindex"))
     assert len(re.findall(r"^offset: \d+ position: \d+", shown, re.MULTILINE)) > 10
     assert len(re.findall(r"^timestamp: \d+ offset: \d+", shown, re.MULTILINE)) > 10
     for complaint in COMPLAINTS:
@@ -111,23 +96,23 @@ def test_both_indexes_agree_with_the_data(classpath: str, closed: Path) -> None:
 
 
 @pytest.mark.parametrize("check", ["--index-sanity-check", "--verify-index-only"])
-def test_the_indexes_pass_its_checks(classpath: str, closed: Path, check: str) -> None:
+def test_the_indexes_pass_its_checks(closed: Path, check: str) -> None:
     files = _files(closed, ".index") + _files(closed, ".timeindex")
-    shown = _dump(classpath, files, check)
+    shown = _dump(files, check)
     if check == "--index-sanity-check":
         assert shown.count("passed sanity check.") == len(files)
     for complaint in COMPLAINTS:
         assert complaint not in shown, shown[-2000:]
 
 
-def test_the_producer_snapshots_are_read(classpath: str, closed: Path) -> None:
-    shown = _dump(classpath, _files(closed, ".snapshot"))
+def test_the_producer_snapshots_are_read(closed: Path) -> None:
+    shown = _dump(_files(closed, ".snapshot"))
     newest = shown[shown.rindex("Dumping") :]
     assert sorted(re.findall(r"producerId: (\d+) producerEpoch: 0", newest)) == ["1000", "1001", "1002"]
     assert f"lastOffset: {BATCHES * 10 - 1} " in newest
 
 
-def test_a_compacted_log_with_transactions_is_read(classpath: str, tmp_path: Path) -> None:
+def test_a_compacted_log_with_transactions_is_read(tmp_path: Path) -> None:
     storage = Storage(OsDisk(), [str(tmp_path)])
     log, partition = storage.open(COMPACT), tmp_path / "t-0"
     for number in range(24):
@@ -137,11 +122,11 @@ def test_a_compacted_log_with_transactions_is_read(classpath: str, tmp_path: Pat
             seal(storage, log)
             compact(log)
     storage.dirs.close()
-    shown = _dump(classpath, _files(partition, ".log"), "--deep-iteration", "--print-data-log")
+    shown = _dump(_files(partition, ".log"), "--deep-iteration", "--print-data-log")
     assert shown.count("key: k payload: v") == 5 and "endTxnMarker: ABORT" in shown
     assert f"deleteHorizonMs: OptionalLong[{NOW_MS + COMPACT.delete_retention_ms}]" in shown
     small = [path for path in sorted(partition.glob("0*")) if path.suffix not in (".log", ".deleted")]
-    shown += _dump(classpath, small)
+    shown += _dump(small)
     entries = re.findall(r"producerId: 7 firstOffset: (\d+) lastOffset: (\d+) lastStableOffset: (\d+)", shown)
     assert entries == [("60", "62", "63"), ("66", "68", "69")]
     assert "producerId: 7 producerEpoch: 0 coordinatorEpoch: 0" in shown
@@ -149,14 +134,14 @@ def test_a_compacted_log_with_transactions_is_read(classpath: str, tmp_path: Pat
         assert complaint not in shown, shown[-2000:]
 
 
-def test_the_files_of_a_running_log_are_read(classpath: str, tmp_path: Path) -> None:
+def test_the_files_of_a_running_log_are_read(tmp_path: Path) -> None:
     dirs, log = _fill(tmp_path)
     try:
         partition = tmp_path / "topic-0"
         saving.checkpoint(log)
         active = _files(partition, ".log")[-1]
         files = [active, active.with_suffix(".index"), active.with_suffix(".timeindex")]
-        shown = _dump(classpath, files, "--deep-iteration")
+        shown = _dump(files, "--deep-iteration")
         assert f"lastOffset: {BATCHES * 10 - 1} " in shown
         for complaint in (*COMPLAINTS, "isvalid: false"):
             assert complaint not in shown, shown[-2000:]

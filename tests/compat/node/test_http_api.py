@@ -31,6 +31,7 @@ async def api():
         yield HttpApi(broker._server)
 
 
+@pytest.mark.ci
 async def test_every_method_is_served_by_every_kind_of_node(caplog):
     async with cluster({"odradek.grpc.listener": "127.0.0.1:0"}, {}) as apis:
         controller, leader, _ = apis
@@ -101,6 +102,7 @@ async def test_the_largest_record_is_published_and_read(api):
     await until(lambda: not api.node.memory.used_bytes)
 
 
+@pytest.mark.ci
 async def test_the_openapi_description_is_valid_has_the_comments_and_fits_the_answers(api):
     document = (await api.send("GET", "/openapi.json")).json
     validate(document)

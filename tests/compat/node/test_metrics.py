@@ -3,17 +3,11 @@
 from __future__ import annotations
 
 import http.client
-import os
-import shutil
-import subprocess
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from tests.support.clients import confluent
-from tests.support.clients.toolchains import run
-from tests.support.places import CACHE
+from tests.support.clients.toolchains import needed, run
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 
@@ -114,32 +108,4 @@ def test_dashboards_find_their_names(scraped: dict[str, str]) -> None:
 
 @pytest.mark.long
 def test_promtool_has_nothing_to_complain_of(scraped: dict[str, str]) -> None:
-    assert run([promtool(), "check", "metrics"], stdin=scraped["text"]) == ""
-
-
-def promtool() -> str:
-    """The program, taken out of Debian's package where it is not installed; skips the test otherwise."""
-    found = shutil.which("promtool")
-    if found is not None:
-        return found
-    cached = CACHE / "promtool"
-    if not cached.exists():
-        if shutil.which("apt-get") is None or os.geteuid() != 0:
-            pytest.skip(
-                "promtool is not on the PATH, and there is no Debian to get it from (package prometheus)"
-            )
-        with tempfile.TemporaryDirectory(prefix="odradek-promtool-") as folder:
-            subprocess.run(["apt-get", "update", "-qq"], capture_output=True, timeout=300)
-            command = "apt-get download -qq prometheus && dpkg-deb -x prometheus_*.deb out"
-            done = subprocess.run(
-                command, shell=True, cwd=folder, capture_output=True, text=True, timeout=300
-            )
-            program = Path(folder, "out/usr/bin/promtool")
-            if not program.exists():
-                pytest.skip(
-                    f"promtool is not on the PATH, and Debian's package was not to be had: {done.stderr}"
-                )
-            CACHE.mkdir(parents=True, exist_ok=True)
-            shutil.copy(program, cached.with_suffix(".part"))
-            cached.with_suffix(".part").rename(cached)
-    return str(cached)
+    assert run([needed("promtool", "it checks the metrics"), "check", "metrics"], stdin=scraped["text"]) == ""

@@ -19,6 +19,8 @@ from tests.support.clients import wire
 from tests.support.processes.servers import HOST, Flavour, Server, ServerFailed, quiet_ports
 from tests.support.waiting import wait_until
 
+from odradek.common.addresses import format_address
+
 _POLL_S = 0.005
 _ANSWER_S = 5.0
 _TOPIC_EXISTS = 36
@@ -73,6 +75,8 @@ class OdradekFromFile:
 class Cluster:
     """`nodes` processes, ids from 1. As a context manager it kills what still runs."""
 
+    host = HOST
+
     def __init__(
         self,
         flavour: Flavour,
@@ -93,19 +97,19 @@ class Cluster:
         self.nodes: dict[int, Server] = {}
         for node, port in zip(ids, ports):
             values = self.properties_of(node, port) | dict(properties or {}) | dict((own or {}).get(node, {}))
-            self.nodes[node] = Server(flavour, folder / f"node{node}", values, port)
+            self.nodes[node] = Server(flavour, folder / f"node{node}", values, port, self.host)
 
     def properties_of(self, node: int, port: int | None = None) -> dict[str, str]:
         """What its setting is by the present ports; `port` is that for clients, once the node is there its own."""
-        port = port or self.nodes[node].port
-        voters = [f"{other}@{HOST}:{dialled}" for other, dialled in self.controller_ports.items()]
+        address = format_address(self.host, port or self.nodes[node].port)
+        voters = {other: format_address(self.host, port) for other, port in self.controller_ports.items()}
         return {
             "node.id": str(node),
             "process.roles": "broker,controller",
-            "controller.quorum.voters": ",".join(voters),
+            "controller.quorum.voters": ",".join(f"{other}@{voters[other]}" for other in voters),
             "controller.listener.names": "CONTROLLER",
-            "listeners": f"PLAINTEXT://{HOST}:{port},CONTROLLER://{HOST}:{self.controller_ports[node]}",
-            "advertised.listeners": f"PLAINTEXT://{HOST}:{port}",
+            "listeners": f"PLAINTEXT://{address},CONTROLLER://{voters[node]}",
+            "advertised.listeners": f"PLAINTEXT://{address}",
             "inter.broker.listener.name": "PLAINTEXT",
             "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
             "log.dirs": str(self.folder / f"node{node}" / "data"),
@@ -236,6 +240,13 @@ class Cluster:
             self.nodes[node].spawn()
         self.await_serving(timeout_s)
         return time.monotonic() - started
+
+    def heal(self) -> Self:
+        """Resume the paused nodes and start the others."""
+        for node in self.running:
+            self.resume(node)
+        self.start([node for node in self.nodes if node not in self.running])
+        return self
 
     def kill(self, *nodes: int) -> None:
         """SIGKILL, to all of them before any is waited for."""

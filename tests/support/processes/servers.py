@@ -24,6 +24,7 @@ from typing import Protocol, Self
 from tests.support.clients import wire
 from tests.support.places import ROOT
 
+from odradek.common.addresses import format_address
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
 HOST = "127.0.0.1"
@@ -35,15 +36,11 @@ _FIRST_SLICE = int(os.environ.get("TESTS_FIRST_PORT_SLICE", "0"))
 
 
 def ports_of(worker: str) -> range:
-    """Those of a process of pytest-xdist by its name (gw0, gw1, ...), or all where there is but one."""
-    return (
-        _ALL_PORTS[(_FIRST_SLICE + int(worker.removeprefix("gw"))) % _SLICES :: _SLICES]
-        if worker
-        else _ALL_PORTS
-    )
+    """The ports of a process of pytest-xdist, by its name: gw0, gw1, ..."""
+    return _ALL_PORTS[(_FIRST_SLICE + int(worker.removeprefix("gw"))) % _SLICES :: _SLICES]
 
 
-_PORTS = ports_of(os.environ.get("PYTEST_XDIST_WORKER", ""))
+_PORTS = ports_of(os.environ.get("PYTEST_XDIST_WORKER", "gw0"))
 _drawn = itertools.cycle(random.SystemRandom().sample(_PORTS, len(_PORTS)))
 
 
@@ -167,9 +164,11 @@ class Server:
         folder: Path,
         properties: Mapping[str, str] | None = None,
         port: int | None = None,
+        host: str = HOST,
     ) -> None:
         self.flavour = flavour
         self.folder = folder
+        self.host = host
         self.port = port or free_port()
         self.properties = dict(properties or {})
         self.process: subprocess.Popen[bytes] | None = None
@@ -179,7 +178,7 @@ class Server:
 
     @property
     def bootstrap(self) -> str:
-        return f"{HOST}:{self.port}"
+        return format_address(self.host, self.port)
 
     @property
     def pid(self) -> int:
@@ -236,7 +235,7 @@ class Server:
         return self.log.read_bytes()[-size:].decode(errors="replace")
 
     def connect(self, timeout: float = 10.0) -> wire.Connection:
-        return wire.Connection(HOST, self.port, timeout)
+        return wire.Connection(self.host, self.port, timeout)
 
     def kill(self) -> None:
         """SIGKILL and wait. Nothing to do when it does not run."""

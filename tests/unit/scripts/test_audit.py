@@ -33,6 +33,7 @@ class Advisories(BaseHTTPRequestHandler):
         self.wfile.write(json.dumps({"vulns": [ADVISORY]} if name == "leaky" else {}).encode())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("package", "flags", "code", "text"),
     [

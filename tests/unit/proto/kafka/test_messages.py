@@ -1,14 +1,14 @@
 """The derived modules are what the tools derive."""
 
 import importlib.util
-import os
 from pathlib import Path
 
 import pytest
 from tests.support.places import ROOT
 
+from odradek.jepsen.db.kafka_jars import kafka_classpath
+
 MESSAGES = ROOT / "proto" / "odradek" / "proto" / "kafka" / "messages"
-VARIABLE = "ODRADEK_KAFKA_CLIENTS_JAR"
 
 
 def load_tool(name):
@@ -20,11 +20,10 @@ def load_tool(name):
     return tool
 
 
+@pytest.mark.ci
 def test_deriving_again_changes_nothing(tmp_path):
-    jar = os.environ.get(VARIABLE)
-    if not jar:
-        pytest.skip(f"{VARIABLE} is not set: the messages are NOT compared with Kafka's definitions")
-    written = load_tool("derive_messages").derive(Path(jar), tmp_path)
+    (jar,) = Path(kafka_classpath()).parent.glob("kafka-clients-*.jar")
+    written = load_tool("derive_messages").derive(jar, tmp_path)
     for path in written:
         assert path.read_text() == (MESSAGES / path.name).read_text(), path.name
 
