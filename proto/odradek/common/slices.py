@@ -5,6 +5,7 @@ work may pause there, and anything may change during the pause. So it iterates o
 checks a condition in the same step in which it relies on it.
 
 All long work of a loop shares one slice at a time. So thirty large requests delay others no more than one does.
+Short work that comes in crowds, such as the heartbeats of a large group, passes a `Limiter`.
 
 A generator that needs the disk yields a `Wait`, and gets no slice until that is over. So code that steps another
 generator passes on what it yields. A generator that is resumed early, as by `finish`, does the awaited work itself,
@@ -15,8 +16,9 @@ from __future__ import annotations
 
 import asyncio
 import heapq
+import types
 from collections import deque
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Generator, Iterable
 from contextlib import closing
 from itertools import islice
 from math import inf
@@ -45,6 +47,7 @@ _FIRST_SLICES_S: Final = 0.004
 _BRIEF_S: Final = 0.00005
 """How long a new generator runs once new generators have used up `_FIRST_SLICES_S` of this event loop iteration."""
 _SORTED_PER_STEP: Final = 2000
+_REST_S: Final = 0.001
 
 
 class Wait:
@@ -93,6 +96,80 @@ class SharedSteps:
             yield (seen := self._wait)
         if self._error is not None:
             raise self._error
+
+
+class Limiter:
+    """Lets `count` callers go on in each turn of the event loop, in the order of their arrival."""
+
+    def __init__(self, count: int) -> None:
+        self._count = count
+        self._passed = 0
+        self._busy_s = 0.0
+        self._waiting: deque[Callable[[], object]] = deque()
+        self._is_scheduled = False
+
+    def is_full(self) -> bool:
+        return bool(self._waiting) or self._passed >= self._count
+
+    def call_soon(self, action: Callable[[], object]) -> bool:
+        """Queue an action. True if the queue is too long to reach it in the next turn."""
+        self._waiting.append(action)
+        self._schedule()
+        return len(self._waiting) > self._count
+
+    async def turn(self) -> None:
+        """Go on at once if this turn has room, or else wait for one that has."""
+        if self.is_full():
+            await self.later_turn()
+        else:
+            self._passed += 1
+            self._schedule()
+
+    async def later_turn(self) -> None:
+        reached = asyncio.Event()
+        self.call_soon(reached.set)
+        await reached.wait()
+
+    @types.coroutine
+    def pace(self, work: Awaitable[T]) -> Generator[Any, Any, T]:
+        """Await `work` and time its steps. When paced work has run for `SLICE_S`, all of it rests, and then queues.
+
+        A cancellation reaches the work at once."""
+        steps = work.__await__()
+        error = None
+        while True:
+            began_s = perf_counter()
+            try:
+                awaited = steps.send(None) if error is None else steps.throw(error)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            finally:
+                error = None
+                self._busy_s += perf_counter() - began_s
+            try:
+                yield awaited
+                if self._busy_s >= SLICE_S or self._is_scheduled:
+                    yield from self.later_turn().__await__()
+            except BaseException as thrown:
+                error = thrown
+
+    def _schedule(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_soon(self._begin_turn)
+
+    def _begin_turn(self) -> None:
+        if self._waiting and self._busy_s >= SLICE_S:
+            self._busy_s = 0.0
+            asyncio.get_running_loop().call_later(_REST_S, self._begin_turn)
+            return
+        self._passed = min(len(self._waiting), self._count)
+        for _ in range(self._passed):
+            self._waiting.popleft()()
+        self._is_scheduled = False
+        if self._passed:
+            self._schedule()  # behind the coroutines that were just woken, so that their time counts
 
 
 def as_long_as(condition: Callable[[], bool], steps: Steps[T]) -> Steps[T | None]:

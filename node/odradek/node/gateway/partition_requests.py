@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeVar, cast
 
-from odradek.common.slices import Steps, finish, later, release, run
+from odradek.common.slices import Steps, later, release, run
 from odradek.node.dataplane.fetch import DISK_GRACE_MS
 from odradek.node.metadata.image import NO_LEADER, MetadataImage
 from odradek.node.requests.router import NoAnswerError
@@ -23,17 +23,13 @@ PARTITIONS_MAX: Final = 500
 SEARCHES_MAX: Final = 50
 """The same for unread records, each of which may need a batch decompressed."""
 FEW: Final = 8
+"""So many steps over partitions run without a pause, because they are not worth a time slice."""
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """The most bytes read from a log without yielding. A response of the usual size needs one read, and no second copy."""
 
 AskedOffset = ListOffsetsRequest.ListOffsetsPartition
 ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
 T = TypeVar("T")
-
-
-async def work_on(count: int, steps: Steps[T]) -> T:
-    """Run a generator over `count` partitions, yielding to the event loop unless they are too few to be worth it."""
-    return finish(steps) if count <= FEW else await run(steps)
 
 
 def drained(items: list[T]) -> Iterator[T]:

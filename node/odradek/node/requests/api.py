@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from enum import Enum, IntEnum
 from typing import Any, Final, NamedTuple
 
 from odradek.common import slices
 from odradek.common.durations import Durations
+from odradek.common.slices import Limiter
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.api import ApiKey
@@ -128,7 +128,7 @@ class Route(NamedTuple):
     durations: Durations
     fast_path: Callable[[Any], Any] | None = None
     """Serves common requests without `call`. `odradek.testing` removes it, because it would bypass injected faults."""
-    semaphore: asyncio.Semaphore | None = None
+    limiter: Limiter | None = None
     """Limits how many requests of an API that `comes_in_bursts` begin in one turn. All connections share it."""
 
 

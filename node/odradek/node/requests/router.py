@@ -18,7 +18,7 @@ from types import GeneratorType
 from typing import Any, Final
 
 from odradek.common.durations import Durations, new_durations
-from odradek.common.slices import Steps, run
+from odradek.common.slices import Limiter, Steps, run
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.features import DATA_VERSION
@@ -78,8 +78,8 @@ _WITHOUT_CONTROLLER: Final = {
     ErrorCode.NOT_CONTROLLER: "no active controller was found in time: a majority of the voters must be running",
     ErrorCode.REQUEST_TIMED_OUT: "the active controller did not answer in time: check whether the change was made",
 }
-_BURST_REQUESTS_PER_TURN: Final = 16
-"""How many requests of a burst begin in one turn of the event loop: about 5 ms of work."""
+_BURST_REQUESTS_PER_TURN: Final = 8
+"""How many requests of a burst begin in one turn of the event loop: about 2.5 ms of work."""
 
 log = logging.getLogger(__name__)
 
@@ -153,7 +153,7 @@ class Router:
                 self._forward if _is_forwarded(api) else self.handle_locally,
                 self.durations[api.key],
                 api.fast_path and partial(api.fast_path, self._node),
-                asyncio.Semaphore(_BURST_REQUESTS_PER_TURN) if api.comes_in_bursts else None,
+                Limiter(_BURST_REQUESTS_PER_TURN) if api.comes_in_bursts else None,
             )
             for api in self.apis.values()
         }

@@ -17,7 +17,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from odradek.common.slices import run
+from odradek.common.slices import Limiter, run
 from odradek.node.api.console import files, openapi, policy, protocol
 from odradek.node.api.console.calls import ELEMENTS_MAX, ApiCalls, ApiMethod, reserve_for_lists, respond
 from odradek.node.api.console.findings import Findings
@@ -25,7 +25,6 @@ from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.console.protocol import HttpRefusalError
 from odradek.node.api.console.sites import OwnSite
-from odradek.node.api.console.turns import RequestTurns
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import FAULT, StatusError, refused
 from odradek.node.api.grpc.serving.message_memory import parse_request
@@ -49,7 +48,8 @@ class ConsoleApp:
 
     def __init__(self, node: Node, is_joined: Callable[[], bool]) -> None:
         self._node = node
-        self._turns = RequestTurns()
+        self._limiter = Limiter(1)
+        """Fifty pages that ask for a large record together would otherwise each copy it in the same turn."""
         self._site = OwnSite(node)
         self._calls = ApiCalls(node)
         self._logins = HttpLogins(node, is_joined)
@@ -64,7 +64,7 @@ class ConsoleApp:
         }
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await self._turns.run(self._serve(scope, receive, send))
+        await self._limiter.pace(self._serve(scope, receive, send))
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
         await asyncio.sleep(0)  # the first step must wait for its turn too

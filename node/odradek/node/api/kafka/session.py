@@ -20,7 +20,7 @@ from time import perf_counter_ns
 from typing import Any
 
 from odradek.common.durations import SUM
-from odradek.common.slices import Steps, is_busy
+from odradek.common.slices import Limiter, Steps, is_busy
 from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.api.kafka.throttle import Throttle
@@ -238,9 +238,9 @@ class KafkaSession:
     def _call_handler(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
         if route.api.key == _PRODUCE:
             frame = keep(frame)  # the handler may append its records in a later turn
-        semaphore = self._served[route.api.key].semaphore
-        if semaphore is not None and (semaphore.locked() or is_busy(asyncio.get_running_loop())):
-            answer = self._call_in_turn(semaphore, route, keep(frame))
+        limiter = self._served[route.api.key].limiter
+        if limiter is not None and (limiter.is_full() or is_busy(asyncio.get_running_loop())):
+            answer = self._call_in_turn(limiter, route, keep(frame))
         elif (request := _decode_short(route, frame)) is None:
             answer = answer_of(self._decode_and_call(route, keep(frame)))
         elif _asks_for_everything(route.api.key, request):
@@ -269,16 +269,13 @@ class KafkaSession:
         request = yield from decode_steps(request_class(route.api.key), route.version, frame, route.body_at)
         return self._served[route.api.key].call(route.context, request, route.version)
 
-    async def _call_in_turn(
-        self, semaphore: asyncio.Semaphore, route: SessionRoute, frame: memoryview
-    ) -> Any:
-        async with semaphore:
-            await asyncio.sleep(0)  # the event loop serves other connections meanwhile
-            request = _decode_short(route, frame)
-            if request is None:
-                answer = answer_of(self._decode_and_call(route, frame))
-            else:
-                answer = self._served[route.api.key].call(route.context, request, route.version)
+    async def _call_in_turn(self, limiter: Limiter, route: SessionRoute, frame: memoryview) -> Any:
+        await limiter.turn()
+        request = _decode_short(route, frame)
+        if request is None:
+            answer = answer_of(self._decode_and_call(route, frame))
+        else:
+            answer = self._served[route.api.key].call(route.context, request, route.version)
         return await settled(answer)
 
     async def _call_with_room(self, route: SessionRoute, request: Message) -> Any:

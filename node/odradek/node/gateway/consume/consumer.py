@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from functools import partial
 from typing import Any, TypeVar
 
-from odradek.common.slices import Steps, collect, in_order, run
+from odradek.common.slices import Limiter, Steps, collect, in_order, run, run_if_long
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.delivery import Delivery
@@ -31,7 +31,7 @@ from odradek.node.gateway.consume.subscription import (
     TopicPartition,
     partition_count,
 )
-from odradek.node.gateway.partition_requests import work_on
+from odradek.node.gateway.partition_requests import FEW
 from odradek.node.gateway.publish import PublishService
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -197,7 +197,7 @@ class StreamConsumer:
 
     # -- the work
 
-    async def run(self, waking: asyncio.Semaphore) -> None:
+    async def run(self, waking: Limiter) -> None:
         """Serve the stream until the client half-closes it. Raises ConsumeError. A disconnect cancels it.
 
         Call `close` afterwards. `waking` limits how many of the node's consumers wake in one event loop iteration.
@@ -281,8 +281,7 @@ class StreamConsumer:
             await self._write(self._outbox.popleft())
         else:
             await self._awake.wait()
-            await self._waking.acquire()
-            self._loop.call_soon(self._waking.release)
+            await self._waking.turn()
             self._awake.clear()
 
     def _raise_failure(self) -> None:
@@ -515,7 +514,7 @@ class StreamConsumer:
         if not self._delivery.has_credit:
             return
         sending = self._fetcher.send_fetches(self._progress, self._loop.time(), self._delivery.fetch_bytes)
-        retry_at_s = await work_on(len(self._progress), sending)
+        retry_at_s = await run_if_long(sending, FEW)
         if retry_at_s:
             if self._retry is not None:
                 self._retry.cancel()

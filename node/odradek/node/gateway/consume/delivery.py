@@ -9,14 +9,14 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
-from odradek.common.slices import Steps, run
+from odradek.common.slices import Steps, run, run_if_long
 from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.fetcher import Fetcher
 from odradek.node.gateway.consume.positions import PositionFinder
 from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
 from odradek.node.gateway.consume.reading import RecordReader, TakenRecords
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeError, TopicPartition
-from odradek.node.gateway.partition_requests import drained, work_on
+from odradek.node.gateway.partition_requests import FEW, drained
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
@@ -145,7 +145,7 @@ class Delivery:
             self._keep_records()
             self._claim.release()
             self._claim = fetch.claim
-            await work_on(len(fetch.offsets), self._sift(fetch.offsets, fetch.response.result()))
+            await run_if_long(self._sift(fetch.offsets, fetch.response.result()), FEW)
         message = _RecordsMessage()
         await run(self._fill(message))
         if size := message.size:

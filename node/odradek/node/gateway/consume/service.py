@@ -7,14 +7,14 @@ import logging
 from collections.abc import Coroutine, Set
 from typing import Any, Final, Protocol
 
-from odradek.common.slices import Steps, run, spawn
+from odradek.common.slices import Limiter, Steps, run, spawn
 from odradek.node.gateway.consume.subscription import ConsumeError
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 
 RECONNECT_GRACE_S: Final = 2.0
 STOP_TIMEOUT_S: Final = 2.0
-WOKEN_PER_TURN: Final = 12
+WOKEN_PER_TURN: Final = 8
 """The most consumers that wake in one turn of the loop. A record may wake thousands, outside of the time slices."""
 
 log = logging.getLogger(__name__)
@@ -29,7 +29,7 @@ class ServedConsumer(Protocol):
     def fail(self, failure: ConsumeError) -> None: ...
     def on_image(self, changed: Set[str]) -> Steps[None]: ...
     def on_acls(self) -> Steps[None]: ...
-    async def run(self, waking: asyncio.Semaphore) -> None: ...
+    async def run(self, waking: Limiter) -> None: ...
     async def commit_before_error(self) -> None: ...
     def on_client_gone(self) -> None: ...
     async def close(self, reason: str, *, leaves: bool) -> bool: ...
@@ -48,7 +48,7 @@ class ConsumeService:
         self._in_grace: set[asyncio.Task[Any]] = set()
         """The tasks of `_closing` that wait for a static member to reconnect."""
         self._is_stopping = False
-        self._waking = asyncio.Semaphore(WOKEN_PER_TURN)
+        self._waking = Limiter(WOKEN_PER_TURN)
         self._changed: set[str] = set()
         self._acls: object = None
         self._have_acls_changed = False

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 from odradek.common.slices import Steps, run_if_long
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S, RETRY_PAUSE_S
-from odradek.node.gateway.partition_requests import work_on
+from odradek.node.gateway.partition_requests import FEW
 from odradek.node.gateway.queue.fetcher import ANY_EPOCH
 from odradek.node.gateway.queue.held import HeldMessages, HeldRun, PartitionId, id_ranges
 from odradek.node.gateway.queue.membership import ShareMember
@@ -201,8 +201,8 @@ class Settler:
 
     async def _send(self, leader: int, pending: list[_Acknowledgement]) -> None:
         """Send acknowledgements until each has a result. One that fails is retried for as long as its lock lasts."""
-        while pending and (by_partition := await work_on(len(pending), self._still_locked(pending))):
-            request = await work_on(len(pending), self._request(by_partition))
+        while pending and (by_partition := await run_if_long(self._still_locked(pending), FEW)):
+            request = await run_if_long(self._request(by_partition), FEW)
             results, lock_s = await self._ask(leader, request)
             pending = []
             for partition, sent in by_partition.items():
@@ -214,7 +214,7 @@ class Settler:
                     await self._send(leader, sent[: len(sent) // 2])
                     await self._send(leader, sent[len(sent) // 2 :])
                 else:
-                    pending += await work_on(len(sent), self._on_result(sent, result, lock_s))
+                    pending += await run_if_long(self._on_result(sent, result, lock_s), FEW)
             if pending:
                 await asyncio.sleep(RETRY_PAUSE_S)
 

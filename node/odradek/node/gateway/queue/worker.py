@@ -13,7 +13,7 @@ from functools import partial
 from random import Random
 from typing import Final, NamedTuple
 
-from odradek.common.slices import Steps, collect, run, run_if_long
+from odradek.common.slices import Limiter, Steps, collect, run, run_if_long
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.delivery import FETCH_BYTES_MAX, MESSAGE_BYTES_MAX, TIGHT_DIVISOR
 from odradek.node.gateway.consume.subscription import ConsumeError
@@ -136,7 +136,7 @@ class StreamWorker:
 
     # -- the work
 
-    async def run(self, waking: asyncio.Semaphore) -> None:
+    async def run(self, waking: Limiter) -> None:
         """Serve the stream until the client half-closes it. Raises ConsumeError. A disconnect cancels it."""
         await run(self.on_acls())
         self._raise_failure()
@@ -163,8 +163,7 @@ class StreamWorker:
             await self._report()
             if not self._awake.is_set():
                 await self._awake.wait()
-                await waking.acquire()
-                self._loop.call_soon(waking.release)
+                await waking.turn()
         await self.commit_before_error()
         await self._report()
 

@@ -9,6 +9,7 @@ import pytest
 from tests.support.waiting import until
 
 from odradek.common.durations import SUM, new_durations
+from odradek.common.slices import Limiter
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.net.limits import ConnectionLimits
@@ -92,15 +93,16 @@ async def test_produces_overlap_and_a_half_closed_peer_gets_their_answers_in_ord
 
 
 async def test_a_request_of_a_burst_waits_for_its_turn_and_keeps_its_place(peer):
-    semaphore = asyncio.Semaphore(0)
-    peer.routes[FETCH] = peer.routes[FETCH]._replace(semaphore=semaphore)
+    limiter = Limiter(0)
+    peer.routes[FETCH] = peer.routes[FETCH]._replace(limiter=limiter)
     peer.send(FETCH, METADATA)
     peer.writer.write_eof()
-    await until(lambda: semaphore._waiters, pause_s=0)
+    await until(lambda: limiter._waiting, pause_s=0)
     await peer.started(0)
-    semaphore.release()
+    limiter._count = 1
+    limiter._schedule()
     await peer.started(1)
-    assert not semaphore.locked(), "a request that waits for its response must let the next one pass"
+    assert not limiter.is_full(), "a request that waits for its response must let the next one pass"
     peer.waiting[0].resolve(FetchResponse())
     await peer.started(2)
     peer.waiting[1].resolve(MetadataResponse())

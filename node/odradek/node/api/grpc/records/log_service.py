@@ -5,19 +5,19 @@ from __future__ import annotations
 from functools import cache
 from typing import Any, Final
 
-from odradek.common.slices import Steps, collect, later, release, run
+from odradek.common.slices import Steps, collect, later, release, run, run_if_long
 from odradek.node.api.grpc.arguments import non_empty, one_of, short_id
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
 from odradek.node.api.grpc.records.log_messages import ProduceBatches, encode_fetched
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
 from odradek.node.gateway.partition_requests import (
+    FEW,
     PARTITIONS_MAX,
     SEARCHES_MAX,
     ask_leaders,
     drained,
     fetch_within_limit,
-    work_on,
 )
 from odradek.node.gateway.publish import INTERNAL_TOPIC
 from odradek.node.metadata.image import TopicImage
@@ -72,7 +72,6 @@ def timestamp_of(position: record_pb2.Position) -> int:
 
 async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse:
     non_empty(request.partitions, "partitions")
-    count = len(request.partitions)
     asked = ProduceRequest(acks=acks_of(request.acks), timeout_ms=call.timeout_ms())
     asked.transactional_id = (
         short_id(request.transactional_id, "transactional_id") if request.transactional_id else None
@@ -90,7 +89,7 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
             asked.topic_data.append(asked.TopicProduceData(name=name, partition_data=[partition]))
             yield
 
-    await work_on(count, add_batches())
+    await run_if_long(add_batches(), FEW)
     answer = pb.ProduceResponse()
     response = await call.handle_locally(asked)
 
@@ -111,7 +110,7 @@ async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse
                 )
                 yield
 
-    await work_on(count, add_results())
+    await run_if_long(add_results(), FEW)
     return answer
 
 
@@ -121,7 +120,7 @@ async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
         raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
     bytes_max = TIGHT_BYTES_MAX if call.node.memory.is_tight else RESPONSE_BYTES_MAX
     asked = FetchRequest(
-        topics=await work_on(len(request.partitions), collect(map(_to_fetch, request.partitions))),
+        topics=await run_if_long(collect(map(_to_fetch, request.partitions)), FEW),
         max_wait_ms=min(request.max_wait_ms, FETCH_WAIT_MS_MAX),
         min_bytes=request.min_bytes or 1,
         max_bytes=request.max_bytes or FETCH_BYTES_MAX,
@@ -138,7 +137,7 @@ async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
         for topic in drained(response.responses)
         for one in drained(topic.partitions)
     )
-    return await work_on(len(request.partitions), encode_fetched(partitions))
+    return await run_if_long(encode_fetched(partitions), FEW)
 
 
 def _to_fetch(one: pb.FetchPartition) -> FetchRequest.FetchTopic:
