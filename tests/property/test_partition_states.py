@@ -200,13 +200,9 @@ class Partitions(RuleBasedStateMachine):
             lambda: self.world.run(lambda image: assign_replicas(image, request, self.world.rules_of))
         )
 
-    @rule(percentage=st.integers(0, 50), limit=st.integers(1, 3))
-    def balance(self, percentage: int, limit: int) -> None:
-        self.change(
-            lambda: self.world.run(
-                lambda image: balance_leaders(image, percentage, self.world.rules_of, limit)
-            )
-        )
+    @rule(limit=st.integers(1, 3))
+    def balance(self, limit: int) -> None:
+        self.change(lambda: self.world.run(lambda image: balance_leaders(image, self.world.rules_of, limit)))
 
     # -- rules
 

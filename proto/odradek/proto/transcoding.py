@@ -129,15 +129,17 @@ def encode_known(message: Any) -> bytes:
 
 def field_head(number: int, size: int) -> bytes:
     """Return the tag and the length that precede `size` bytes in a protobuf field."""
-    return _varint(number << 3 | 2) + _varint(size)
+    return varint(number << 3 | 2) + varint(size)
 
 
 def _field(number: int, content: bytes | None) -> bytes:
     return b"" if content is None else field_head(number, len(content)) + content
 
 
-def _varint(value: int) -> bytes:
-    encoded, value = bytearray(), value % 2**64
+def varint(value: int) -> bytes:
+    """Encode an integer as protobuf does: a negative one as 64 bits."""
+    encoded = bytearray()
+    value %= 2**64
     while value > 0x7F:
         encoded.append(value & 0x7F | 0x80)
         value >>= 7
@@ -278,7 +280,7 @@ def encode_consumed(
         offset_delta, timestamp_delta, key, value, headers, end = read_record(data, pos)
         if (offset := wrap(base_offset + offset_delta)) >= position:
             timestamp = base_timestamp + (timestamp_delta if has_deltas else 0)
-            parts = [b"\x08", _varint(offset), b"\x10", _varint(timestamp)]
+            parts = [b"\x08", varint(offset), b"\x10", varint(timestamp)]
             parts += _field(3, key), _field(4, value)
             for name, content in headers:
                 text = name.encode("utf-8", "surrogateescape").decode("utf-8", "replace")

@@ -104,7 +104,7 @@ class Interpreter:
         return self.do_elect(number, unclean=True)
 
     def do_balance(self) -> None:
-        self.world.run(lambda image: balance_leaders(image, 0, self.world.rules_of))
+        self.world.run(lambda image: balance_leaders(image, self.world.rules_of))
 
     def do_hear(self, one: str) -> None:
         self.world.heard |= {int(one)}

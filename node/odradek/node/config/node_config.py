@@ -136,7 +136,6 @@ class NodeConfig:
     default_replication_factor = _Setting("default.replication.factor", int)
     auto_create_topics_enable = _Setting("auto.create.topics.enable", bool)
     delete_topic_enable = _Setting("delete.topic.enable", bool)
-    message_max_bytes = _Setting("message.max.bytes", int)
     min_insync_replicas = _Setting("min.insync.replicas", int)
 
     fetch_max_bytes = _Setting("fetch.max.bytes", int)
@@ -145,8 +144,6 @@ class NodeConfig:
     telemetry_max_bytes = _Setting("telemetry.max.bytes", int)
 
     socket_request_max_bytes = _Setting("socket.request.max.bytes", int)
-    socket_send_buffer_bytes = _Setting("socket.send.buffer.bytes", int)
-    socket_receive_buffer_bytes = _Setting("socket.receive.buffer.bytes", int)
     socket_listen_backlog_size = _Setting("socket.listen.backlog.size", int)
     connections_max_idle_ms = _Setting("connections.max.idle.ms", int)
     max_connections = _Setting("max.connections", int)
@@ -157,20 +154,12 @@ class NodeConfig:
 
     transaction_max_timeout_ms = _Setting("transaction.max.timeout.ms", int)
     producer_id_expiration_ms = _Setting("producer.id.expiration.ms", int)
-    producer_id_expiration_check_interval_ms = _Setting("producer.id.expiration.check.interval.ms", int)
 
     log_cleaner_enable = _Setting("log.cleaner.enable", bool)
     log_cleaner_backoff_ms = _Setting("log.cleaner.backoff.ms", int)
     log_cleaner_dedupe_buffer_size = _Setting("log.cleaner.dedupe.buffer.size", int)
     log_cleaner_io_max_bytes_per_second = _Setting("log.cleaner.io.max.bytes.per.second", float)
     log_retention_check_interval_ms = _Setting("log.retention.check.interval.ms", int)
-    log_flush_offset_checkpoint_interval_ms = _Setting("log.flush.offset.checkpoint.interval.ms", int)
-    log_flush_start_offset_checkpoint_interval_ms = _Setting(
-        "log.flush.start.offset.checkpoint.interval.ms", int
-    )
-    replica_high_watermark_checkpoint_interval_ms = _Setting(
-        "replica.high.watermark.checkpoint.interval.ms", int
-    )
     replica_lag_time_max_ms = _Setting("replica.lag.time.max.ms", int)
     replica_fetch_wait_max_ms = _Setting("replica.fetch.wait.max.ms", int)
     replica_fetch_min_bytes = _Setting("replica.fetch.min.bytes", int)
@@ -181,7 +170,6 @@ class NodeConfig:
     leader_replication_throttled_rate = _Setting("leader.replication.throttled.rate", int)
     follower_replication_throttled_rate = _Setting("follower.replication.throttled.rate", int)
     replica_alter_log_dirs_bytes_per_second = _Setting("replica.alter.log.dirs.io.max.bytes.per.second", int)
-    metadata_snapshot_bytes = _Setting("metadata.log.max.record.bytes.between.snapshots", int)
 
     broker_heartbeat_interval_ms = _Setting("broker.heartbeat.interval.ms", int)
     broker_session_timeout_ms = _Setting("broker.session.timeout.ms", int)

@@ -2,12 +2,11 @@
 
 The controller runs this at an interval, and only while some partition is not led by its preferred replica.
 
-Source: Kafka's `auto.leader.rebalance.enable` and `leader.imbalance.per.broker.percentage`.
+Source: Kafka's `auto.leader.rebalance.enable`.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import Final
 
 from odradek.common.slices import Steps
@@ -24,26 +23,19 @@ def needs_balance(image: MetadataImage) -> bool:
 
 
 def balance_leaders(
-    image: MetadataImage, percentage: int, rules_of: RulesOf, limit: int = ELECTIONS_PER_ENTRY_MAX
+    image: MetadataImage, rules_of: RulesOf, limit: int = ELECTIONS_PER_ENTRY_MAX
 ) -> Steps[ControllerResult[bool]]:
-    """Move leadership back to each broker that does not lead over `percentage` percent of its preferred partitions.
-    Changes at most `limit` partitions. The response says whether more are left."""
+    """Elect the preferred leaders of at most `limit` partitions. The response says whether more are left."""
     eligible_brokers = EligibleBrokers.of(image)
-    wanted: Counter[int] = Counter()
-    lost: Counter[int] = Counter()
-    for (replicas, leader, _), count in image.layouts.items():
-        wanted[replicas[0]] += count
-        lost[replicas[0]] += count * (leader != replicas[0])
-    over = {
-        one for one in lost if lost[one] * 100 > percentage * wanted[one] and eligible_brokers.is_active(one)
-    }
+    displaced = {replicas[0] for replicas, leader, _ in image.layouts if leader != replicas[0]}
+    ready = set(filter(eligible_brokers.is_active, displaced))
     changes = PartitionChanges()
-    for topic in image.topics_by_id.values() if over else ():
+    for topic in image.topics_by_id.values() if ready else ():
         for number, partition in enumerate(topic.partitions):
             if number % PARTITIONS_PER_STEP == 0:
                 yield
             preferred = partition.replicas[0]
-            if partition.leader == preferred or preferred not in over or preferred not in partition.isr:
+            if partition.leader == preferred or preferred not in ready or preferred not in partition.isr:
                 continue
             if changes.count == limit:
                 return ControllerResult(changes.records, True)

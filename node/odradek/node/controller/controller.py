@@ -355,11 +355,7 @@ class Controller:
     async def _balance(self) -> None:
         """Elect preferred leaders, a few partitions per log entry, so that other changes can run in between."""
         try:
-            while await self.run(
-                lambda image: balance_leaders(
-                    image, self._settings.imbalance_percentage, self.rules_of(image)
-                )
-            ):
+            while await self.run(lambda image: balance_leaders(image, self.rules_of(image))):
                 pass
         except ControllerError:
             return

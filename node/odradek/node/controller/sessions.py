@@ -18,7 +18,6 @@ Source: KIP-631 (BrokerHeartbeatManager), KIP-841.
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
@@ -68,7 +67,6 @@ class BrokerSessions:
         self._timeout_ms = timeout_ms
         self._heartbeat_ms = heartbeat_ms
         self._by_broker: dict[int, BrokerSession] = {}
-        self._heap: list[tuple[int, int]] = []  # (deadline, broker); a stale entry is pushed again
 
     def __len__(self) -> int:
         return len(self._by_broker)
@@ -80,16 +78,15 @@ class BrokerSessions:
         """Start fresh sessions for the unfenced `brokers`, given as (broker id, epoch, lease length)."""
         self.clear()
         for broker_id, epoch, lease_ms in brokers:
-            self._put(broker_id, BrokerSession(epoch, now_ms + max(self._timeout_ms, lease_ms)))
+            self._by_broker[broker_id] = BrokerSession(epoch, now_ms + max(self._timeout_ms, lease_ms))
 
     def clear(self) -> None:
         self._by_broker.clear()
-        self._heap.clear()
 
     def open(self, broker_id: int, epoch: int, now_ms: int) -> None:
         """Start the session of a newly registered broker. The registration counts as its first contact."""
         session = BrokerSession(epoch, now_ms + self._timeout_ms, heard_ms=now_ms)
-        self._put(broker_id, session)
+        self._by_broker[broker_id] = session
 
     def remove(self, broker_id: int) -> None:
         self._by_broker.pop(broker_id, None)
@@ -101,7 +98,7 @@ class BrokerSessions:
         session = self._by_broker.get(broker_id)
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, 0)
-            self._put(broker_id, session)
+            self._by_broker[broker_id] = session
         session.lapses_ms = now_ms + max(self._timeout_ms, lease_ms)
         session.heard_ms = now_ms
         session.metadata_offset = metadata_offset
@@ -118,25 +115,18 @@ class BrokerSessions:
 
     def next_deadline_ms(self) -> int | None:
         """Return when the next broker session expires unless a heartbeat arrives, or None without sessions."""
-        while self._heap:
-            deadline_ms, broker_id = self._heap[0]
-            session = self._by_broker.get(broker_id)
-            if session is None or session.is_being_fenced:
-                heapq.heappop(self._heap)
-            elif session.lapses_ms > deadline_ms:
-                heapq.heapreplace(self._heap, (session.lapses_ms, broker_id))
-            else:
-                return deadline_ms
-        return None
+        sessions = self._by_broker.values()
+        return min((session.lapses_ms for session in sessions if not session.is_being_fenced), default=None)
 
     def pop_lapsed(self, now_ms: int) -> list[tuple[int, int]]:
         """Return (broker id, epoch) of the expired sessions. Each is returned once, for the caller to fence."""
         lapsed: list[tuple[int, int]] = []
-        while (deadline_ms := self.next_deadline_ms()) is not None and deadline_ms <= now_ms:
-            _, broker_id = heapq.heappop(self._heap)
-            session = self._by_broker[broker_id]
-            session.is_being_fenced = True
-            lapsed.append((broker_id, session.epoch))
+        for broker_id, session in sorted(
+            self._by_broker.items(), key=lambda item: (item[1].lapses_ms, item[0])
+        ):
+            if session.lapses_ms <= now_ms and not session.is_being_fenced:
+                session.is_being_fenced = True
+                lapsed.append((broker_id, session.epoch))
         return lapsed
 
     def is_lapsed(self, broker_id: int, now_ms: int) -> bool:
@@ -149,7 +139,6 @@ class BrokerSessions:
         if session is not None and session.is_being_fenced:
             session.is_being_fenced = False
             session.lapses_ms = max(session.lapses_ms, now_ms + self._heartbeat_ms)
-            heapq.heappush(self._heap, (session.lapses_ms, broker_id))
 
     def decide_takeover(self, broker_id: int, incarnation_id: bytes, now_ms: int) -> TakeoverDecision:
         """Decide whether a new process may take the broker id from the registered one."""
@@ -185,7 +174,3 @@ class BrokerSessions:
             for broker in active
             if broker != broker_id and (other := self._by_broker.get(broker)) is not None and other.heard
         )
-
-    def _put(self, broker_id: int, session: BrokerSession) -> None:
-        self._by_broker[broker_id] = session
-        heapq.heappush(self._heap, (session.lapses_ms, broker_id))

@@ -22,8 +22,6 @@ class ControllerSettings:
     """The settings of broker sessions and leader balancing. Their defaults are in `config/tables`.
 
     `is_alone` means that this node is the whole cluster: no other could take over, so no broker is watched or fenced.
-    `imbalance_percentage` is the share of a broker's preferred partitions that others may lead before leadership moves
-    back. It is 0, as in Kafka since 4.0, which has no setting for it.
     """
 
     is_alone: bool
@@ -31,7 +29,6 @@ class ControllerSettings:
     heartbeat_interval_ms: int
     balances_leaders: bool
     balance_interval_ms: int
-    imbalance_percentage: int = 0
 
     @classmethod
     def of(cls, config: NodeConfig) -> Self:

@@ -31,6 +31,7 @@ from odradek.node.metadata.tables import (
     TokenRecord,
 )
 from odradek.proto.kafka.codec import decode_exactly, decode_from, decode_steps, encode_steps
+from odradek.proto.kafka.primitives import DecodeError, read_uvarint, uvarint
 from odradek.proto.kafka.schema import (
     Message,
     Struct,
@@ -342,26 +343,22 @@ class ControllerResult(Generic[R]):
     response: R
 
 
-class BadEntryError(ValueError):
-    """An entry or snapshot of the metadata log is malformed."""
-
-
 def append_records(frame: bytearray, records: Iterable[Record]) -> Steps[None]:
     """Encode records and append them to the bytes of a log entry or snapshot, which begin with `EMPTY_FRAME`."""
     for record in records:
         body = b"".join((yield from encode_steps(record, RECORD_VERSION)))
-        _write_varint(frame, _TYPES[type(record)])
-        _write_varint(frame, RECORD_VERSION)
-        _write_varint(frame, len(body))
+        frame += uvarint(_TYPES[type(record)])
+        frame += uvarint(RECORD_VERSION)
+        frame += uvarint(len(body))
         frame += body
         yield
 
 
 def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[None]:
     """Decode a log entry or snapshot and call `take` with each record. Raises `LaterReleaseError` for an unknown format
-    or record type, and `BadEntryError` or `DecodeError` for corrupt bytes."""
+    or record type, and `DecodeError` for corrupt bytes."""
     if not frame:
-        raise BadEntryError("metadata frame without a byte")
+        raise DecodeError("metadata frame without a byte")
     if frame[0] != FRAME_FORMAT:
         raise LaterReleaseError(f"format {frame[0]} of the metadata")
     position, end = 1, len(frame)
@@ -374,7 +371,7 @@ def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[N
         if cls is None or version != RECORD_VERSION:
             raise LaterReleaseError(f"metadata records of type {number}, version {version}")
         if length > end - position:
-            raise BadEntryError(f"metadata record of {length} bytes where {end - position} are left")
+            raise DecodeError(f"metadata record of {length} bytes where {end - position} are left")
         body = frame[position : position + length]
         position += length
         record: Record
@@ -426,23 +423,8 @@ class _RunReader:
         return run, end
 
 
-def _write_varint(out: bytearray, value: int) -> None:
-    while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-
-
 def _read_varint(data: bytes, position: int) -> tuple[int, int]:
-    if position < len(data) and data[position] < 0x80:
-        return data[position], position + 1
-    value = shift = 0
-    while True:
-        if position >= len(data) or shift > 63:
-            raise BadEntryError("metadata frame ends inside a number")
-        byte = data[position]
-        position += 1
-        value |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            return value, position
-        shift += 7
+    try:
+        return read_uvarint(data, position)
+    except IndexError:
+        raise DecodeError("metadata frame ends inside a number") from None

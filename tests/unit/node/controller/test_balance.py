@@ -16,8 +16,8 @@ def returned(partitions):
     return world
 
 
-def balance(world, percentage=0, limit=100):
-    return world.run(lambda image: balance_leaders(image, percentage, world.rules_of, limit))
+def balance(world, limit=100):
+    return world.run(lambda image: balance_leaders(image, world.rules_of, limit))
 
 
 def test_leadership_goes_back_a_few_at_a_time():
@@ -28,17 +28,6 @@ def test_leadership_goes_back_a_few_at_a_time():
     assert not balance(world, limit=2)
     assert not needs_balance(world.image)
     assert world.show("t", 0) == "1 leads 1 2 3, isr 2 3 1 (epoch 2)"
-
-
-def test_who_leads_enough_is_left_alone():
-    world = returned(4)
-    for number in range(3):
-        world.put("t", number, leader=1)
-    entries = len(world.entries)
-    assert not balance(world, percentage=25)
-    assert len(world.entries) == entries
-    balance(world, percentage=24)
-    assert not needs_balance(world.image)
 
 
 def test_who_is_not_in_sync_cannot_lead_yet():

@@ -49,7 +49,7 @@ class TestWhichValueCounts:
         image = after(image, [set_config(TOPIC, "t", retention_ms="5")])
         assert effective.node(image) is node
         image = after(image, [set_config(BROKER, "", message_max_bytes="77")])
-        assert effective.node(image).message_max_bytes == 77
+        assert effective.node(image).value("message.max.bytes") == 77
 
     @pytest.mark.parametrize(
         ("own", "default"),
@@ -83,7 +83,7 @@ class TestWhichValueCounts:
             image,
             [set_config(BROKER, "", message_max_bytes="many"), set_config(TOPIC, "t", retention_ms="x")],
         )
-        assert effective.node(image).message_max_bytes == 1_048_588
+        assert effective.node(image).value("message.max.bytes") == 1_048_588
         assert effective.log_config(image, "t").retention_ms == 604_800_000
 
 

@@ -3,7 +3,6 @@ from tests.support.in_process.image_world import decode_records, encode_records
 
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.metadata.records import (
-    BadEntryError,
     BrokerChangeRecord,
     ClusterRecord,
     ConfigRecord,
@@ -89,7 +88,7 @@ def test_ten_thousand_small_topics_are_less_than_a_megabyte():
     ],
 )
 def test_a_damaged_frame_is_refused(frame):
-    with pytest.raises(BadEntryError):
+    with pytest.raises(DecodeError):
         decode_records(frame)
 
 

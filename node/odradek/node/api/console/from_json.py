@@ -21,6 +21,7 @@ from odradek.common.text_files import MARK, marked_encoding
 from odradek.node.api.console.fields import JsonField, fields_of
 from odradek.node.api.grpc.refusal import StatusError, invalid
 from odradek.proto.kafka.primitives import uvarint
+from odradek.proto.transcoding import varint
 
 PIECE_BYTES: Final = 64 * 1024
 _NAME_BYTES_MAX: Final = 1024
@@ -258,12 +259,7 @@ def _scalar(field: JsonField, word: str, is_quoted: bool) -> bytes | None:
         number = field.type.values_by_name[word].number
     else:
         number = _whole_number(word, 64 if field.kind == "int64" else 32)
-    return None if number is None else uvarint(field.number << 3 | _VARINT) + _varint(number % 2**64)
-
-
-def _varint(value: int) -> bytes:
-    """Encode up to 64 bits. Kafka's `uvarint` ends at 32."""
-    return uvarint(value) if value < 2**32 else bytes([value & 127 | 128]) + _varint(value >> 7)
+    return None if number is None else uvarint(field.number << 3 | _VARINT) + varint(number)
 
 
 def _whole_number(word: str, bits: int) -> int | None:
