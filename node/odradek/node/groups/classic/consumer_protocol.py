@@ -9,17 +9,18 @@ Source: ConsumerProtocolSubscription.json, ConsumerProtocolAssignment.json.
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Iterable, Mapping, Sequence
 
-from odradek.common.slices import Steps, collect, finish, in_order
-from odradek.proto.kafka.source import ELEMENTS_PER_STEP
+from odradek.common.slices import Steps, finish, in_order
+from odradek.proto.kafka.codec import DecodeError, decode_steps, encode_steps
+from odradek.proto.kafka.messages.consumer_protocol import (
+    ConsumerProtocolAssignment,
+    ConsumerProtocolSubscription,
+)
+from odradek.proto.kafka.schema import Message, Struct, array, int32, string
 
 CONSUMER_PROTOCOL_TYPE = "consumer"
-_SHORT = struct.Struct(">h")
-_INT = struct.Struct(">i")
-_HEAD = struct.Struct(">hi")
-_NO_USER_DATA = _INT.pack(-1)
+_VERSION = bytes(2)
 
 Assignment = Mapping[str, Sequence[int]]
 """Partition numbers by topic."""
@@ -29,20 +30,34 @@ class MalformedAssignmentError(ValueError):
     """A member's assignment is not in the format of the consumer protocol."""
 
 
+class _SubscribedTopics(Message, versions="0"):
+    """A subscription up to its user data, which may be malformed."""
+
+    topics: list[str] = array(string, "0+")
+
+
+class _AssignedTopics(Message, versions="0"):
+    """An assignment up to its user data, which may be malformed."""
+
+    topics: list[_AssignedTopics.Topic] = array("Topic", "0+")
+
+    class Topic(Struct):
+        name: str = string("0+")
+        partitions: list[int] = array(int32, "0+")
+
+
 def encode_subscription(topics: Iterable[str]) -> Steps[bytes]:
-    names = yield from collect(map(_string, (yield from in_order(set(topics)))))
-    return b"".join([_HEAD.pack(0, len(names)), *names, _NO_USER_DATA])
+    message = ConsumerProtocolSubscription(topics=(yield from in_order(set(topics))))
+    return b"".join((yield from encode_steps(message, 0, bytearray(_VERSION))))
 
 
 def encode_assignment(assignment: Assignment, user_data: bytes | None = None) -> Steps[bytes]:
     """Encode one member's assignment. Only that member reads `user_data`, which is the last field."""
-    out = [_HEAD.pack(0, len(assignment))]
+    message = ConsumerProtocolAssignment(user_data=user_data)
     for topic, partitions in (yield from in_order(assignment.items())):
-        out.append(_string(topic))
-        out.append(struct.pack(f">i{len(partitions)}i", len(partitions), *partitions))
+        message.assigned_partitions.append(message.TopicPartition(topic=topic, partitions=list(partitions)))
         yield
-    out.append(_NO_USER_DATA if user_data is None else _INT.pack(len(user_data)) + user_data)
-    return b"".join(out)
+    return b"".join((yield from encode_steps(message, 0, bytearray(_VERSION))))
 
 
 def decode_assignment(data: bytes) -> Steps[dict[str, list[int]]]:
@@ -50,32 +65,14 @@ def decode_assignment(data: bytes) -> Steps[dict[str, list[int]]]:
     if not data:
         return {}
     try:
-        _, count = _HEAD.unpack_from(data, 0)
-        position = _HEAD.size
-        assignment: dict[str, list[int]] = {}
-        for _ in range(count):
-            (length,) = _SHORT.unpack_from(data, position)
-            position += _SHORT.size
-            if length < 0 or position + length > len(data):
-                raise MalformedAssignmentError(f"a topic of {length} bytes at {position}")
-            topic = str(data[position : position + length], "utf-8")
-            position += length
-            (number,) = _INT.unpack_from(data, position)
-            position += _INT.size
-            if not 0 <= number <= (len(data) - position) // _INT.size:
-                raise MalformedAssignmentError(f"{number} partitions at {position}")
-            partitions = struct.unpack_from(f">{number}i", data, position)
-            position += number * _INT.size
-            assignment.setdefault(topic, []).extend(partitions)
-            yield
-        return assignment
-    except (struct.error, UnicodeDecodeError) as error:
+        message = yield from decode_steps(_AssignedTopics, 0, data, len(_VERSION))
+    except DecodeError as error:
         raise MalformedAssignmentError(str(error)) from None
-
-
-def _string(text: str) -> bytes:
-    data = text.encode()
-    return _SHORT.pack(len(data)) + data
+    assignment: dict[str, list[int]] = {}
+    for topic in message.topics:
+        assignment.setdefault(topic.name, []).extend(topic.partitions)
+        yield
+    return assignment
 
 
 def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
@@ -84,25 +81,8 @@ def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
 
 
 def subscribed_topics_steps(metadata: bytes) -> Steps[frozenset[str] | None]:
-    if len(metadata) < _HEAD.size:
+    try:
+        message = yield from decode_steps(_SubscribedTopics, 0, metadata, len(_VERSION))
+    except DecodeError:
         return None
-    version, count = _HEAD.unpack_from(metadata, 0)
-    position = _HEAD.size
-    if version < 0 or count < 0 or count > (len(metadata) - position) // _SHORT.size:
-        return None
-    topics: set[str] = set()
-    for number in range(1, count + 1):
-        if number % ELEMENTS_PER_STEP == 0:
-            yield
-        if position + _SHORT.size > len(metadata):
-            return None
-        (length,) = _SHORT.unpack_from(metadata, position)
-        position += _SHORT.size
-        if length < 0 or position + length > len(metadata):
-            return None
-        try:
-            topics.add(str(metadata[position : position + length], "utf-8"))
-        except UnicodeDecodeError:
-            return None
-        position += length
-    return frozenset(topics)
+    return None if metadata[0] & 0x80 else frozenset(message.topics)  # no version is negative
