@@ -82,10 +82,6 @@ class Behaviour:
         """Whether the bytes must be split into Kafka's frames."""
         return self.frames or bool(self.holds) or self.drop_every > 0 or self.replay is not None
 
-    @property
-    def swallows(self) -> bool:
-        return self.up.swallow or self.down.swallow
-
     def over(self, below: Behaviour) -> Behaviour:
         """Return this behaviour with its unset fields taken from `below`. The seed stays."""
         return replace(

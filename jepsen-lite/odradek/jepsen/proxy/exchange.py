@@ -64,10 +64,6 @@ class Exchange:
         self.has_swallowed = False
 
     @property
-    def is_framed(self) -> bool:
-        return self._is_framed
-
-    @property
     def is_idle(self) -> bool:
         """Whether bytes pass unchanged and without delay."""
         return not self._is_framed and self._up.is_idle and self._down.is_idle

@@ -17,6 +17,7 @@ from typing import Any, Protocol, cast
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.common.slices import Limiter
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.limits import ConnectionLimits
 from odradek.node.net.liveness import ClientLiveness, is_sending
@@ -69,28 +70,6 @@ class FrameHandler(Protocol):
         """Called when the connection is gone, so that nothing more can be written."""
 
 
-class _FewPerTurn:
-    """A queue that calls `action` for at most `count` connections in each turn of the event loop."""
-
-    def __init__(self, count: int, action: Callable[[KafkaConnection], None]) -> None:
-        self._count = count
-        self._action = action
-        self._waiting: deque[KafkaConnection] = deque()
-
-    def add(self, connection: KafkaConnection) -> bool:
-        """Queue a connection. True if the queue is too long to reach it in the next event-loop iteration."""
-        if not self._waiting:
-            asyncio.get_running_loop().call_soon(self._take_turn)
-        self._waiting.append(connection)
-        return len(self._waiting) > self._count
-
-    def _take_turn(self) -> None:
-        for _ in range(min(len(self._waiting), self._count)):
-            self._action(self._waiting.popleft())
-        if self._waiting:
-            asyncio.get_running_loop().call_soon(self._take_turn)
-
-
 class ConnectionOwner(ABC):
     """What the connections of one `SocketListener` share: limits, receive buffer, counters and event-loop time."""
 
@@ -113,9 +92,9 @@ class ConnectionOwner(ABC):
         """The socket reads left until the next check whether this event-loop iteration has run too long."""
         self._turn_reads = 0
         self._turn_began = 0.0
-        self.resting = _FewPerTurn(_LARGE_READS_PER_TURN, KafkaConnection.end_rest)
+        self.resting = Limiter(_LARGE_READS_PER_TURN)
         """Connections paused after a large read. libuv would otherwise read each up to 32 times in one iteration."""
-        self.closing = _FewPerTurn(_CLOSES_PER_TURN, KafkaConnection.close)
+        self.closing = Limiter(_CLOSES_PER_TURN)
         """Spreads closes over event-loop iterations: thousands of clients may close at once, and each takes 20 µs."""
 
     @abstractmethod
@@ -293,7 +272,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
                 self._in.inbox.on_read(nbytes)
             if nbytes >= _REST_FROM_BYTES:
                 self._pauses.resting = True
-                listener.resting.add(self)
+                listener.resting.call_soon(self.end_rest)
             self._drain(must_queue)
             return
         try:
@@ -312,7 +291,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
             self.liveness.end()
         # A half-closed peer may still read: answers to what it already sent go out before we close.
         self._in.eof = self._handler is not None and self._handler.unanswered() > 0
-        return self._in.eof or self._listener.closing.add(self)
+        return self._in.eof or self._listener.closing.call_soon(self.close)
 
     def pause_writing(self) -> None:
         self._out.choked = True

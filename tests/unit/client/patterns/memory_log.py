@@ -1,6 +1,6 @@
 """A log in memory, and a clock that never waits: the ports of the patterns, for their tests.
 
-Decides: what a cluster would do with one node that never fails, unless a test says that a topic refuses records.
+It behaves like a cluster of one node that never fails, unless a test says that a topic refuses records.
 """
 
 import asyncio

@@ -19,7 +19,7 @@ from odradek.client.doctor.diagnosis import diagnose_in_steps
 from odradek.client.doctor.fact_finding import find_facts
 from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, OdradekError, from_status
-from odradek.common.slices import run
+from odradek.common.slices import Limiter, run
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX
 from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.node.node import Node
@@ -41,8 +41,6 @@ USERS_MAX: Final = 64
 FINDINGS_MAX: Final = 200
 _STALLED_S: Final = 1.0
 _LOCAL_TIMEOUT_S: Final = 30.0
-_WORK_S: Final = 0.002
-_REST_S: Final = 0.001
 _ON_CLUSTER: Final = {
     "ClusterService/GetQuorum": Operation.DESCRIBE,
     "ClusterService/ListNodes": Operation.DESCRIBE,
@@ -71,7 +69,7 @@ class Findings:
     def __init__(self, node: Node, invoke: Invoke) -> None:
         self._node = node
         self._invoke = invoke
-        self._pace = _Pace()
+        self._limiter = Limiter(1)
         self._runs: dict[tuple[object, QuotaBucket | None], _Checkup] = {}
 
     async def of(self, context: RequestContext) -> dict[str, Any]:
@@ -107,7 +105,7 @@ class Findings:
         return fenced, self._node.controller.active_controller_id
 
     async def _find(self, context: RequestContext) -> dict[str, Any]:
-        admin = Admin(_LocalTransport(self._node, self._invoke, context, self._pace).call)
+        admin = Admin(_LocalTransport(self._node, self._invoke, context, self._limiter).call)
         try:
             cluster = await admin.get_cluster()
         except OdradekError as error:
@@ -133,32 +131,17 @@ class Findings:
         return tuple(ClockFact(node_id, *offset) for node_id, offset in zip(ids, offsets) if offset)
 
 
-class _Pace:
-    """Lets the calls of all runs go on one in a turn of the event loop, with rests in which clients are served."""
-
-    def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-        self._rested_s = 0.0
-
-    async def turn(self) -> None:
-        async with self._turn:
-            needs_rest = after(0) - self._rested_s >= _WORK_S
-            await asyncio.sleep(_REST_S if needs_rest else 0)
-            if needs_rest:
-                self._rested_s = after(0)
-
-
 class _LocalTransport:
     """Serves the calls of an admin client in this process, for one user.
 
     Once a call has stalled, all that involve other nodes end `WAIT_S` after its start. So a frozen node delays a run
     once, and not for each group."""
 
-    def __init__(self, node: Node, invoke: Invoke, context: RequestContext, pace: _Pace) -> None:
+    def __init__(self, node: Node, invoke: Invoke, context: RequestContext, limiter: Limiter) -> None:
         self._access = node.access
         self._invoke = invoke
         self._context = context
-        self._pace = pace
+        self._limiter = limiter
         self._deadline_s = float("inf")
 
     async def call(self, method: Rpc[Any, Any], request: Any) -> Any:
@@ -168,17 +151,18 @@ class _LocalTransport:
             raise AccessDeniedError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED.name, message)
         if method.name.startswith("TopicService/List"):
             request.page_size = PAGE_SIZE_MAX  # each page costs a pass over all topics
-        await self._pace.turn()
+        await self._limiter.later_turn()
         is_local = method.name.startswith(("TopicService/", "ClusterService/GetCluster"))
         began_s = after(0)
         timeout_s = _LOCAL_TIMEOUT_S if is_local else min(WAIT_S, self._deadline_s - began_s)
         if timeout_s <= 0:
             raise CallTimeoutError(ErrorCode.REQUEST_TIMED_OUT.name, "a node does not answer in time")
         try:
-            return await self._invoke(self._context, f"odradek.v1.{method.name}", request, timeout_s)
+            invoking = self._invoke(self._context, f"odradek.v1.{method.name}", request, timeout_s)
+            return await self._limiter.pace(invoking)
         except StatusError as refusal:
             raise from_status(refusal.status.name, refusal.reason, refusal.message) from refusal
         finally:
             if not is_local and after(0) - began_s >= _STALLED_S:
                 self._deadline_s = min(self._deadline_s, began_s + WAIT_S)
-            await self._pace.turn()
+            await self._limiter.later_turn()
