@@ -3,6 +3,7 @@
 It needs a package index."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -18,9 +19,10 @@ from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 from odradek.common.version import VERSION
 
-pytestmark = [pytest.mark.ci, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 UV = (sys.executable, "-m", "uv")
+LOCKED = ROOT / "constraints.txt"
 
 
 def run(*command, cwd=None):
@@ -29,40 +31,38 @@ def run(*command, cwd=None):
     return done.stdout
 
 
-def test_the_wheel_works_with_the_lowest_version_of_each_dependency(tmp_path):
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory):
+    """Built from the sdist."""
+    folder = tmp_path_factory.mktemp("dist")
+    run(*UV, "build", "--python", sys.executable, "--build-constraints", LOCKED, "--out-dir", folder, ROOT)
+    return next(folder.glob("*.whl"))
+
+
+@pytest.fixture(
+    scope="module", params=[pytest.param("locked", marks=pytest.mark.ci), "lowest-direct", "highest"]
+)
+def environment(request, wheel, tmp_path_factory):
+    """Has the wheel, outside the checkout. Only the locked versions are the same in each run."""
+    folder = tmp_path_factory.mktemp("env")
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     needed = [*project["dependencies"], *project["optional-dependencies"]["s3"]]
-    python = tmp_path / "env" / "bin" / "python"
-    run(*UV, "build", "--wheel", "--python", sys.executable, "--out-dir", tmp_path, ROOT)
-    run(*UV, "venv", "--python", sys.executable, tmp_path / "env")
-    (wheel,) = tmp_path.glob("*.whl")
-    lowest = ("--resolution", "lowest-direct", "--only-binary", ":all:")
-    run(
-        *UV,
-        "pip",
-        "install",
-        "--python",
-        python,
-        *lowest,
-        wheel,
-        *needed,
-        "pytest>=7",
-        "confluent-kafka>=2.12",
-    )
-    installed = dict(
-        line.split("==")
-        for line in run(*UV, "pip", "freeze", "--python", python).splitlines()
-        if "==" in line
-    )
-    if sys.version_info[:2] == (3, 11):  # later Pythons have no wheels of some
-        for one in map(Requirement, needed):
-            (bound,) = one.specifier
-            assert (
-                Version(installed[canonicalize_name(one.name)]).release[:2]
-                <= (*Version(bound.version).release, 0)[:2]
-            )
+    versions = f"--constraints={LOCKED}" if request.param == "locked" else f"--resolution={request.param}"
+    run(*UV, "venv", "--python", sys.executable, folder)
+    options = f"--python={folder}", "--only-binary=:all:", versions
+    run(*UV, "pip", "install", *options, wheel, *needed, "pytest>=7", "confluent-kafka>=2.12")
+    if request.param == "lowest-direct" and sys.version_info < (3, 12):  # later Pythons lack some wheels
+        installed = dict(re.findall("(.*)==(.*)", run(*UV, "pip", "freeze", "--python", folder)))
+        for requirement in map(Requirement, needed):
+            (bound,) = requirement.specifier
+            version = Version(installed[canonicalize_name(requirement.name)])
+            assert version.release[:2] <= (*Version(bound.version).release, 0)[:2]
+    return folder
+
+
+def test_an_application_works_with_the_installed_wheel(environment, tmp_path):
     shutil.copy(ROOT / "tests/compat/deploy/application.py", tmp_path / "test_application.py")
-    run(python, "-m", "pytest", "-q", "test_application.py", cwd=tmp_path)
+    run(environment / "bin/python", "-m", "pytest", "-q", "test_application.py", cwd=tmp_path)
 
 
 class Installed(Odradek):
@@ -75,20 +75,14 @@ class Installed(Odradek):
         return [str(self.program), *super().command(*arguments)[1:]]
 
 
-@pytest.mark.parametrize("resolution", ["highest", "lowest-direct"])
-def test_the_installed_wheel_serves_the_console(tmp_path, resolution):
-    needed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    run(*UV, "build", "--python", sys.executable, "--out-dir", tmp_path, ROOT)  # the wheel from the sdist
-    run(*UV, "venv", "--python", sys.executable, tmp_path / "env")
-    options = "--python", tmp_path / "env/bin/python", "--resolution", resolution, "--only-binary", ":all:"
-    run(*UV, "pip", "install", *options, *tmp_path.glob("*.whl"), *needed)
+def test_the_installed_wheel_serves_the_console(environment, tmp_path):
     address, static = f"{HOST}:{free_port()}", ROOT / "node/odradek/node/api/console/static"
 
     def get(path):
         with build_opener(ProxyHandler({})).open(f"http://{address}{path}", timeout=30) as answer:
             return answer.headers.get_content_type(), answer.read()
 
-    with Server(Installed(tmp_path / "env"), tmp_path / "node", {"odradek.http.listener": address}) as node:
+    with Server(Installed(environment), tmp_path / "node", {"odradek.http.listener": address}) as node:
         node.start()
         assert get("/") == ("text/html", (static / "index.html").read_bytes())
         assert get("/console/vendor/preact.js") == (

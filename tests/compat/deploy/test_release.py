@@ -19,7 +19,7 @@ from odradek.common.version import VERSION
 STATIC = ROOT / "node/odradek/node/api/console/static"
 
 
-@pytest.mark.ci
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_the_wheel_has_the_core_and_the_sbom_each_run_time_dependency_with_version_and_licence(tmp_path):
     command = [
