@@ -6,9 +6,9 @@ import socket
 from dataclasses import dataclass
 
 import pytest
-from tests.unit.client.cli.node_thread import running_node
 
 from odradek.node.cli import main
+from odradek.testing import BrokerThread
 
 
 @dataclass(frozen=True)
@@ -19,11 +19,10 @@ class Outcome:
 
 
 @pytest.fixture(scope="session")
-def server(tmp_path_factory):
+def server():
     """One node for all tests."""
-    settings = ("group.initial.rebalance.delay.ms=0", "num.partitions=2")
-    with running_node(tmp_path_factory.mktemp("node"), *settings) as address:
-        yield address
+    with BrokerThread(settings={"num.partitions": 2}, grpc=True) as broker:
+        yield broker.grpc_servers
 
 
 @pytest.fixture(scope="session")

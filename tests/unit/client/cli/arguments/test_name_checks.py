@@ -7,22 +7,21 @@ import shlex
 
 import pytest
 from tests.support.security.kafka_permissions import AUTHORIZER
-from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client import Admin
 from odradek.client.cli import exits
 from odradek.client.cli.arguments import name_checks
 from odradek.client.descriptions import Acl, QuotaEntity
+from odradek.testing import BrokerThread
 
 READ = "acl add alice --operation read"
 RATE, CONNECTIONS = "producer_byte_rate=1", "connection_creation_rate=900"
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    settings = [f"{name}={value}" for name, value in AUTHORIZER.items()]
-    with running_node(tmp_path_factory.mktemp("node"), *settings) as address:
-        yield address
+def server():
+    with BrokerThread(settings=AUTHORIZER, grpc=True) as broker:
+        yield broker.grpc_servers
 
 
 @pytest.fixture

@@ -2,10 +2,10 @@ import json
 
 import pytest
 import yaml
-from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.common.version import VERSION
+from odradek.testing import BrokerThread
 
 
 def test_a_cluster_of_one(odradek, server):
@@ -83,12 +83,13 @@ def test_tasks_on_a_single_node(odradek, command, code, said):
     assert outcome.code == code and said in outcome.out + outcome.err
 
 
-def test_health_without_permissions_promises_nothing(alone, tmp_path):
-    authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-    with running_node(tmp_path / "node", authorizer) as address:
-        health = alone("cluster", "health", "-s", address, "-o", "json")
+def test_health_without_permissions_promises_nothing(alone, monkeypatch):
+    settings = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+    with BrokerThread(settings=settings, grpc=True) as broker:
+        monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
+        health = alone("cluster", "health", "-o", "json")
         assert health.code == exits.OK and "cannot tell whether all controllers run" in health.err
         assert json.loads(health.out)["nodes_that_may_stop"] is None
-        assert alone("cluster", "health", "-s", address, "--without", "1").code == exits.DENIED
-        assert alone("cluster", "brokers", "-s", address).out.split()[-1] == VERSION
-        assert alone("cluster", "rebalance", "-s", address).code == exits.DENIED
+        assert alone("cluster", "health", "--without", "1").code == exits.DENIED
+        assert alone("cluster", "brokers").out.split()[-1] == VERSION
+        assert alone("cluster", "rebalance").code == exits.DENIED

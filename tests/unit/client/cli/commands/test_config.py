@@ -31,7 +31,7 @@ def test_a_setting_without_effect_is_accepted_with_a_warning(odradek):
 def test_settings_of_a_topic(odradek):
     odradek("topic", "create", "conf", "--if-not-exists")
     assert odradek("config", "set", "topic:conf", "retention.ms=5000", "--dry-run").code == exits.OK
-    assert odradek("config", "list", "topic:conf", "--changed").out.count("\n") == 1
+    assert "5000" not in odradek("config", "list", "topic:conf", "--changed").out
     assert odradek("config", "set", "topic:conf", "retention.ms=5000").code == exits.OK
     assert odradek("config", "get", "topic:conf", "retention.ms").out == "5000\n"
     rows = json.loads(odradek("config", "list", "topic:conf", "--changed", "-o", "json").out)

@@ -5,15 +5,14 @@ import re
 import pytest
 from tests.support.security.pki import Authority
 from tests.support.waiting import wait_until
-from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands.doctor import dial, exit_code
 from odradek.client.doctor.facts import DoctorFinding
-from odradek.client.sync import Producer, QueueConsumer
 from odradek.common import native
 from odradek.storage.compaction.compaction import Compaction
 from odradek.storage.log.log_dir import LogDirectory
+from odradek.testing import BrokerThread
 
 
 @pytest.mark.parametrize(
@@ -65,9 +64,9 @@ def test_what_it_is_told_to_look_at_is_not_there(odradek, tmp_path):
     assert odradek("doctor", "--watch", "0", "--data", str(tmp_path / "none")).code == exits.FAILED
 
 
-def test_an_address_that_refuses_clients(alone, deaf, tmp_path):
-    with running_node(tmp_path / "node", f"advertised.listeners=PLAINTEXT://{deaf}") as address:
-        outcome = alone("doctor", "--watch", "0", "-s", address)
+def test_an_address_that_refuses_clients(alone, deaf):
+    with BrokerThread(settings={"advertised.listeners": f"PLAINTEXT://{deaf}"}, grpc=True) as broker:
+        outcome = alone("doctor", "--watch", "0", "-s", broker.grpc_servers)
     assert outcome.code == exits.FAILED
     assert outcome.out.startswith("CRITICAL  node 1 PLAINTEXT\n")
     assert f"advertises {deaf}, and nothing listens there" in outcome.out
@@ -80,22 +79,21 @@ def test_dialing_an_unknown_name():
 
 
 def secured(ca, identity):
-    settings = ca.node_properties(identity) | {"listener.security.protocol.map": "PLAINTEXT:SSL"}
-    return [f"{name}={value}" for name, value in settings.items()]
+    return ca.node_properties(identity) | {"listener.security.protocol.map": "PLAINTEXT:SSL"}
 
 
 def test_what_a_node_finds_unsafe_is_a_warning(alone, tmp_path):
     ca = Authority(tmp_path)
-    with running_node(tmp_path / "node", *secured(ca, ca.issue("CN=node", days=3))) as address:
-        outcome = alone("doctor", "--watch", "0", "-s", address, "--tls-ca", ca.file)
+    with BrokerThread(settings=secured(ca, ca.issue("CN=node", days=3)), grpc=True) as broker:
+        outcome = alone("doctor", "--watch", "0", "-s", broker.grpc_servers, "--tls-ca", ca.file)
     assert outcome.code == exits.PARTLY
     assert re.search(r"WARNING  node 1 .*GRPC.*\n  The certificate CN=node expires on", outcome.out)
 
 
 def test_a_certificate_that_has_expired_keeps_doctor_out_and_is_its_finding(alone, tmp_path):
     ca = Authority(tmp_path)
-    with running_node(tmp_path / "node", *secured(ca, ca.issue(days=-1))) as address:
-        outcome = alone("doctor", "--watch", "0", "-s", address, "--tls-ca", ca.file)
+    with BrokerThread(settings=secured(ca, ca.issue(days=-1)), grpc=True) as broker:
+        outcome = alone("doctor", "--watch", "0", "-s", broker.grpc_servers, "--tls-ca", ca.file)
     assert outcome.code == exits.FAILED
     assert (
         "certificate has expired" in outcome.out
@@ -103,7 +101,7 @@ def test_a_certificate_that_has_expired_keeps_doctor_out_and_is_its_finding(alon
     )
 
 
-def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, tmp_path, monkeypatch):
+def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, monkeypatch):
     def alerts():
         found = json.loads(alone("doctor", "--watch", "0", "-o", "json").out)["findings"]
         return {one["alert"] for one in found} - {None, "OdradekDiskSpaceLow"}
@@ -117,9 +115,9 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, tmp_path,
     monkeypatch.setattr("odradek.node.log_dirs.cleaner._RETRY_MS", 1)
     monkeypatch.setattr("odradek.client.doctor.diagnosis.GROUP_BEHIND_MS", 1)
     monkeypatch.setattr("odradek.client.doctor.diagnosis.QUEUE_BEHIND_MS", 1)
-    settings = "log.cleaner.backoff.ms=20", "offsets.topic.num.partitions=1"
-    with running_node(tmp_path / "node", *settings) as address, Producer(address) as producer:
-        monkeypatch.setenv("ODRADEK_SERVER", address)
+    settings = {"log.cleaner.backoff.ms": 20}
+    with BrokerThread(settings=settings, grpc=True) as broker, broker.producer() as producer:
+        monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
         alone("queue", "create", "mails")
         alone("group", "seek", "billing", "--to", "start", "-t", "mails")
         assert alerts() == set()
@@ -128,7 +126,7 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, tmp_path,
         for topic in "mails", "mails", "mails", "latest":
             producer.send(topic, b"v", key=b"k")
         producer.flush()
-        with QueueConsumer(address, "mails", credit=1) as consumer:
+        with broker.queue_consumer("mails", credit=1) as consumer:
             consumer.reject(next(consumer), "no")
         expected = {f"Odradek{name}" for name in ("GroupStalled", "QueueBacklog", "DeadLettersStuck")}
         wait_until(lambda: alerts() == expected | {"OdradekCompactionFails"}, 30, lambda: str(alerts()))

@@ -1,6 +1,5 @@
-from tests.unit.client.cli.node_thread import running_node
-
 from odradek.client.cli import exits
+from odradek.testing import BrokerThread
 
 
 def _all(odradek, topic, template="%k=%s;"):
@@ -152,9 +151,9 @@ def test_a_compacted_topic_says_that_it_needs_keys(odradek, tmp_path):
     assert refused.code == exits.FAILED and "without a key" in refused.err
 
 
-def test_a_topic_that_will_not_come(alone, tmp_path):
-    with running_node(tmp_path / "node", "auto.create.topics.enable=false") as address:
-        outcome = alone("produce", "p-typo", "-k", "k", "--tombstone", "-s", address)
+def test_a_topic_that_will_not_come(alone):
+    with BrokerThread(settings={"auto.create.topics.enable": False}, grpc=True) as broker:
+        outcome = alone("produce", "p-typo", "-k", "k", "--tombstone", "-s", broker.grpc_servers)
     assert outcome.code == exits.NOT_FOUND
     assert outcome.err.count("\n") == 1 and "odradek topic create p-typo" in outcome.err
 

@@ -1,24 +1,23 @@
 import json
 
-from tests.unit.client.cli.node_thread import running_node
-
 from odradek.client.cli import exits
+from odradek.testing import BrokerThread
 
-SETTINGS = (
-    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,GRPC:SASL_PLAINTEXT",
-    "sasl.enabled.mechanisms=SCRAM-SHA-256",
-    "odradek.scram.users=" + ",".join(f"SCRAM-SHA-256=[name={name},password=secret]" for name in "abc"),
-    "delegation.token.secret.key=key",
-)
+SETTINGS = {
+    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,GRPC:SASL_PLAINTEXT",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+    "odradek.scram.users": ",".join(f"SCRAM-SHA-256=[name={name},password=secret]" for name in "abc"),
+    "delegation.token.secret.key": "key",
+}
 
 
-def test_the_life_of_a_token(alone, tmp_path, monkeypatch):
-    with running_node(tmp_path / "node", *SETTINGS) as address:
+def test_the_life_of_a_token(alone, monkeypatch):
+    with BrokerThread(settings=SETTINGS, grpc=True) as broker:
 
         def run(user, command, password="secret"):
             monkeypatch.setenv("ODRADEK_USERNAME", user)
             monkeypatch.setenv("ODRADEK_PASSWORD", password)
-            return alone(*command.split(), "-s", address, "--no-tls")
+            return alone(*command.split(), "-s", broker.grpc_servers, "--no-tls")
 
         token = json.loads(run("a", "token create --renewer b --lifetime 1h -o json").out)
         token_id, password = token["id"], token.pop("password")

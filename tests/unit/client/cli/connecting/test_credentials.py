@@ -8,11 +8,11 @@ import os
 import pytest
 from tests.support.security.pki import Authority
 from tests.support.security.secured import secured, token
-from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.credentials import settings_of
 from odradek.client.cli.output import confirming
+from odradek.testing import BrokerThread
 
 
 @pytest.fixture(scope="module")
@@ -21,12 +21,9 @@ def ca(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory, ca):
-    settings = [f"{name}={value}" for name, value in secured(ca).items()]
-    with running_node(
-        tmp_path_factory.mktemp("node"), "group.initial.rebalance.delay.ms=0", *settings
-    ) as address:
-        yield address
+def server(ca):
+    with BrokerThread(settings=secured(ca), grpc=True) as broker:
+        yield broker.grpc_servers
 
 
 @pytest.fixture
@@ -130,38 +127,27 @@ def test_quotas(root):
     assert root("quota", "set", "--user", "", "producer_byte_rate=1").code == exits.USAGE
 
 
-def test_the_last_super_user_is_not_deleted_without_a_question(alone, tmp_path, monkeypatch):
+def test_the_last_super_user_is_not_deleted_without_a_question(alone, monkeypatch):
     users = ",".join(f"SCRAM-SHA-512=[name={name},password=secret]" for name in ("admin", "second", "bob"))
     users += ",SCRAM-SHA-256=[name=unusable,password=secret]"
-    settings = (
-        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,GRPC:SASL_PLAINTEXT",
-        "sasl.enabled.mechanisms=SCRAM-SHA-512",
-        f"odradek.scram.users={users}",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users=User:admin; User:second;User:CN=node;User:unusable",
-    )
+    settings = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,GRPC:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "odradek.scram.users": users,
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:admin; User:second;User:CN=node;User:unusable",
+    }
     monkeypatch.setenv("ODRADEK_PASSWORD", "secret")
     monkeypatch.setattr(os, "isatty", lambda _: False)
-    with running_node(tmp_path / "node", *settings) as address:
+    with BrokerThread(settings=settings, grpc=True) as broker:
+        monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
 
         def delete(user, *words):
-            return alone("user", "delete", *words, "-s", address, "--no-tls", "--username", user)
+            return alone("user", "delete", *words, "--no-tls", "--username", user)
 
         refused = delete("admin", "second", "admin")
         assert refused.code == exits.FAILED and "Without admin, second no super user" in refused.err
-        alone(
-            "acl",
-            "add",
-            "bob",
-            "--operation",
-            "alter",
-            "--cluster",
-            "-s",
-            address,
-            "--no-tls",
-            "--username",
-            "admin",
-        )
+        alone("acl", "add", "bob", "--operation", "alter", "--cluster", "--no-tls", "--username", "admin")
         unsure = delete("bob", "admin", "second", "bob")
         assert unsure.code == exits.FAILED and "could not check whether a super user remains" in unsure.err
         done = delete("second", "second")

@@ -4,10 +4,10 @@ import socket
 
 import pytest
 from tests.support.processes.servers import quiet_ports
-from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import profiles
+from odradek.testing import BrokerThread
 
 
 @pytest.fixture
@@ -31,17 +31,14 @@ def is_free(port):
 
 
 @pytest.mark.parametrize(("host", "code"), [("localhost", exits.OK), ("elsewhere", exits.UNREACHABLE)])
-def test_only_a_node_whose_cluster_has_the_default_address_stands_in(alone, port, tmp_path, host, code):
-    settings = (
-        f"odradek.grpc.listener=127.0.0.1:{port + 1}",
-        f"odradek.grpc.advertised.listener={host}:{port}",
-    )
-    with running_node(tmp_path / "data", *settings):
+def test_only_a_node_whose_cluster_has_the_default_address_stands_in(alone, port, host, code):
+    settings = {"odradek.grpc.advertised.listener": f"{host}:{port}"}
+    with BrokerThread(settings=settings, grpc=True, grpc_port=port + 1):
         assert alone("topic", "list").code == code
         assert alone("topic", "list", "-s", f"localhost:{port}").code == exits.UNREACHABLE
 
 
-def test_a_separate_node_on_the_next_port_is_named_and_not_used(alone, port, tmp_path):
-    with running_node(tmp_path / "data", f"odradek.grpc.listener=127.0.0.1:{port + 1}"):
+def test_a_separate_node_on_the_next_port_is_named_and_not_used(alone, port):
+    with BrokerThread(grpc=True, grpc_port=port + 1):
         outcome = alone("topic", "list")
     assert outcome.code == exits.UNREACHABLE and f"What listens at localhost:{port + 1}" in outcome.err
