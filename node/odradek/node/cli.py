@@ -375,9 +375,13 @@ def announcement(
 ) -> str:
     """Build the text that is printed when clients can connect: the addresses, and commands to try. With several
     processes, `ports` has the first port of each."""
+    import google_crc32c
+
     from odradek.common.native import WHY_NOT_COMPILED
 
     core = f"pure Python, slower: {WHY_NOT_COMPILED}" if WHY_NOT_COMPILED else "compiled core"
+    if google_crc32c.implementation == "python":
+        core += "; checksums in pure Python, much slower: google-crc32c lacks its C extension"
     server = _reachable(addresses[0]) if addresses else "nowhere"
     listed = ", ".join(ports if len(ports) < 5 else [*ports[:2], "...", ports[-1]])
     first = (

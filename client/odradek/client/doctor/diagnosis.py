@@ -513,20 +513,29 @@ def _queues(facts: Facts) -> _Found:
 
 
 def _storage(facts: Facts) -> Iterator[DoctorFinding]:
-    for one in facts.storage:
-        for path, reason in one.unwritable.items():
+    for node in facts.storage:
+        for path, reason in node.unwritable.items():
             yield DoctorFinding(
-                "critical", "disk", f"node {one.node_id} {path}",
-                f"The log directory {path} of node {one.node_id} takes no writes: {reason}.",
+                "critical", "disk", f"node {node.node_id} {path}",
+                f"The log directory {path} of node {node.node_id} takes no writes: {reason}.",
                 "Make room on its disk, or see why that hangs. The node needs no restart.",
                 "OdradekDiskTakesNoWrites",
             )  # fmt: skip
-        if one.uncompacted:
+        if node.uncompacted:
             yield DoctorFinding(
-                "warning", "compaction", f"node {one.node_id}",
-                f"Node {one.node_id} could not compact {few(one.uncompacted)}: its disk is full, or a log is damaged.",
+                "warning", "compaction", f"node {node.node_id}",
+                f"Node {node.node_id} could not compact {few(node.uncompacted)}: its disk is full, or a log is"
+                " damaged.",
                 "The node's log says which. It tries again by itself.",
                 "OdradekCompactionFails",
+            )  # fmt: skip
+        if node.has_slow_crc:
+            yield DoctorFinding(
+                "warning", "checksum", f"node {node.node_id}",
+                f"Node {node.node_id} computes checksums in pure Python, so writes need many times the CPU:"
+                " google-crc32c lacks its C extension.",
+                "In the node's environment, run `pip install --force-reinstall --only-binary :all: google-crc32c`, and"
+                " restart the node. If there is no wheel, use a Python and a platform that have one.",
             )  # fmt: skip
 
 

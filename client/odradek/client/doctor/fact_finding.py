@@ -163,7 +163,9 @@ async def _report(admin: Admin, node_id: int, name: str) -> str | None:
 
 async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
     found = json.loads(await _report(admin, node_id, _STORAGE_PROBLEMS) or "{}")
-    return StorageFact(node_id, found["unwritable"], found["uncompacted"]) if found else None
+    if not found:
+        return None
+    return StorageFact(node_id, found["unwritable"], found["uncompacted"], found.get("crc") == "python")
 
 
 async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, ...]:

@@ -102,6 +102,8 @@ class StorageFact:
     node_id: int
     unwritable: Mapping[str, str]
     uncompacted: Sequence[str]
+    #: Whether google-crc32c runs without its C extension there.
+    has_slow_crc: bool = False
 
 
 @dataclass(frozen=True)
