@@ -16,4 +16,6 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def _run_once(self):
         if not self._ready and self._scheduled:
             self.now = max(self.now, self._scheduled[0].when())
+            if self._scheduled[0].cancelled():  # asyncio would drop it, and sleep in real time until the next
+                self.call_soon(lambda: None)
         super()._run_once()

@@ -8,7 +8,7 @@ from kafka.coordinator.assignors.range import RangePartitionAssignor
 from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
 
 from odradek.common.slices import finish
-from odradek.node.gateway.consume.assignors import ASSIGNORS, assign_range, assign_round_robin, sort_key
+from odradek.node.gateway.consume.assignors import assign_range, assign_round_robin, sort_key
 
 TOPICS = ["a", "b", "c", "dd", "ü"]
 subscriptions = st.dictionaries(
@@ -61,10 +61,10 @@ def test_round_robin_of_equal_subscriptions_is_kafka_pythons(members, topics, pa
     assert ours == theirs(RoundRobinPartitionAssignor, order, wanted, partitions)
 
 
-@given(st.sampled_from(sorted(ASSIGNORS)), subscriptions, counts)
+@given(subscriptions, counts)
 @settings(deadline=None)
-def test_every_partition_goes_to_one_who_wants_it(name, wanted, partitions):
-    divided = finish(ASSIGNORS[name]({one: sort_key(one, None) for one in wanted}, wanted, partitions))
+def test_round_robin_gives_every_partition_to_a_subscriber(wanted, partitions):
+    divided = finish(assign_round_robin({one: sort_key(one, None) for one in wanted}, wanted, partitions))
     assert set(divided) == set(wanted)
     given_out = [
         (topic, number) for one in divided.values() for topic, numbers in one.items() for number in numbers

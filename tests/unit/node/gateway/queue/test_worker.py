@@ -1,8 +1,10 @@
 """Receive streams on a node in virtual time: credit, settlements, locks, failures and the end of a stream."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
+from tests.support.in_process import stream_node
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, RENEW, Queue, Worker
 from tests.support.in_process.stream_node import on_node, settle
 
@@ -318,17 +320,19 @@ async def test_a_worker_that_is_no_member_ends_with_its_queue_and_does_not_creat
     assert worker.task.result().reason == "GROUP_ID_NOT_FOUND"
 
 
+@patch.object(stream_node, "SETTINGS", [*stream_node.SETTINGS, "group.share.max.size=1"])
 @on_node
 async def test_a_worker_that_a_full_group_refuses_works_and_joins_when_there_is_room(node):
     queue = await queue_with(node, b"a")
-    members = [await queue.worker(credit=0) for _ in range(200)]
+    member = await queue.worker(credit=0)
     worker = await queue.worker()
     await worker.message(1)
     await asyncio.sleep(LOCK_S + 1)
     member_id = worker.responses[0].joined.member_id
     assert await worker.settle(ACCEPT, 1) == [""]
     assert sum(one.member_id == member_id for one in node.sent["ShareGroupHeartbeat"]) < 20
-    await members[0].close()
+    assert len((await queue.ask("describe")).queue.workers) == 1
+    await member.close()
     await asyncio.sleep(6)
     assert member_id in {one.member_id for one in (await queue.ask("describe")).queue.workers}
 

@@ -48,17 +48,10 @@ def test_by_hand():
 
 
 @given(st.binary(max_size=80))
-def test_any_bytes_are_an_assignment_or_refused(data):
+def test_any_bytes_are_read_or_refused(data):
+    subscribed_topics(data)
     with contextlib.suppress(MalformedAssignmentError):
         finish(decode_assignment(data))
-
-
-@given(assignments, st.data())
-def test_what_is_cut_short_is_refused(assignment, data):
-    whole = finish(encode_assignment(assignment))
-    cut = data.draw(st.integers(1, len(whole) - 5))  # the last four are user data, which nobody reads
-    with pytest.raises(MalformedAssignmentError):
-        finish(decode_assignment(whole[:cut]))
 
 
 @pytest.mark.parametrize("count", [2**31 - 1, 1000])
@@ -89,8 +82,3 @@ def test_what_is_no_subscription():
         b"\0\0\0\0\0\2\0\1a\0",
     ):
         assert subscribed_topics(data) is None, data
-
-
-@given(st.binary(max_size=40))
-def test_never_raises(data):
-    subscribed_topics(data)

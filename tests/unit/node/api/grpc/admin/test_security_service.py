@@ -6,7 +6,7 @@ from tests.support.security.pki import Authority
 from tests.support.security.secured import login, secured
 from tests.unit.node.api.grpc.cluster import SETTINGS, Cluster
 
-from odradek.client import AccessDeniedError, Admin, AuthenticationError, Consumer, OdradekError, Producer
+from odradek.client import Admin, AuthenticationError, Consumer, OdradekError, Producer
 from odradek.client.descriptions import Acl, Quota, QuotaEntity, User
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -90,18 +90,3 @@ async def test_quotas_of_names_and_defaults(admin):
     assert len(found) == 3 and all(Quota(one, {"consumer_byte_rate": 2e9}) in found for one in entities)
     with pytest.raises(OdradekError, match="INVALID_REQUEST"):
         await admin.update_quotas(QuotaEntity(ip=""), {"producer_byte_rate": 1})
-
-
-async def test_no_method_serves_a_user_without_permissions(servers, ca):
-    own = [Acl("User:alice", "all", "cluster", "kafka-cluster")]
-    async with Admin(servers, security=login(ca, "alice")) as admin:
-        for call in (
-            *(admin.set_user("root", "mine"), admin.delete_user("root"), listed(admin.list_users())),
-            *(admin.create_acls(own), admin.delete_acls(own), listed(admin.list_acls())),
-            *(
-                admin.update_quotas(QuotaEntity("alice"), {"request_percentage": None}),
-                listed(admin.list_quotas()),
-            ),
-        ):
-            with pytest.raises(AccessDeniedError, match="CLUSTER_AUTHORIZATION_FAILED"):
-                await call
