@@ -3,6 +3,7 @@ import json
 import re
 
 import pytest
+from tests.support.processes.servers import Odradek, Server, free_port
 from tests.support.security.pki import Authority
 from tests.support.waiting import wait_until
 
@@ -136,3 +137,15 @@ def test_it_finds_what_the_alerts_about_consumers_and_logs_find(alone, monkeypat
         text = alone("doctor", "--watch", "0").out
     assert "takes no writes: its disk hangs." in text
     assert "\n     See docs/operate/alerts.md#odradekdisktakesnowrites\n" in text
+
+
+def test_a_node_whose_crc_library_lacks_its_extension(alone, tmp_path, monkeypatch):
+    (tmp_path / "sitecustomize.py").write_text("import sys; sys.modules['google_crc32c._crc32c'] = None")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    address = f"127.0.0.1:{free_port()}"
+    with Server(Odradek(), tmp_path, {"odradek.grpc.listener": address}) as node:
+        node.start()
+        wait_until(lambda: "checksums in pure Python" in node.log.read_text(), 30, node.log_tail)
+        assert alone("produce", "slow", "-k", "k", "--tombstone", "-s", address).code == exits.OK
+        text = alone("doctor", "--watch", "0", "-s", address).out
+    assert "WARNING  node 1\n  Node 1 computes checksums in pure Python" in text

@@ -11,6 +11,8 @@ from collections.abc import Iterable
 from functools import lru_cache, partial
 from typing import Any, Final
 
+import google_crc32c
+
 from odradek.common import native, slices
 from odradek.common.slices import Steps, collect, in_order, release
 from odradek.node.api.kafka.handlers import loggers
@@ -49,7 +51,7 @@ SHARED_ENTRIES_MAX: Final = 256
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 """The name by which `odradek doctor` asks why a node runs in pure Python. It is described only if asked for alone."""
 _STORAGE_PROBLEMS: Final = "odradek.storage.problems"
-"""Likewise, it asks which log directories take no writes, and which logs could not be compacted."""
+"""Likewise, it asks which log directories take no writes, which logs could not be compacted, and what computes CRCs."""
 
 _CodeAndMessage = tuple[ErrorCode, str]
 
@@ -154,6 +156,7 @@ def _storage_problems(node: Node) -> ConfigEntry:
     problems = {
         "unwritable": {path: reason for path, reason in reasons.items() if reason},
         "uncompacted": [log.name for log, retry_ms in node.log_dirs.schedule.compacted.items() if retry_ms],
+        "crc": google_crc32c.implementation,
     }
     return _report(_STORAGE_PROBLEMS, json.dumps(problems))
 
