@@ -15,6 +15,7 @@ import zlib
 from bisect import insort
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final
 
@@ -75,6 +76,40 @@ class FolderTakenError(DiskFullError):
     """A new log finds files at its path. As on a full disk, nothing has changed, and a later attempt may succeed."""
 
 
+@dataclass(slots=True)
+class LastStop:
+    """The state in which the previous process left a directory's logs. It decides how much recovery each needs."""
+
+    clean_names: set[str] = field(default_factory=set)
+    """Logs that were closed cleanly and have not been touched since."""
+    synced_names: set[str] = field(default_factory=set)
+    """Logs that a clean shutdown synced but left to recovery, and that have not been touched since."""
+    suspects: set[str] = field(default_factory=set)
+    """Logs not loaded yet whose bytes may be only in the page cache, because an fsync failed before the restart."""
+    has_lost_names: bool = False
+    """Whether whole logs may have vanished, because a reboot or a failed fsync lost unsynced directory entries."""
+    shortened: set[str] = field(default_factory=set)
+    """Logs that may have lost their last, unsynced writes in a reboot or a failed fsync."""
+    is_synced: bool = False
+    """Whether all data that the directory held at startup is known to be synced."""
+
+    @property
+    def has_lost_writes(self) -> bool:
+        """Whether unsynced writes may have been lost before this start, in a reboot or a failed fsync."""
+        return self.has_lost_names or bool(self.shortened)
+
+
+@dataclass(slots=True)
+class LogGrowth:
+    """What a directory's logs have appended since their indexes were last written. It makes checkpoints due."""
+
+    names: dict[str, None] = field(default_factory=dict)
+    appended_bytes: int = 0
+    checkpointed_bytes: int = 0
+    """How many of the appended bytes the recovery point checkpoint covers."""
+    checkpoint_due_ms: int = 0
+
+
 class LogDirectory:
     """One log directory and the state that its logs share. It knows a log only by its name, such as `topic-3`."""
 
@@ -114,20 +149,9 @@ class LogDirectory:
         self.is_unknown = False
         """Whether the directory failed before its logs were listed, so that any partition may be in it."""
         self.log_count = 0
-        self.clean_names: set[str] = set()
-        """Logs that were closed cleanly and have not been touched since."""
-        self.synced_names: set[str] = set()
-        """Logs that a clean shutdown synced but left to recovery, and that have not been touched since."""
+        self.last_stop = LastStop()
         self.lost_names: set[str] = set()
         """The logs whose directories are missing although the checkpoint files named them, or were set aside."""
-        self.suspects: set[str] = set()
-        """Logs not loaded yet whose bytes may be only in the page cache, because an fsync failed before the restart."""
-        self.has_lost_names = False
-        """Whether whole logs may have vanished, because a reboot or a failed fsync lost unsynced directory entries."""
-        self.shortened: set[str] = set()
-        """Logs that may have lost their last, unsynced writes in a reboot or a failed fsync."""
-        self.is_synced = False
-        """Whether all data that the directory held at startup is known to be synced."""
         self.unchecked_bytes = CHECKED_BYTES
         """How many more bytes below the recovery points may be checked for bit rot."""
         self.recovery_points = OffsetFile(disk, self.syncs, RECOVERY_POINTS)
@@ -137,15 +161,10 @@ class LogDirectory:
         self.retention_check_interval_ms = 300_000
         self.producer_expiration_ms = 86_400_000
         self._lock: Lock | None = None
-        self.changed: dict[str, None] = {}
-        """The logs that have grown since their indexes were last written."""
-        self.changed_bytes = 0
-        self.checkpointed_bytes = 0
-        """How many of the bytes appended since the last index write are covered by the recovery point checkpoint."""
+        self.growth = LogGrowth()
         self._start_offsets_due_ms: int | None = None
         self._stale_names: dict[str, object] = {}
         """Deleted logs that are still in the checkpoint files, each with a token of its deletion."""
-        self.checkpoint_due_ms = 0
         self._moved_starts: dict[str, tuple[int, Callable[[], None]]] = {}
         """Logs whose new log start offset is not on disk yet, with the offset and what to call once it is."""
 
@@ -180,41 +199,41 @@ class LogDirectory:
         self.lost_names = {*self.recovery_points, *self.log_start_offsets, *self.high_watermarks} - known
         for gone in self.lost_names:
             self._forget_offsets(gone)
-        self.checkpoint_due_ms = now_ms + self.limits.checkpoint_interval_ms
+        self.growth.checkpoint_due_ms = now_ms + self.limits.checkpoint_interval_ms
+        self._examine_last_stop()
+
+    def _examine_last_stop(self) -> None:
+        """Fill in `last_stop`, and durably remove the marker of a clean shutdown. Raises DiskError."""
+        disk = self.disk
+        stop = self.last_stop
         marker = f"{self.path}/{CLEAN_SHUTDOWN}"
         lines = set(disk.read(marker).decode().split("\n")) if disk.exists(marker) else set()
         # The marker is hidden, so it may have outlived the data that it is about.
         is_marked = bool(lines) and all(line == self.fingerprint() for line in lines if line.startswith("#"))
         if is_marked:
-            self.clean_names = self.names - lines
-            self.synced_names = {name for name in self.names if name + SYNCED in lines}
+            stop.clean_names = self.names - lines
+            stop.synced_names = {name for name in self.names if name + SYNCED in lines}
         if has_failed_sync(disk, self.path):
-            self.suspects = set(self.names)
-        if self.suspects or is_cache_lost(disk, self.path):
-            self.shortened = self.names - self.clean_names - self.synced_names
-            self.has_lost_names = not is_marked
-            if not self.has_lost_writes:
+            stop.suspects = set(self.names)
+        if stop.suspects or is_cache_lost(disk, self.path):
+            stop.shortened = self.names - stop.clean_names - stop.synced_names
+            stop.has_lost_names = not is_marked
+            if not stop.has_lost_writes:
                 note_boot(disk, self.path)
         if lines:
             disk.remove(marker)
-        disk.sync_dir(
-            self.path
-        )  # for the marker's removal, and for the entries that a killed process left unsynced
-        self.is_synced = bool(self.synced_names) and self.names == self.clean_names | self.synced_names
-        if self.names and not (self.is_synced or self.clean_names or self.suspects):
+        # For the marker's removal, and for the entries that a killed process left unsynced.
+        disk.sync_dir(self.path)
+        stop.is_synced = bool(stop.synced_names) and self.names == stop.clean_names | stop.synced_names
+        if self.names and not (stop.is_synced or stop.clean_names or stop.suspects):
             # A killed process leaves unsynced writes in the page cache. One sync serves all logs.
-            self.is_synced = disk.sync_volume(self.path)
+            stop.is_synced = disk.sync_volume(self.path)
 
     def fingerprint(self) -> str:
         """Return a line that ties the marker of a clean stop to the stored recovery points. Raises DiskError."""
         with suppress(MissingFileError):
             return f"#{zlib.crc32(self.disk.read(f'{self.path}/{RECOVERY_POINTS}')):08x}"
         return "#"
-
-    @property
-    def has_lost_writes(self) -> bool:
-        """Whether unsynced writes may have been lost before this start, in a reboot or a failed fsync."""
-        return self.has_lost_names or bool(self.shortened)
 
     def fail(self, error: DiskError) -> None:
         """Take the directory offline. Idempotent."""
@@ -292,9 +311,9 @@ class LogDirectory:
     def forget(self, name: str) -> None:
         """Forget a log that is deleted or set aside. The checkpoint files are rewritten soon."""
         self.names.discard(name)
-        self.suspects.discard(name)
-        self.clean_names.discard(name)
-        self.synced_names.discard(name)
+        self.last_stop.suspects.discard(name)
+        self.last_stop.clean_names.discard(name)
+        self.last_stop.synced_names.discard(name)
         self._forget_offsets(name)
 
     def before_loss(self, name: str) -> Steps[None]:
@@ -411,7 +430,7 @@ class LogDirectory:
             self.disk.remove_tree(f"{self.path}/{name}")
             self.journal.on_vacated(name)
         finally:
-            self.changed.pop(name, None)
+            self.growth.names.pop(name, None)
             self._moved_starts.pop(name, None)
             self.forget(name)
 
@@ -420,8 +439,8 @@ class LogDirectory:
         due = self.removals[0][0] if self.removals else never
         if self._start_offsets_due_ms is not None:
             due = min(due, self._start_offsets_due_ms)
-        if self.changed_bytes > self.checkpointed_bytes:
-            due = min(due, self.checkpoint_due_ms)
+        if self.growth.appended_bytes > self.growth.checkpointed_bytes:
+            due = min(due, self.growth.checkpoint_due_ms)
         return due
 
     def maintain(self, now_ms: int, budget: int) -> MaintenanceSteps:
@@ -469,7 +488,9 @@ class LogDirectory:
 
     def write_start_offsets(self) -> MaintenanceSteps:
         """Checkpoint the log start offsets, and let the logs delete the segments below them. Raises DiskError."""
-        moved, full, journal = self._moved_starts.copy(), None, self.journal
+        moved = self._moved_starts.copy()
+        journal = self.journal
+        full = None
         yield from journal.release(
             name for name, (offset, _) in moved.items() if journal.covers(name, offset)
         )

@@ -590,9 +590,9 @@ class PartitionLog:
     def _after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
         """Count the new bytes towards the next checkpoint, and have them synced as the topic requires."""
         self.producers.unsaved_bytes += size
-        log_dir = self.log_dir
-        log_dir.changed[self.name] = None
-        log_dir.changed_bytes += size
+        growth = self.log_dir.growth
+        growth.names[self.name] = None
+        growth.appended_bytes += size
         if self.offsets.waits_for_sync:
             local.submit(bulk)
         elif (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:

@@ -120,8 +120,8 @@ def load_log(
     listing = yield from _list(log_dir, name, topic_id)
     start = log_dir.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:
-        log_dir.clean_names.discard(name)
-        log_dir.synced_names.discard(name)
+        log_dir.last_stop.clean_names.discard(name)
+        log_dir.last_stop.synced_names.discard(name)
         end = start if listing is None else max(start, log_dir.recovery_points.get(name, 0))
         is_damaged = name in log_dir.lost_names or end > start
         if is_missing or end > start:
@@ -143,12 +143,12 @@ def load_log(
             segments, epochs, producers, aborts, start, True, [], is_new, 0, damaged_offset=damaged_offset
         )
     loader = _Loader(log_dir, name, listing, interval, now_ms, is_repairing=is_repairing)
-    if name in log_dir.clean_names:  # a stop during the load must not count as a loss of records
-        log_dir.clean_names.remove(name)
-        log_dir.synced_names.add(name)
+    if name in log_dir.last_stop.clean_names:  # a stop during the load must not count as a loss of records
+        log_dir.last_stop.clean_names.remove(name)
+        log_dir.last_stop.synced_names.add(name)
     loaded = yield from loader.load(start)
-    log_dir.synced_names.discard(name)
-    log_dir.suspects.discard(name)
+    log_dir.last_stop.synced_names.discard(name)
+    log_dir.last_stop.suspects.discard(name)
     return loaded
 
 
@@ -247,9 +247,9 @@ class _Loader:
         self._listing = listing
         self._interval = interval
         self._now_ms = now_ms
-        self._clean = name in log_dir.clean_names
-        self._is_suspect = name in log_dir.suspects
-        self._is_synced = log_dir.is_synced
+        self._clean = name in log_dir.last_stop.clean_names
+        self._is_suspect = name in log_dir.last_stop.suspects
+        self._is_synced = log_dir.last_stop.is_synced
         self._recovery_point = log_dir.recovery_points.get(name, 0)
         self._cut_bytes = 0
         self._must_sync_names = False

@@ -50,7 +50,7 @@ def repair(log: PartitionLog, on_cut: OnCut = lambda: None) -> Steps[bool]:
         return not (yield from start_over(log, end, on_cut))
     if (yield from _run(log, on_cut, lambda work: work.prepare(end, end))):
         return False
-    log.log_dir.is_synced &= not local.needs_flush
+    log.log_dir.last_stop.is_synced &= not local.needs_flush
     log.reload_intact_part(on_cut)
     return not (yield from truncate(log, end, on_cut))  # the load does not see a wrong leader epoch
 
@@ -156,7 +156,7 @@ class _Truncation:
         except DiskError:
             # A crash can leave a half-done cut too, so let the next use recover from the files, and sync them.
             log.unload()
-            log.log_dir.is_synced = False
+            log.log_dir.last_stop.is_synced = False
             raise
         log.update_first_unstable()
         if local.offsets.durable_end < end:

@@ -60,10 +60,12 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
         if local.has_directory or log.name in log_dir.lost_names:
             saving.record_offsets(log, local.end_offset)
     do_now(log_dir.write_checkpoints())
-    if not log_dir.suspects:
+    if not log_dir.last_stop.suspects:
         clear_failed_sync(log_dir.disk, log_dir.path)
         # A log that was not loaded since its process was killed may still have a torn tail.
-        unchecked = log_dir.names - log_dir.clean_names - {log.name for log in loaded if log not in left}
-        synced = [name + SYNCED for name in log_dir.synced_names.union(log.name for log in left)]
+        unchecked = (
+            log_dir.names - log_dir.last_stop.clean_names - {log.name for log in loaded if log not in left}
+        )
+        synced = [name + SYNCED for name in log_dir.last_stop.synced_names.union(log.name for log in left)]
         lines = sorted([log_dir.fingerprint(), *unchecked, *synced])
         replace_file(log_dir.disk, f"{log_dir.path}/{CLEAN_SHUTDOWN}", "\n".join(lines).encode())

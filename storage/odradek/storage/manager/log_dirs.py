@@ -279,15 +279,15 @@ class LogDirs:
     @property
     def have_lost_writes(self) -> bool:
         """Whether any log directory may have lost unsynced writes before this start, in a reboot or a failed fsync."""
-        return any(log_dir.has_lost_writes for log_dir in self.dirs)
+        return any(log_dir.last_stop.has_lost_writes for log_dir in self.dirs)
 
     def may_lack_records(self, topic: str, partition: int) -> bool:
         """Whether a log may have lost its last records, or all of them, in a reboot or a failed fsync."""
         name = f"{topic}-{partition}"
         found_in = [log_dir for log_dir in self.dirs if name in log_dir.names]
         if found_in:
-            return any(name in log_dir.shortened for log_dir in found_in)
-        return any(log_dir.has_lost_names for log_dir in self.dirs)
+            return any(name in log_dir.last_stop.shortened for log_dir in found_in)
+        return any(log_dir.last_stop.has_lost_names for log_dir in self.dirs)
 
     def is_lost(self, topic: str, partition: int) -> bool:
         """Whether a checkpoint file names the partition's log, but no log directory has it."""
@@ -301,7 +301,7 @@ class LogDirs:
     def on_losses_known(self) -> None:
         """Record that the controller was told of the lost unsynced writes, so the next start does not report them."""
         for log_dir in self.dirs:
-            if log_dir.has_lost_writes and log_dir.error is None:
+            if log_dir.last_stop.has_lost_writes and log_dir.error is None:
                 try:
                     note_boot(self._disk, log_dir.path)
                 except DiskError as error:
@@ -439,7 +439,7 @@ class LogDirs:
             target.promote_future(future.directory)
         except DiskError as error:
             target.fail(error)
-        target.clean_names.add(name)
+        target.last_stop.clean_names.add(name)
         moved = self._replace(source, target)
         if (local := moved.load(now_ms)) is not None:
             local.prerequisites.append(partial(_sync_move, name, log_dir, target))

@@ -68,7 +68,7 @@ class LogSchedule:
         self._due_ms.clear()
         self.compacted.clear()
         for log_dir in self.dirs:
-            log_dir.changed.clear()
+            log_dir.growth.names.clear()
 
     def add(self, log: PartitionLog, due_ms: int) -> None:
         """Schedule a loaded log's maintenance for `due_ms`, which may be NEVER, and for each check of retention."""
@@ -142,33 +142,34 @@ class LogSchedule:
     def maintain_directory(self, log_dir: LogDirectory, now_ms: int) -> MaintenanceSteps:
         """Remove deleted files, and write the checkpoint files that are due. Raises DiskError."""
         yield from log_dir.maintain(now_ms, _REMOVALS_PER_CALL)
+        growth = log_dir.growth
         latest_ms = now_ms + log_dir.limits.checkpoint_interval_ms
-        log_dir.checkpoint_due_ms = min(
-            log_dir.checkpoint_due_ms, latest_ms
-        )  # the clock may have been set back
-        if log_dir.changed_bytes > log_dir.checkpointed_bytes and now_ms >= log_dir.checkpoint_due_ms:
-            log_dir.checkpoint_due_ms = latest_ms
+        growth.checkpoint_due_ms = min(growth.checkpoint_due_ms, latest_ms)  # the clock may go back
+        if growth.appended_bytes > growth.checkpointed_bytes and now_ms >= growth.checkpoint_due_ms:
+            growth.checkpoint_due_ms = latest_ms
             log_dir.journal.checkpoint()
             yield from self.save_recovery_points(
-                log_dir, with_indexes=log_dir.changed_bytes >= CHECKPOINT_BYTES
+                log_dir, with_indexes=growth.appended_bytes >= CHECKPOINT_BYTES
             )
 
     def save_recovery_points(self, log_dir: LogDirectory, *, with_indexes: bool = True) -> MaintenanceSteps:
         """Checkpoint the recovery points and high watermarks of the logs that have grown. Raises DiskError."""
-        changed, changed_bytes = list(log_dir.changed), log_dir.changed_bytes
+        growth = log_dir.growth
+        changed = list(growth.names)
+        changed_bytes = growth.appended_bytes
         for name in changed:
-            if name in log_dir.changed and (log := self._find(name)) is not None:
+            if name in growth.names and (log := self._find(name)) is not None:
                 saving.record_offsets(log, log.flushed_offset)
                 if with_indexes:
                     if len(changed) <= MANY_LOGS or not saving.is_quick_to_recover(log):
                         saving.checkpoint(log)
-                    log_dir.changed.pop(name, None)
+                    growth.names.pop(name, None)
             yield None
         yield from log_dir.recovery_points.write()
         yield from log_dir.high_watermarks.write()
-        log_dir.checkpointed_bytes = 0 if with_indexes else changed_bytes
+        growth.checkpointed_bytes = 0 if with_indexes else changed_bytes
         if with_indexes:
-            log_dir.changed_bytes -= changed_bytes
+            growth.appended_bytes -= changed_bytes
 
     def _maintain_logs(self, now_ms: int) -> Steps[None]:
         due = self._due

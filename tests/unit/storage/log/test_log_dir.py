@@ -26,9 +26,9 @@ def test_the_mark_of_a_clean_end_is_there_only_while_no_log_is_open():
     assert storage.disk.exists(MARK)
     storage.dirs = storage._start()
     assert not storage.disk.exists(MARK)
-    assert storage.dirs.dirs[0].clean_names == {"t-0"}
+    assert storage.dirs.dirs[0].last_stop.clean_names == {"t-0"}
     storage.crash()
-    assert not storage.dirs.dirs[0].clean_names, "the removal of the mark survives a power cut"
+    assert not storage.dirs.dirs[0].last_stop.clean_names, "the removal of the mark survives a power cut"
 
 
 def test_recovery_points_follow_what_was_appended():
@@ -44,7 +44,7 @@ def test_recovery_points_follow_what_was_appended():
     do_now(storage.dirs.schedule.maintain_directory(log_dir, now_ms))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 3\n", "only what is flushed"
     assert log_dir.next_deadline_ms(NEVER) == NEVER
-    log_dir.changed_bytes += 64 << 20
+    log_dir.growth.appended_bytes += 64 << 20
     now_ms += DEFAULT_LIMITS.checkpoint_interval_ms
     assert log_dir.next_deadline_ms(NEVER) == now_ms
     storage.flush()
@@ -105,12 +105,12 @@ def test_a_failed_sync_warns_the_next_process_until_every_log_is_written_again()
     storage.dirs.dirs[0].fail(DiskSyncError("data/x", "broken"))
     storage.kill()
     log_dir = storage.dirs.dirs[0]
-    assert log_dir.suspects == {"t-0", "other-0"}
+    assert log_dir.last_stop.suspects == {"t-0", "other-0"}
     assert storage.open().log_end_offset == 1
     storage.dirs.close()
     assert not storage.disk.exists(MARK), "a log was not looked at: it must not count as clean"
     storage.dirs = storage._start()
-    assert storage.dirs.dirs[0].suspects == {"t-0", "other-0"}
+    assert storage.dirs.dirs[0].last_stop.suspects == {"t-0", "other-0"}
     assert storage.open().log_end_offset == storage.open(topic="other").log_end_offset == 1
     storage.dirs.close()
     assert storage.disk.exists(MARK) and not storage.disk.exists(f"data/{FAILED_SYNC}")
@@ -137,7 +137,7 @@ def test_a_clean_end_of_many_logs_is_as_durable_as_that_of_few(count):
     syncs = [call for call in storage.memory.log if call == "sync_volume data"]
     assert len(syncs) == (2 if count > MANY_LOGS else 0)
     storage.crash()
-    assert len(storage.dirs.dirs[0].clean_names) == (0 if count > MANY_LOGS else count)
+    assert len(storage.dirs.dirs[0].last_stop.clean_names) == (0 if count > MANY_LOGS else count)
     for partition in range(count):
         log = storage.open(partition=partition)
         assert (log.log_end_offset, log.latest_epoch) == (2, 0)
@@ -222,7 +222,7 @@ def test_what_a_full_disk_refused_is_written_later():
     append(storage.open(), 4)
     storage.flush()
     storage.open().advance_log_start_offset(3)
-    log_dir.changed_bytes += 64 << 20
+    log_dir.growth.appended_bytes += 64 << 20
     storage.memory.capacity = storage.memory.used_bytes
     now = NOW_MS + DEFAULT_LIMITS.checkpoint_interval_ms
     with pytest.raises(DiskFullError):

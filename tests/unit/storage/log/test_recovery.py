@@ -68,7 +68,7 @@ def test_a_clean_end_says_nothing_of_a_log_that_was_not_loaded_since_a_kill(stor
     append(log, 2)
     assert read_all(log) == _whole(62)
     storage.restart()
-    assert storage.dirs.dirs[0].clean_names == {"t-0"}
+    assert storage.dirs.dirs[0].last_stop.clean_names == {"t-0"}
 
 
 def _rotten(batch_number, byte=80):

@@ -20,7 +20,9 @@ def test_only_the_logs_with_most_new_bytes_get_files_and_none_loses_anything(sto
     for _ in range(2):
         storage.dirs.close()
         storage.crash()
-        assert storage.dirs.dirs[0].clean_names == {"largest-0"} and not storage.dirs.have_lost_writes
+        assert (
+            storage.dirs.dirs[0].last_stop.clean_names == {"largest-0"} and not storage.dirs.have_lost_writes
+        )
     assert len(storage.disk.listdir("data/t-3")) == 2
     assert read_all(storage.open(topic="relaxed")) == read_all(storage.open(topic="large")) == [(0, 0)]
     assert storage.open(partition=1).append_as_leader(batch(producer=(7, 0, 0)), 5, NOW_MS).duplicate
@@ -73,4 +75,4 @@ def test_a_clean_log_without_segments_is_not_clean_after_an_append(storage, monk
     append(storage.open())
     monkeypatch.setattr(clean_stop, "MANY_LOGS", 0)
     storage.restart()
-    assert not storage.dirs.dirs[0].clean_names
+    assert not storage.dirs.dirs[0].last_stop.clean_names

@@ -208,7 +208,7 @@ async def test_a_scrape_describes_unused_logs_without_loading_them(broker):
 async def test_the_checkpoint_of_a_killed_node_is_not_trusted(broker):
     await broker.restart()
     (log_dir,) = broker._server._node.log_dirs.dirs
-    log_dir.clean_names.clear()
+    log_dir.last_stop.clean_names.clear()
     log_dir.high_watermarks["t-0"] = 2
     assert (await scrape(broker._server._http))["kafka_topic_partition_current_offset"]["0 t"] == 10
 

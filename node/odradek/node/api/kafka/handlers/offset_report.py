@@ -89,7 +89,9 @@ def _checkpointed(node: Node, topic: str, index: int, image: PartitionImage) -> 
     log_dir = next((one for one in node.log_dirs.dirs if name in one.names), None)
     if log_dir is None:
         return (0, 0) if high_watermark == 0 else None
-    is_exact = len(image.replicas) == 1 and (name in log_dir.clean_names or name in log_dir.synced_names)
+    is_exact = len(image.replicas) == 1 and (
+        name in log_dir.last_stop.clean_names or name in log_dir.last_stop.synced_names
+    )
     if not is_exact or high_watermark < 0 or log_dir.error is not None:
         return None
     return log_dir.log_start_offsets.get(name, 0), high_watermark
