@@ -11,7 +11,7 @@ from odradek.client import Admin, Consumer, OutputRecord, Producer, TransactionA
 COUNT = 3000
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.timeout(300)
 async def test_the_output_equals_the_input_although_a_node_is_killed(tmp_path):
     with GrpcCluster(tmp_path) as cluster:

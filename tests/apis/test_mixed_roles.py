@@ -270,7 +270,7 @@ async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, m
     assert [one["node"] for one in deletions] == [3] * 8  # four versions, two coordinators
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.parametrize("coordinator", [1, 2])
 async def test_each_row_holds_on_a_broker(coordinator):
     async with running(SECURED) as cluster:
@@ -280,7 +280,7 @@ async def test_each_row_holds_on_a_broker(coordinator):
                 cluster.topic_id = await cluster.create("t", 3)
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.parametrize(("entrance", "leader", "coordinator"), [(3, 1, 1), (3, 1, 2), (1, 3, 2)])
 async def test_each_grpc_row_holds_where_other_nodes_own_the_topic_and_the_key(entrance, leader, coordinator):
     async with running(SECURED) as cluster:
@@ -298,7 +298,7 @@ async def test_each_grpc_row_holds_where_other_nodes_own_the_topic_and_the_key(e
                 assert (grpc.DENIED in answer) == bool(missing), (name, missing, answer)
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_listings_of_all_coordinators_have_only_what_the_client_may_describe():
     async with running(SECURED) as cluster:
         keys = [cluster.key_at(1), cluster.key_at(2)]
@@ -319,7 +319,7 @@ async def test_listings_of_all_coordinators_have_only_what_the_client_may_descri
                     )
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_without_an_authorizer_the_audit_log_and_the_group_name_the_client_too(tmp_path):
     audit, alice = tmp_path / "audit.log", {"principal": "User:alice"}
     async with running({"odradek.audit.log": str(audit)}) as cluster:
@@ -341,7 +341,7 @@ async def test_without_an_authorizer_the_audit_log_and_the_group_name_the_client
     )
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_a_broker_that_is_no_super_user_writes_and_reads_dead_letters():
     async with running(SECURED) as cluster:
         leader = Member(SimpleNamespace(_node=cluster.nodes[3]))
