@@ -97,8 +97,7 @@ class OneNode(Target):
         self._cluster = None
 
     def seeds(self):
-        self.begin()
-        self.end()
+        self.begin()  # the requests need its ids
         return [self.requests.frame(key, version) for key, version in self.requests.versions]
 
     def mutate(self, data):

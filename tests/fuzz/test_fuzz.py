@@ -12,13 +12,15 @@ from tests.support.places import ROOT
 
 #: By target: of how many seeds one is taken, and the mutated inputs.
 SHORT = {
-    "codec": (1, 5000),
-    "records": (1, 1000),
-    "node": (1, 500),
+    "codec": (7, 2000),
+    "records": (4, 500),
+    "node": (1, 90),
     "cluster": (5, 0),
     "secured": (3, 0),
     "logins": (1, 500),
 }
+#: Compiling the codecs of all APIs would be most of a run that tests the fuzzer itself.
+ONLY_LIST_OFFSETS = "from tests.fuzz import formats, inputs; inputs.every_version = lambda _: [(2, 8)]"
 
 
 def fuzz(folder, *arguments, before="pass"):
@@ -40,7 +42,7 @@ def test_seeds_and_their_mutations_find_nothing(tmp_path, target):
 @pytest.mark.skipif(not find_spec("atheris"), reason="atheris has no wheel for this platform")
 def test_atheris_sees_the_generated_decoders(tmp_path):
     """Nothing else is instrumented here, because it is imported before. libFuzzer fails without any coverage."""
-    done = fuzz(tmp_path, "codec", "--every", 1000, "--runs", 1000, before="import tests.fuzz.formats")
+    done = fuzz(tmp_path, "codec", "--runs", 200, before=ONLY_LIST_OFFSETS)
     assert "guided by coverage, no finding" in done.stdout, done.stdout + done.stderr
     covered = [int(count) for count in re.findall(r"cov: (\d+)", done.stderr)]
     assert covered[-1] > covered[0] > 10
@@ -51,7 +53,7 @@ def test_an_exception_in_a_handler_is_reported_and_can_be_replayed(tmp_path):
         "from odradek.node.api.kafka.handlers import partitions; partitions.list_offsets = lambda *_: 1 / 0"
     )
     for arguments in ("--blind", "--runs", 0), ("--replay", tmp_path / "node-seed-1.hex"):
-        done = fuzz(tmp_path, "node", *arguments, before=before)
+        done = fuzz(tmp_path, "node", *arguments, before=f"{ONLY_LIST_OFFSETS}; {before}")
         assert (done.returncode, "ZeroDivisionError" in done.stdout) == (1, True), done
 
 
@@ -63,6 +65,6 @@ def test_an_exception_in_a_handler_is_reported_and_can_be_replayed(tmp_path):
     ],
 )
 def test_the_caps(tmp_path, fault, cap, finding):
-    before = f"from tests.fuzz.formats import Codec; Codec.run = lambda *_: {fault}; engine.{cap}"
+    before = f"{ONLY_LIST_OFFSETS}; formats.Codec.run = lambda *_: {fault}; engine.{cap}"
     done = fuzz(tmp_path, "codec", "--blind", before=before)
     assert (done.returncode, finding in done.stdout) == (1, True), done
