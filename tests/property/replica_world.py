@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from itertools import combinations
 from random import Random
 
 from odradek.node.metadata.image import PartitionImage
@@ -435,12 +436,11 @@ class ReplicaWorld:
             for offset in range(min(replica.high_watermark, max(self.acknowledged, default=-1) + 1)):
                 if offset in self.acknowledged:
                     assert log.records[offset][1] == self.acknowledged[offset], f"{node} differs at {offset}"
-        for one in NODES:
-            for other in NODES:
-                common = min(self.replicas[one].high_watermark, self.replicas[other].high_watermark)
-                assert self.logs[one].records[:common] == self.logs[other].records[:common], (
-                    f"{one} and {other} differ below {common}"
-                )
+        for node, other in combinations(NODES, 2):
+            common = min(self.replicas[node].high_watermark, self.replicas[other].high_watermark)
+            assert self.logs[node].records[:common] == self.logs[other].records[:common], (
+                f"{node} and {other} differ below {common}"
+            )
 
     def heal(self) -> None:
         """Everybody comes back, everything is delivered: all agree, and all can be written to again."""

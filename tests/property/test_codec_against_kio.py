@@ -30,6 +30,11 @@ REPRESENTABLE = Values(
     known_error_codes=True,
     own_fields=False,
 )
+#: Fields that kio knows under an older name.
+OLDER_NAMES = {
+    "generation_id_or_member_epoch": "generation_id",
+    "acceptable_recovery_lag_legacy": "acceptable_recovery_lag",
+}
 _EPOCH = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 _MILLISECOND = datetime.timedelta(milliseconds=1)
 
@@ -45,8 +50,13 @@ def kio_class(cls: type[Message], version: int) -> Any:
         return None
 
 
+def comparable(name: str) -> str:
+    """The name of a field without underscores, and without the unit, which kio leaves out."""
+    return OLDER_NAMES.get(name, name).removesuffix("_ms").replace("_", "")
+
+
 def plain(value: Any) -> Any:
-    """A value of kio as ours would be: entities as lists of fields in order."""
+    """A value of kio as ours would be: entities as dictionaries of their fields."""
     if isinstance(value, tuple):
         return [plain(element) for element in value]
     if isinstance(value, datetime.timedelta):
@@ -58,21 +68,15 @@ def plain(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.value
     if hasattr(value, "__dataclass_fields__"):
-        return [plain(getattr(value, name)) for name in value.__slots__]
+        return {comparable(name): plain(getattr(value, name)) for name in value.__slots__}
     return value
 
 
-def ours(message: Struct, version: int, flexible: bool) -> list[Any]:
-    """The fields of the version in order of declaration, structures as lists."""
+def ours(message: Struct, version: int, flexible: bool) -> dict[str, Any]:
+    """The fields of the version by name, structures as dictionaries."""
     layout = layout_of(type(message), version, flexible)
-    present = {item.name for item in layout.items} | {
-        item.name for tag, item in layout.tagged if tag < FIRST_OWN_TAG
-    }
-    return [
-        unfolded(getattr(message, field.name), version, flexible)
-        for field in type(message).FIELDS
-        if field.name in present
-    ]
+    items = [*layout.items, *(item for tag, item in layout.tagged if tag < FIRST_OWN_TAG)]
+    return {comparable(item.name): unfolded(getattr(message, item.name), version, flexible) for item in items}
 
 
 def unfolded(value: Any, version: int, flexible: bool) -> Any:
@@ -85,6 +89,9 @@ def unfolded(value: Any, version: int, flexible: bool) -> Any:
 
 def same(mine: Any, theirs: Any) -> bool:
     """kio reads a zero uuid as None, and a point in time of -1 as None."""
+    if isinstance(mine, dict) and isinstance(theirs, dict):
+        assert mine.keys() == theirs.keys()
+        return all(same(mine[name], theirs[name]) for name in mine)
     if isinstance(mine, list) and isinstance(theirs, list):
         return len(mine) == len(theirs) and all(map(same, mine, theirs))
     if theirs is None:

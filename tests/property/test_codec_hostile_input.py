@@ -31,19 +31,14 @@ LARGE = [
 FILLS = [b"\0", b"\1", b"\2", b"\x7f", b"\x81\1", b"\xff", b"\0\0\0\2"]
 
 
-@pytest.mark.parametrize("cls", MESSAGES, ids=lambda cls: cls.__name__)
-def test_a_truncated_message_is_refused_wherever_it_ends(cls: type[Message]) -> None:
-    for version in all_versions(cls):
-        check_truncation(cls, version)
-
-
-def check_truncation(cls: type[Message], version: int) -> None:
-    for message in messages(cls, version):
-        encoded = encode_to_bytes(message, version)
-        step = max(1, len(encoded) // 150)
-        for end in {*range(0, len(encoded), step), *range(max(0, len(encoded) - 9), len(encoded))}:
-            with pytest.raises(DecodeError):
-                decode(cls, version, encoded[:end])
+def check_truncation(cls: type[Message], version: int, encoded: bytes) -> None:
+    step = max(1, len(encoded) // 150)
+    for end in {*range(0, len(encoded), step), *range(max(0, len(encoded) - 9), len(encoded))}:
+        try:  # pytest.raises takes longer than the decoder
+            decode(cls, version, encoded[:end])
+        except DecodeError:
+            continue
+        pytest.fail(f"version {version} decodes the first {end} bytes of {encoded!r}")
 
 
 def damaged(encoded: bytes, dice: random.Random) -> Iterator[bytes]:
@@ -64,27 +59,17 @@ def damaged(encoded: bytes, dice: random.Random) -> Iterator[bytes]:
 
 
 @pytest.mark.parametrize("cls", MESSAGES, ids=lambda cls: cls.__name__)
-def test_a_damaged_message_decodes_or_is_refused(cls: type[Message]) -> None:
+def test_truncated_messages_are_refused_and_other_bytes_raise_only_decode_errors(cls: type[Message]) -> None:
     dice = random.Random(cls.__name__)
     for version in all_versions(cls):
-        check_damage(cls, version, dice)
-
-
-def check_damage(cls: type[Message], version: int, dice: random.Random) -> None:
-    for message in messages(cls, version):
-        for candidate in damaged(encode_to_bytes(message, version), dice):
+        candidates = [dice.randbytes(size) for size in (0, 1, 3, 8, 40, 200) * 3]
+        for message in messages(cls, version):
+            encoded = encode_to_bytes(message, version)
+            check_truncation(cls, version, encoded)
+            candidates += damaged(encoded, dice)
+        for candidate in candidates:
             with contextlib.suppress(DecodeError):
                 decode(cls, version, candidate)
-
-
-@pytest.mark.parametrize("cls", MESSAGES, ids=lambda cls: cls.__name__)
-def test_random_bytes_decode_or_are_refused(cls: type[Message]) -> None:
-    dice = random.Random(cls.__name__)
-    for version in all_versions(cls):
-        for size in (0, 1, 3, 8, 40, 200):
-            for _ in range(3):
-                with contextlib.suppress(DecodeError):
-                    decode(cls, version, dice.randbytes(size))
 
 
 def test_memory_stays_within_the_budget_of_a_frame() -> None:

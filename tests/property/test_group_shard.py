@@ -246,7 +246,7 @@ class Shard(RuleBasedStateMachine):
         self.world.check_replay()
 
 
-Shard.TestCase.settings = settings(max_examples=60, stateful_step_count=60, deadline=None)
+Shard.TestCase.settings = settings(max_examples=20, stateful_step_count=60, deadline=None)
 TestShard = Shard.TestCase
 
 

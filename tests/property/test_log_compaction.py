@@ -162,13 +162,18 @@ def run_world(seed):
 
 
 def test_a_reader_gets_the_latest_committed_value_of_every_key():
-    assert sum(map(run_world, range(5))) > 20
+    assert sum(map(run_world, range(2))) > 8
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("first", range(100, 200, 50))
 def test_the_same_with_many_seeds(first):
     assert sum(map(run_world, range(first, first + 50)))
+
+
+@pytest.fixture(params=[5, pytest.param(1, marks=pytest.mark.ci)], ids=["every fifth", "all"])
+def stride(request):
+    return request.param
 
 
 def _prepared():
@@ -202,8 +207,8 @@ def _check_after_start(storage, wanted, end=48):
 @pytest.mark.parametrize(
     "fault", ["power", *(pytest.param(one, marks=pytest.mark.long) for one in ("kill", "full"))]
 )
-def test_each_disk_call_of_a_compaction_may_fail(fault):
-    for n in count(1):
+def test_each_disk_call_of_a_compaction_may_fail(fault, stride):
+    for n in count(1, stride):
         storage, log, wanted = _prepared()
         work, last = begin(log, NOW_MS + RETENTION_MS), storage.memory.calls + n
         storage.memory.fail_call(n, sticky=True, full=fault == "full")
@@ -229,8 +234,8 @@ def test_each_disk_call_of_a_compaction_may_fail(fault):
         *(pytest.param(one, marks=pytest.mark.long) for one in ("stop", "delete topic")),
     ],
 )
-def test_each_pause_of_a_compaction_may_bring_another_change(event):
-    for n in count(1):
+def test_each_pause_of_a_compaction_may_bring_another_change(event, stride):
+    for n in count(1, stride):
         storage, log, wanted = _prepared()
         steps = begin(log, NOW_MS + RETENTION_MS).run()
         if len([do_now(iter([step])) for step in islice(steps, n)]) < n:

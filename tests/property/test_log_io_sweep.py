@@ -7,6 +7,7 @@ each of them.
 
 from __future__ import annotations
 
+from itertools import takewhile
 from random import Random
 
 import pytest
@@ -74,17 +75,6 @@ class Scenario:
             self.refused += 1
 
 
-def _count_calls() -> tuple[int, int]:
-    scenario = Scenario()
-    before = scenario.storage.memory.calls
-    scenario.run()
-    assert scenario.acknowledged > 9 and not scenario.refused
-    return before, scenario.storage.memory.calls
-
-
-STARTED, CALLS = _count_calls()
-
-
 def _offsets(log: PartitionLog) -> list[int]:
     offset = log.log_start_offset
     found: list[int] = []
@@ -110,52 +100,49 @@ def _check(scenario: Scenario, rng: Random | None) -> None:
     assert (result.error, result.base_offset) == (ErrorCode.NONE, end)
 
 
-def test_the_scenario_does_a_lot() -> None:
-    assert CALLS - STARTED > 150
+@pytest.fixture(params=[5, pytest.param(1, marks=pytest.mark.ci)], ids=["every fifth", "all"])
+def calls(request: pytest.FixtureRequest) -> range:
+    """The numbers of the disk calls that fail in turn."""
+    scenario = Scenario()
+    before = scenario.storage.memory.calls
+    scenario.run()
+    count = scenario.storage.memory.calls - before
+    assert count > 150 and scenario.acknowledged > 9 and not scenario.refused
+    return range(1, count + 1, request.param)
 
 
 @pytest.mark.parametrize("torn", [pytest.param(False, marks=pytest.mark.long), True])
-def test_a_failing_call_loses_nothing_acknowledged(torn: bool) -> None:
-    for n in range(1, CALLS - STARTED + 1):
+def test_a_failing_call_loses_nothing_acknowledged_and_no_sync_is_repeated(calls: range, torn: bool) -> None:
+    for n in calls:
         scenario = Scenario()
-        scenario.storage.memory.fail_call(n)
+        memory = scenario.storage.memory
+        memory.log = []
+        memory.fail_call(n)
         try:
             scenario.run()
         except DiskError as error:
             pytest.fail(f"call {n} came out of the log: {error}")
+        if memory.log[n - 1].startswith("sync "):
+            same_process = takewhile(lambda call: call != "lock data/.lock", memory.log[n:])
+            assert not [call for call in same_process if call.startswith("sync ")], f"call {n}"
         _check(scenario, Random(n) if torn else None)
 
 
-def test_a_disk_that_stays_broken_loses_nothing_acknowledged() -> None:
-    for n in range(1, CALLS - STARTED + 1):
+def test_a_disk_that_stays_broken_loses_nothing_acknowledged(calls: range) -> None:
+    for n in calls:
         scenario = Scenario()
         scenario.storage.memory.fail_call(n, sticky=True)
         scenario.run()
         _check(scenario, Random(n))
 
 
-def test_a_full_disk_stops_nothing_for_good() -> None:
+def test_a_full_disk_stops_nothing_for_good(calls: range) -> None:
     refused = 0
-    for n in range(1, CALLS - STARTED + 1):
+    for n in calls:
         scenario = Scenario()
         scenario.storage.memory.fail_call(n, full=True)
         scenario.run()
         assert not scenario.storage.failures, f"call {n}: {scenario.storage.failures}"
         refused += scenario.refused
         _check(scenario, Random(n))
-    assert refused > 10
-
-
-def test_a_failed_sync_is_not_repeated() -> None:
-    for n in range(1, CALLS - STARTED + 1):
-        scenario = Scenario()
-        memory = scenario.storage.memory
-        memory.log = []
-        memory.fail_call(n)
-        scenario.run()
-        failed = memory.log[n - 1]
-        if failed.startswith("sync "):
-            rest = [*memory.log[n:], "lock data/.lock"]  # where the next process begins, or the end
-            same_process = rest[: rest.index("lock data/.lock")]
-            again = [call for call in same_process if call.startswith("sync ")]
-            assert not again, f"call {n}: {again} after {failed}"
+    assert refused > 10 // calls.step

@@ -75,7 +75,7 @@ ROLLS_AT_THE_SAME_OFFSET = [214, 416]
 
 @pytest.mark.parametrize(
     "seeds",
-    [[*range(20), *ROLLS_AT_THE_SAME_OFFSET], pytest.param(range(20, 1000), marks=pytest.mark.long)],
+    [[*range(6), *ROLLS_AT_THE_SAME_OFFSET], pytest.param(range(6, 1000), marks=pytest.mark.long)],
     ids=["few", "many"],
 )
 def test_logs_keep_their_own_records(seeds):

@@ -47,7 +47,7 @@ def step(world, random):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(20), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(20, 300))]
+    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 300))]
 )
 def test_every_request_is_answered_and_the_log_has_the_whole_state(seed, monkeypatch):
     random = Random(seed)

@@ -244,7 +244,7 @@ def incomplete_logs_count(patch: pytest.MonkeyPatch) -> None:
 
 
 def survives(seeds: int, faults: Sequence[str] | None) -> bool:
-    for seed in range(seeds):
+    for seed in (4, 3, 0, 1, 2, *range(5, seeds)):  # 3 and 4 find the most
         try:
             World(seed, faults).play()
         except AssertionError:

@@ -15,9 +15,7 @@ def seeds(count: int) -> range:
     return range(int(os.environ.get("RAFT_SEEDS", count)))
 
 
-@pytest.mark.parametrize(
-    "block", [*range(2), *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 10))]
-)
+@pytest.mark.parametrize("block", [0, 1, *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 10))])
 def test_random_faults_break_no_invariant(block: int) -> None:
     for seed in seeds(40):
         if seed % 10 == block:
@@ -29,7 +27,7 @@ def test_random_faults_break_no_invariant(block: int) -> None:
 
 
 def test_a_seed_repeats_exactly() -> None:
-    first, second = World(7), World(7)
+    first, second = World(2), World(2)
     first.play()
     second.play()
     assert (first.trace, first.invariants.committed) == (second.trace, second.invariants.committed)

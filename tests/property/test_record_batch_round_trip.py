@@ -94,10 +94,10 @@ def test_every_reader_reads_what_was_written(records: list[Record], base: int, e
     for codec in KAFKA_PYTHON_CODECS:
         check_ours_to_kafka_python(codec, records)
         check_kafka_python_to_ours(codec, records)
+    check_scan(records)
 
 
-@given(records=record_lists())
-def test_scan_sees_what_the_reader_reads(records: list[Record]) -> None:
+def check_scan(records: list[Record]) -> None:
     batch = build_batch(records)
     deltas = [record.timestamp - records[0].timestamp for record in records]
     scan = scan_run(batch, rb.HEADER_SIZE, 0, len(records))[:4]

@@ -81,14 +81,15 @@ def _shrunk_before_the_controller_agrees(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Replica, "propose_shrink", eager)
 
 
-FAULTS = (
-    _high_watermark_over_the_isr_alone,
-    _acknowledge_before_the_leaders_sync,
-    _join_one_record_early,
-    _no_truncation,
-    _min_isr_ignored,
-    _shrunk_before_the_controller_agrees,
-)
+#: With a seed that finds each. The search begins there.
+FAULTS = {
+    _high_watermark_over_the_isr_alone: 12,
+    _acknowledge_before_the_leaders_sync: 23,
+    _join_one_record_early: 5,
+    _no_truncation: 1,
+    _min_isr_ignored: 0,
+    _shrunk_before_the_controller_agrees: 68,
+}
 
 
 @pytest.mark.parametrize("plant", FAULTS, ids=lambda plant: plant.__name__.strip("_"))
@@ -96,7 +97,7 @@ def test_a_planted_fault_is_found(
     plant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plant(monkeypatch)
-    for seed in range(100):
+    for seed in (FAULTS[plant], *range(100)):
         try:
             run(seed)
         except AssertionError:
