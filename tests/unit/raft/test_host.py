@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from copy import deepcopy
 from dataclasses import replace
 from random import Random
 
@@ -48,7 +49,7 @@ def host_of_three(node_id, network):
 class TestOneNode:
     @in_virtual_time
     async def test_one_voter_leads_at_once_and_remembers(self):
-        disk = new_disk()
+        disk = MemoryDisk()  # the directories that the host creates must survive the power cut too
         host = host_on(disk)
         await host.start()
         machine = Journal()
@@ -65,17 +66,6 @@ class TestOneNode:
         assert machine.items == [b"a", b"b", b"c"] and group.term == 2
         # Not one election timeout passed.
         assert asyncio.get_running_loop().time() == 0
-
-    @in_virtual_time
-    async def test_directories_that_the_host_creates_survive_a_power_cut(self):
-        disk = MemoryDisk()
-        host = host_on(disk)
-        group, _ = await open_one(host)
-        await group.propose(b"a")
-        await host.stop()
-        disk.crash()
-        _, machine = await open_one(host_on(disk))
-        assert machine.items == [b"a"]
 
     @in_virtual_time
     async def test_a_log_that_one_node_founds_has_a_history_of_its_own(self):
@@ -313,11 +303,12 @@ class TestFailures:
                 except DiskError:
                     assert sticky or host.failure is None
 
+        used, earlier = new_disk(), []
+        await session(used, earlier, 100)
         failing, done = 0, False
         while not done:
             failing += 1
-            disk, acknowledged = new_disk(), list[bytes]()
-            await session(disk, acknowledged, 100)
+            disk, acknowledged = deepcopy(used), earlier.copy()
             disk.fail_call(failing, sticky=sticky)
             target = disk.calls + failing
             await session(disk, acknowledged, 200)

@@ -82,7 +82,6 @@ async def test_a_leader_that_finds_a_loss_while_it_is_read_steps_aside(cluster):
     cluster.disks[1].open(FIRST).pwrite(0, bytes(100))
     assert node.partition().log.read(0, 1000, 6) is not None
     local = node.partition().log.load()
-    assert local is not None
     local.active._tail.clear()
     local.active._hints.clear()
     assert node.partition().log.read(0, 1000, 6) is ErrorCode.CORRUPT_MESSAGE

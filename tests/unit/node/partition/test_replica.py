@@ -172,6 +172,7 @@ def test_a_follower_joins_when_it_reaches_the_high_watermark_and_counts_from_the
     assert not fetch(replica, 2, 12), "the maximal ISR has 3 in it already"
     assert replica.on_proposal_answered(proposal, accepted(replica, proposal)) is IsrOutcome.APPLIED
     assert replica.isr == (1, 2, 3) and replica.partition_epoch == 1
+    assert replica.is_outdated(Place(isr=(1, 2), replicas=(1, 2, 3), partition_epoch=0))
     assert fetch(replica, 3, 12)
 
 
@@ -271,15 +272,6 @@ def test_an_image_settles_a_proposal_and_an_answer_that_comes_later_is_nothing_t
     replica.become_leader(Place(isr=(1, 2, 3), replicas=(1, 2, 3), partition_epoch=1), 0)
     assert replica.proposal is None and replica.isr == (1, 2, 3)
     assert replica.on_proposal_answered(proposal, answer) is IsrOutcome.OUTDATED
-
-
-def test_an_image_older_than_an_answer_is_outdated():
-    replica = leader_of_three(isr=(1, 2))
-    fetch(replica, 3, 0)
-    proposal = join(replica, 3)
-    assert proposal is not None
-    replica.on_proposal_answered(proposal, accepted(replica, proposal))
-    assert replica.is_outdated(Place(isr=(1, 2), replicas=(1, 2, 3), partition_epoch=0))
 
 
 def test_a_new_leader_epoch_forgets_what_followers_had():

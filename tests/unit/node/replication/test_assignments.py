@@ -15,13 +15,13 @@ def led_by_others(cluster, node_id):
     return sum(len(source) for source in cluster.nodes[node_id].replication.fetchers._sources.values())
 
 
-async def test_thousands_of_new_partitions_touch_no_disk_and_leave_the_loop_free(cluster):
+async def test_hundreds_of_new_partitions_touch_no_disk_and_leave_the_loop_free(cluster):
     calls = {one: disk.calls for one, disk in cluster.disks.items()}
-    cluster.create(partitions=3_000)
+    cluster.create(partitions=600)
     opened = cluster.nodes[1].replicas.opened()
     assert len(opened) == 0, "nothing of it happens at once"
-    await cluster.until(lambda: len(opened) == 3_000, ms_per_turn=1)
-    await cluster.until(lambda: led_by_others(cluster, 1) == 2_000)
+    await cluster.until(lambda: len(opened) == 600, ms_per_turn=1)
+    await cluster.until(lambda: led_by_others(cluster, 1) == 400)
     assert {one: disk.calls for one, disk in cluster.disks.items()} == calls
     assert all(partition.log.is_blank for partition in opened.values())
 

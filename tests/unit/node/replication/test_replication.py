@@ -15,9 +15,14 @@ async def following(cluster, leader=1, followers=2, ms_per_turn=0):
     await cluster.until(lambda: sum(map(len, parked.values())) == followers, ms_per_turn)
 
 
-async def test_acks_1_is_answered_by_the_disk_of_the_leader_alone(cluster):
+@pytest.fixture
+async def cluster(cluster):
     cluster.create()
     await following(cluster)
+    return cluster
+
+
+async def test_acks_1_is_answered_by_the_disk_of_the_leader_alone(cluster):
     cluster.part(1, 2)
     cluster.part(1, 3)
     leader = cluster.nodes[1]
@@ -30,8 +35,6 @@ async def test_acks_1_is_answered_by_the_disk_of_the_leader_alone(cluster):
 
 
 async def test_nothing_is_acknowledged_that_a_power_cut_of_all_nodes_takes_back(cluster):
-    cluster.create()
-    await following(cluster)
     await cluster.result(cluster.nodes[1].produce(batch(5)))
     content = cluster.nodes[1].content()
     for node_id in (1, 2, 3):
@@ -47,8 +50,6 @@ async def test_nothing_is_acknowledged_that_a_power_cut_of_all_nodes_takes_back(
 
 
 async def test_an_idempotent_producer_is_recognised_by_the_next_leader(cluster):
-    cluster.create()
-    await following(cluster)
     first = batch(2, producer_id=7, sequence=0)
     await cluster.result(cluster.nodes[1].produce(bytearray(first)))
     cluster.crash(1)
@@ -64,8 +65,6 @@ async def test_an_idempotent_producer_is_recognised_by_the_next_leader(cluster):
 
 async def test_a_later_batch_is_not_taken_before_an_earlier_one_that_was_refused(cluster):
     """A client takes the success of the later one for that of both."""
-    cluster.create()
-    await following(cluster)
     cluster.pass_time(5_000)
     leader = cluster.nodes[1]
 
@@ -96,8 +95,6 @@ async def test_a_later_batch_is_not_taken_before_an_earlier_one_that_was_refused
 
 async def test_what_stayed_with_the_old_leader_is_awaited_by_every_new_one(cluster):
     """Called out of order, a client begins a new epoch, and may double what it has under way elsewhere."""
-    cluster.create()
-    await following(cluster)
 
     async def produce(node, sequence, producer_id=7):
         data = batch(1, producer_id=producer_id, sequence=sequence)
@@ -117,8 +114,6 @@ async def test_what_stayed_with_the_old_leader_is_awaited_by_every_new_one(clust
 
 
 async def test_below_min_insync_replicas_nothing_is_taken_and_what_waits_is_told(cluster):
-    cluster.create()
-    await following(cluster)
     cluster.part(1, 2)
     cluster.part(1, 3)
     waiting = cluster.nodes[1].produce(batch())
@@ -134,8 +129,6 @@ async def test_below_min_insync_replicas_nothing_is_taken_and_what_waits_is_told
 
 
 async def test_a_node_without_its_lease_appends_nothing_and_acknowledges_what_is_committed(cluster):
-    cluster.create()
-    await following(cluster)
     leader = cluster.nodes[1]
     begun = leader.produce(batch())
     leader.lease.held = False
@@ -149,8 +142,6 @@ async def test_a_node_without_its_lease_appends_nothing_and_acknowledges_what_is
 
 
 async def test_without_a_lease_acks_all_still_waits_for_the_next_leader(cluster):
-    cluster.create()
-    await following(cluster)
     cluster.part(1, 2)
     leader = cluster.nodes[1]
     begun = leader.produce(batch())
@@ -166,8 +157,6 @@ async def test_without_a_lease_acks_all_still_waits_for_the_next_leader(cluster)
 
 @pytest.mark.parametrize("is_replaced", [False, True])
 async def test_acks_1_waits_for_the_lease(cluster, is_replaced):
-    cluster.create()
-    await following(cluster)
     leader = cluster.nodes[1]
     begun, renewed = leader.produce(batch(), acks=1), leader.replicas.acknowledgements.on_lease_renewed
     leader.lease.held = False
@@ -184,8 +173,6 @@ async def test_acks_1_waits_for_the_lease(cluster, is_replaced):
 
 
 async def test_a_follower_that_hears_of_a_new_leader_first_asks_until_that_one_knows(cluster):
-    cluster.create()
-    await following(cluster)
     cluster.deaf.add(2)
     cluster.elect(2, (2, 3))
     await cluster.settle(200)
@@ -203,7 +190,8 @@ async def test_relaxed_topics_do_not_wait_for_any_disk():
     cluster.stop()
 
 
-async def test_the_records_of_one_produce_cost_one_fetch_of_each_follower_in_flight(cluster):
+async def test_the_records_of_one_produce_cost_one_fetch_of_each_follower_in_flight():
+    cluster = ClusterWorld()
     cluster.create(partitions=30)
     await cluster.until(lambda: all(len(node.replicas.opened()) == 30 for node in cluster.nodes.values()))
     await cluster.settle(200)
@@ -214,6 +202,7 @@ async def test_the_records_of_one_produce_cost_one_fetch_of_each_follower_in_fli
     fetches = [message for _, _, message in cluster.requests[asked:] if isinstance(message, FetchRequest)]
     mentioned = [one for fetch in fetches for topic in fetch.topics for one in topic.partitions]
     assert [one.fetch_offset for one in mentioned] == [1, 1]
+    cluster.stop()
 
 
 async def test_consumers_in_a_rack_are_sent_to_the_replica_there():

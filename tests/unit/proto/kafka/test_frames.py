@@ -83,7 +83,6 @@ def test_frames_can_be_stamped_in_place():
     buffer[: len(data)] = data
     reader.buffer_updated(len(data))
     frame = reader.next_frame()
-    assert frame is not None
     frame[0] = ord("z")
     assert bytes(frame) == b"zbc"
 

@@ -13,8 +13,6 @@ MESSAGES = ROOT / "proto" / "odradek" / "proto" / "kafka" / "messages"
 
 def load_tool(name):
     spec = importlib.util.spec_from_file_location(name, ROOT / "proto" / "tools" / f"{name}.py")
-    assert spec is not None
-    assert spec.loader is not None
     tool = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(tool)
     return tool

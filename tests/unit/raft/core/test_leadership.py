@@ -59,8 +59,12 @@ class Office:
         return self.membership.configuration
 
 
-def test_a_change_waits_for_an_entry_of_the_own_term_and_for_the_one_before():
-    subject = Office(1, 2, 3)
+@pytest.fixture
+def subject():
+    return Office(1, 2, 3)
+
+
+def test_a_change_waits_for_an_entry_of_the_own_term_and_for_the_one_before(subject):
     assert not subject.leadership.change_membership([1, 2], [], 0)
     subject.accept(2)
     assert subject.leadership.change_membership([1, 2, 3], [4], 0)
@@ -69,14 +73,12 @@ def test_a_change_waits_for_an_entry_of_the_own_term_and_for_the_one_before():
     assert subject.leadership.change_membership([1, 2, 3], [5], 0)
 
 
-def test_a_change_to_what_is_there_writes_nothing():
-    subject = Office(1, 2, 3)
+def test_a_change_to_what_is_there_writes_nothing(subject):
     subject.accept(2)
     assert subject.leadership.change_membership([3, 2, 1], [], 0) and subject.log.last_index == 1
 
 
-def test_removed_members_are_told_and_then_forgotten():
-    subject = Office(1, 2, 3)
+def test_removed_members_are_told_and_then_forgotten(subject):
     subject.accept(2, 3)
     subject.leadership.change_membership([1, 2], [], 0)
     subject.accept(2, 3)
@@ -88,8 +90,7 @@ def test_removed_members_are_told_and_then_forgotten():
     assert [beat.to for beat in beats] == [2]
 
 
-def test_a_removed_member_that_does_not_answer_is_forgotten_after_an_election_timeout():
-    subject = Office(1, 2, 3)
+def test_a_removed_member_that_does_not_answer_is_forgotten_after_an_election_timeout(subject):
     subject.accept(2)
     subject.leadership.change_membership([1, 2], [], 0)
     subject.accept(2)
@@ -100,8 +101,7 @@ def test_a_removed_member_that_does_not_answer_is_forgotten_after_an_election_ti
     assert [beat.to for beat in subject.leadership.on_timer(1100)] == [2]
 
 
-def test_who_is_removed_and_comes_back_begins_anew_only_when_it_was_forgotten():
-    subject = Office(1, 2, 3)
+def test_who_is_removed_and_comes_back_begins_anew_only_when_it_was_forgotten(subject):
     subject.accept(2, 3)
     subject.leadership.change_membership([1, 2], [], 0)
     subject.accept(2)
@@ -114,8 +114,7 @@ def test_who_is_removed_and_comes_back_begins_anew_only_when_it_was_forgotten():
         assert 3 in [beat.to for beat in subject.leadership.on_timer(now_ms)]
 
 
-def test_a_successor_is_asked_once_it_holds_everything_and_proposals_wait():
-    subject = Office(1, 2, 3)
+def test_a_successor_is_asked_once_it_holds_everything_and_proposals_wait(subject):
     subject.accept(2, 3)
     assert subject.leadership.propose([b"a"])
     assert subject.leadership.begin_transfer(3, 50)
@@ -130,8 +129,7 @@ def test_a_successor_is_asked_once_it_holds_everything_and_proposals_wait():
     assert subject.leadership.begin_transfer(3, 60) and not subject.leadership.begin_transfer(2, 60)
 
 
-def test_a_transfer_is_given_up_after_an_election_timeout():
-    subject = Office(1, 2, 3)
+def test_a_transfer_is_given_up_after_an_election_timeout(subject):
     subject.accept(2)
     subject.leadership.begin_transfer(3, 50)
     list(subject.leadership.on_timer(1049))
@@ -141,8 +139,7 @@ def test_a_transfer_is_given_up_after_an_election_timeout():
 
 
 @pytest.mark.parametrize("to", [1, 4, 9])
-def test_no_transfer_to_oneself_a_learner_or_a_stranger(to):
-    subject = Office(1, 2, 3)
+def test_no_transfer_to_oneself_a_learner_or_a_stranger(to, subject):
     subject.accept(2)
     subject.leadership.change_membership([1, 2, 3], [4], 0)
     subject.accept(2)
@@ -177,8 +174,7 @@ def test_too_many_reads_are_refused():
     assert [(result.read_id, result.index) for result in pending.take_results()] == [(own, None)]
 
 
-def test_answers_of_those_who_left_mean_nothing():
-    subject = Office(1, 2, 3)
+def test_answers_of_those_who_left_mean_nothing(subject):
     for answer in (
         AppendAccepted(9, 1, TERM, 1),
         AppendRejected(9, 1, TERM, 1, 0, 0, False),
@@ -214,8 +210,7 @@ def test_who_lost_its_log_counts_again_once_the_others_rule_out_that_it_promised
     assert not subject.leadership.replication.progress[2].recovery_index
 
 
-def test_who_lost_its_log_neither_counts_nor_hears_of_commitment_until_then():
-    subject = Office(1, 2, 3)
+def test_who_lost_its_log_neither_counts_nor_hears_of_commitment_until_then(subject):
     subject.accept(2, 3)
     subject.leadership.propose([b"a"])
     lose(subject, 2)
@@ -237,8 +232,7 @@ def test_who_lost_its_log_neither_counts_nor_hears_of_commitment_until_then():
     assert subject.log.commit == 4
 
 
-def test_word_of_a_loss_that_comes_late_does_not_shut_out_who_counts_again():
-    subject = Office(1, 2, 3)
+def test_word_of_a_loss_that_comes_late_does_not_shut_out_who_counts_again(subject):
     subject.accept(2, 3)
     lose(subject, 2)
     subject.sync()
@@ -259,8 +253,7 @@ def test_word_of_a_loss_that_comes_late_does_not_shut_out_who_counts_again():
     assert subject.log.commit == 3 and not subject.leadership.replication.progress[2].recovery_index
 
 
-def test_a_leader_whose_disk_takes_nothing_hands_over_once_the_others_go_on_without_it():
-    subject = Office(1, 2, 3)
+def test_a_leader_whose_disk_takes_nothing_hands_over_once_the_others_go_on_without_it(subject):
     subject.accept(2, 3)
     leadership, log = subject.leadership, subject.log
     assert leadership.propose([b"a"])
@@ -275,8 +268,7 @@ def test_a_leader_whose_disk_takes_nothing_hands_over_once_the_others_go_on_with
     assert [message.to for message in leadership.handover()] == [2]
 
 
-def test_proposals_that_the_own_disk_does_not_take_count_until_it_does():
-    subject = Office(1, 2, 3)
+def test_proposals_that_the_own_disk_does_not_take_count_until_it_does(subject):
     subject.accept(2, 3)
     leadership, log = subject.leadership, subject.log
     part = b"x" * (CONFIG.uncommitted_bytes_max // 4 + 1)

@@ -129,6 +129,7 @@ def test_a_restarted_node_whose_death_was_not_noticed():
     judge.on_link_up(2, OLD)
     refusal = judge.check(request(incarnation=NEW), "abc", ORIGINAL)
     assert refusal is not None and refusal.is_passing and refusal.redial
+    assert not judge.is_heard(2, NEW)
     judge.on_link_down(2)
     judge.on_link_up(2, NEW)
     assert judge.check(request(incarnation=NEW), "abc", ORIGINAL) is None
@@ -158,15 +159,6 @@ def test_an_impostor_is_refused_for_good_and_costs_one_dial():
         "also while the node is away"
     )
     assert judge.check(request(incarnation=OLD), "abc", ORIGINAL) is None
-
-
-def test_an_impostor_that_moves_into_the_address_is_the_node():
-    judge = handshake()
-    judge.on_link_up(2, OLD)
-    assert not judge.is_heard(2, NEW)
-    judge.on_link_down(2)
-    judge.on_link_up(2, NEW)
-    assert judge.check(request(incarnation=NEW), "abc", ORIGINAL) is None
 
 
 def test_a_stream_of_a_node_that_is_no_peer_any_more_is_not_heard():

@@ -269,15 +269,6 @@ async def test_requests_do_not_pile_up_for_a_peer_that_does_not_read():
 # -- requests, between two whole transports
 
 
-@pytest.fixture
-async def pair():
-    peers = addresses(1, 2)
-    async with Node(1, peers) as one, Node(2, peers) as two:
-        await one.record.heard("found 2")
-        await two.record.heard("found 1")
-        yield one, two
-
-
 async def test_a_request_is_answered_by_the_node_that_was_asked(pair):
     one, two = pair
     assert await one.transport.ask(2, b"who leads?", 10_000) == b"re: who leads?"

@@ -36,15 +36,6 @@ asyncio.run(main(int(sys.argv[1]), int(sys.argv[2])))
 """
 
 
-@pytest.fixture
-async def pair():
-    peers = addresses(1, 2)
-    async with Node(1, peers) as one, Node(2, peers) as two:
-        await one.record.heard("found 2")
-        await two.record.heard("found 1")
-        yield one, two
-
-
 async def test_messages_arrive_in_order_with_their_envelope(pair):
     one, two = pair
     for term in range(1, 500):

@@ -63,7 +63,7 @@ def test_records_leave_room_in_which_replicas_and_transactions_are_completed(sto
 
 @pytest.mark.parametrize("has_headroom", [True, False])
 def test_retention_frees_a_full_disk_within_seconds(storage, has_headroom):
-    storage.memory.capacity = 1 << 17
+    storage.memory.capacity = 1 << 15
     log = storage.open()
     while not refused(log):
         pass

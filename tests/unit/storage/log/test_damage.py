@@ -119,8 +119,7 @@ def test_a_directory_that_goes_between_the_start_and_the_load_is_a_loss():
     assert log.damaged_offset == 0
 
 
-def test_the_loss_of_a_directory_that_no_checkpoint_named_is_known_after_a_kill():
-    storage = Storage()
+def test_the_loss_of_a_directory_that_no_checkpoint_named_is_known_after_a_kill(storage):
     append(storage.open())
     storage.flush()
     storage.kill()
@@ -211,7 +210,6 @@ def test_an_index_that_leads_astray_is_made_anew():
     storage = _filled()
     log = _end(storage, "stop", lambda disk: None)
     local = log.load()
-    assert local is not None
     segment = local.segments[1]
     segment.load()
     for number in range(len(segment.offsets)):
@@ -255,8 +253,7 @@ def test_a_full_disk_stops_neither_a_start_nor_a_deletion():
     assert log.size_bytes < before
 
 
-def test_an_emptied_segment_stays_for_its_retention_because_other_replicas_may_have_it():
-    storage = Storage()
+def test_an_emptied_segment_stays_for_its_retention_because_other_replicas_may_have_it(storage):
     storage.disk.now_ms = NOW_MS
     for _ in range(40):
         append(storage.open(SMALL))

@@ -142,8 +142,7 @@ def test_a_topic_id_that_is_written_again_is_synced(storage):
     assert values(storage.open()) == [LARGE]
 
 
-def test_a_large_append_is_written_once_and_takes_the_new_folder_along(storage):
-    log = storage.open()
+def test_a_large_append_is_written_once_and_takes_the_new_folder_along(storage, log):
     write(storage, log, b"small", LARGE, b"after")
     assert LARGE not in storage.disk.read(journals(storage)[0])
     storage.crash()
@@ -193,8 +192,7 @@ def test_appends_sync_their_segments_while_a_checkpoint_hangs():
 @pytest.mark.parametrize("end", ["kill", "crash"])
 @pytest.mark.parametrize("newer", [[], [b"new"], [LARGE], [LARGE, b"new"], [b"new", b"new"]])
 @pytest.mark.parametrize("kept", [0, 1])
-def test_a_replay_does_not_undo_a_truncation(storage, kept, newer, end):
-    log = storage.open()
+def test_a_replay_does_not_undo_a_truncation(storage, kept, newer, end, log):
     write(storage, log, b"one", b"old", b"old")
     assert truncate(log, kept) == ErrorCode.NONE
     storage.flush()
@@ -203,8 +201,7 @@ def test_a_replay_does_not_undo_a_truncation(storage, kept, newer, end):
     assert values(storage.open()) == [b"one"][:kept] + newer
 
 
-def test_no_entry_lies_over_records_whose_truncation_is_not_synced(storage):
-    log = storage.open()
+def test_no_entry_lies_over_records_whose_truncation_is_not_synced(storage, log):
     write(storage, log, b"one", b"old", b"old")
     truncate(log, 1)
     append(log, value=b"new")
@@ -214,8 +211,7 @@ def test_no_entry_lies_over_records_whose_truncation_is_not_synced(storage):
     assert values(storage.open()) == [b"one", b"new"]
 
 
-def test_a_revocation_outlives_the_file_that_is_being_checkpointed(storage):
-    log = storage.open()
+def test_a_revocation_outlives_the_file_that_is_being_checkpointed(storage, log):
     write(storage, log, b"one", b"old")
     storage.dirs.run_maintenance(MINUTE_LATER)
     truncate(log, 1)
@@ -258,8 +254,7 @@ def test_a_log_whose_deletion_a_power_cut_has_undone_is_not_taken_by_a_new_topic
     assert storage.dirs.open("t", 0, bytes(16), SMALL).log_end_offset == 0
 
 
-def test_segments_that_retention_has_deleted_stay_deleted(storage):
-    log = storage.open()
+def test_segments_that_retention_has_deleted_stay_deleted(storage, log):
     write(storage, log, *[b"v"] * 20)
     log.advance_log_start_offset(18)
     storage.dirs.run_maintenance(NOW_MS + 1)
@@ -295,8 +290,7 @@ def test_a_moved_log_does_not_come_back_to_its_old_directory():
     assert values(storage.open()) == [b"before", b"after"]
 
 
-def test_a_replay_does_not_create_an_old_folder_that_an_operator_has_taken_away(storage):
-    log = storage.open()
+def test_a_replay_does_not_create_an_old_folder_that_an_operator_has_taken_away(storage, log):
     write(storage, log, b"old")
     storage.dirs.run_maintenance(MINUTE_LATER)
     storage.work(), storage.flush(), storage.work()
@@ -356,8 +350,7 @@ def test_a_torn_round_ends_the_journal():
 
 
 @pytest.mark.parametrize("last", ["append", "truncation"])
-def test_a_corrupt_frame_takes_the_directory_offline_and_changes_nothing(storage, last):
-    log = storage.open()
+def test_a_corrupt_frame_takes_the_directory_offline_and_changes_nothing(storage, last, log):
     write(storage, log, b"first", b"second")
     truncate(log, 1) if last == "truncation" else write(storage, log, b"third")
     (path,) = journals(storage)
@@ -369,8 +362,7 @@ def test_a_corrupt_frame_takes_the_directory_offline_and_changes_nothing(storage
 
 
 @pytest.mark.parametrize("operation", ["pwrite", "sync"])
-def test_nothing_is_acknowledged_when_the_journal_fails(storage, operation):
-    log = storage.open()
+def test_nothing_is_acknowledged_when_the_journal_fails(storage, operation, log):
     write(storage, log, b"one")
     fail_on(storage, operation, "journal")
     append(log)
@@ -378,8 +370,7 @@ def test_nothing_is_acknowledged_when_the_journal_fails(storage, operation):
     assert log.is_offline and log.flushed_offset == 1
 
 
-def test_after_a_failed_checkpoint_the_next_process_writes_the_records_again(storage):
-    log = storage.open()
+def test_after_a_failed_checkpoint_the_next_process_writes_the_records_again(storage, log):
     write(storage, log, b"one", b"two")
     heal = fail_on(storage, "sync", SEGMENT)
     storage.dirs.run_maintenance(MINUTE_LATER)  # the recovery point is behind the records now
@@ -403,8 +394,7 @@ def test_a_failed_checkpoint_counts_although_a_stop_drops_the_job(storage):
     assert values(storage.open()) == [b"one", b"two"]
 
 
-def test_a_replay_does_not_trust_the_page_cache_although_no_failed_sync_is_recorded(storage):
-    log = storage.open()
+def test_a_replay_does_not_trust_the_page_cache_although_no_failed_sync_is_recorded(storage, log):
     write(storage, log, b"one", b"two")
     for path in (SEGMENT, "data/t-0/partition.metadata"):
         storage.memory.fail_call(1)
@@ -507,8 +497,7 @@ async def test_entries_stay_if_the_flusher_has_taken_the_error_of_their_segment(
     assert [len(one.writes) for one in kept.values()] == [2]
 
 
-def test_nothing_is_acknowledged_once_a_checkpoint_has_taken_the_error_of_a_segment(storage):
-    log = storage.open()
+def test_nothing_is_acknowledged_once_a_checkpoint_has_taken_the_error_of_a_segment(storage, log):
     write(storage, log, b"one")
     storage.dirs.run_maintenance(MINUTE_LATER)
     append(log, value=LARGE)

@@ -6,14 +6,8 @@ from tests.support.in_process.truncating import truncate
 from odradek.storage.disk.maintenance_steps import do_now
 
 
-def _local(log):
-    local = log.load(NOW_MS)
-    assert local is not None
-    return local
-
-
 def test_the_first_append_makes_the_files_and_one_flush_makes_them_durable(storage, log):
-    assert not _local(log).has_directory
+    assert not log.load(NOW_MS).has_directory
     append(log)
     assert storage.disk.read("data/t-0/partition.metadata").startswith(b"version: 0\ntopic_id: ")
     assert not storage.disk.exists("data/t-0/00000000000000000000.index"), "no index without an entry"
@@ -25,7 +19,7 @@ def test_the_first_append_makes_the_files_and_one_flush_makes_them_durable(stora
 def test_a_segment_that_was_closed_meanwhile_is_still_synced(storage, log):
     for _ in range(60):  # more segments than stay open, in one round
         append(log, value=b"v" * 200)
-    assert len(_local(log).segments) > 10
+    assert len(log.load(NOW_MS).segments) > 10
     storage.flush()
     assert log.flushed_offset == 60
     storage.crash()
@@ -46,7 +40,7 @@ def test_truncation_removes_the_newest_first(storage, log):
 def test_dropped_segments_are_renamed_and_go_later(storage, log):
     for _ in range(20):
         append(log, value=b"v" * 200)
-    local = _local(log)
+    local = log.load(NOW_MS)
     base = local.segments[2].base_offset
     local.drop_oldest(2, NOW_MS + 500)
     names = storage.disk.listdir("data/t-0")
@@ -60,7 +54,7 @@ def test_an_abandoned_log_hears_nothing_more(storage, log):
     heard = []
     log.flush_listener = lambda flushed: heard.append(1)
     append(log)
-    local = _local(log)
+    local = log.load(NOW_MS)
     local.abandon()
     storage.flush()
     assert local.offsets.durable_end == 0 and not heard
@@ -71,6 +65,6 @@ def test_summaries_for_retention(storage):
     log = storage.open(SMALL)
     append(log, timestamp=-1, value=b"v" * 900)
     append(log, timestamp=NOW_MS)
-    first, second = map(_local(log).summary, _local(log).segments)
+    first, second = map(log.load(NOW_MS).summary, log.load(NOW_MS).segments)
     assert (first.base_offset, first.end_offset, first.max_timestamp) == (0, 1, 777), "the file's time"
     assert (second.base_offset, second.end_offset, second.max_timestamp) == (1, 2, NOW_MS)

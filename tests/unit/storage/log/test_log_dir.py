@@ -18,8 +18,7 @@ from odradek.storage.manager.log_schedule import MANY_LOGS
 MARK = f"data/{CLEAN_SHUTDOWN}"
 
 
-def test_the_mark_of_a_clean_end_is_there_only_while_no_log_is_open():
-    storage = Storage()
+def test_the_mark_of_a_clean_end_is_there_only_while_no_log_is_open(storage):
     append(storage.open())
     assert not storage.disk.exists(MARK)
     storage.dirs.close()
@@ -31,8 +30,7 @@ def test_the_mark_of_a_clean_end_is_there_only_while_no_log_is_open():
     assert not storage.dirs.dirs[0].last_stop.clean_names, "the removal of the mark survives a power cut"
 
 
-def test_recovery_points_follow_what_was_appended():
-    storage = Storage()
+def test_recovery_points_follow_what_was_appended(storage):
     log_dir = storage.dirs.dirs[0]
     log, idle = storage.open(), storage.open(topic="idle")
     append(log, 3)
@@ -52,8 +50,7 @@ def test_recovery_points_follow_what_was_appended():
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 5\n"
 
 
-def test_points_of_logs_that_are_not_opened_are_kept():
-    storage = Storage()
+def test_points_of_logs_that_are_not_opened_are_kept(storage):
     append(storage.open(), 3)
     append(storage.open(topic="other"), 4)
     storage.restart()
@@ -62,8 +59,7 @@ def test_points_of_logs_that_are_not_opened_are_kept():
     assert storage.dirs.dirs[0].recovery_points == {"t-0": 4, "other-0": 4}
 
 
-def test_a_truncation_takes_the_recovery_point_along():
-    storage = Storage()
+def test_a_truncation_takes_the_recovery_point_along(storage):
     append(storage.open(), 3)
     append(storage.open(), 3)
     storage.restart()
@@ -71,8 +67,7 @@ def test_a_truncation_takes_the_recovery_point_along():
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 0\n", "the segment is checked whole"
 
 
-def test_removals_have_a_budget_and_an_order():
-    storage = Storage()
+def test_removals_have_a_budget_and_an_order(storage):
     log_dir = storage.dirs.dirs[0]
     for number, due in enumerate((30, 10, 20)):
         storage.disk.open(f"data/{number}.deleted", create=True)
@@ -87,8 +82,7 @@ def test_removals_have_a_budget_and_an_order():
     assert log_dir.next_deadline_ms(NEVER) == 30
 
 
-def test_failing_is_for_good_and_told_once():
-    storage = Storage()
+def test_failing_is_for_good_and_told_once(storage):
     log_dir = storage.dirs.dirs[0]
     first = DiskError("data/x", "broken")
     log_dir.fail(first)
@@ -97,8 +91,7 @@ def test_failing_is_for_good_and_told_once():
     assert not storage.disk.exists(f"data/{FAILED_SYNC}")
 
 
-def test_a_failed_sync_warns_the_next_process_until_every_log_is_written_again():
-    storage = Storage()
+def test_a_failed_sync_warns_the_next_process_until_every_log_is_written_again(storage):
     append(storage.open())
     append(storage.open(topic="other"))
     storage.flush()
@@ -116,8 +109,7 @@ def test_a_failed_sync_warns_the_next_process_until_every_log_is_written_again()
     assert storage.disk.exists(MARK) and not storage.disk.exists(f"data/{FAILED_SYNC}")
 
 
-def test_names_of_partitions_only():
-    storage = Storage()
+def test_names_of_partitions_only(storage):
     for name in ("t-0", "a-b-12", "no", "x-y", "gone-0.00-delete", "t-1-future"):
         storage.disk.makedirs(f"data/{name}")
     storage.kill()
@@ -128,8 +120,7 @@ def test_names_of_partitions_only():
 
 
 @pytest.mark.parametrize("count", [MANY_LOGS, MANY_LOGS + 1])
-def test_a_clean_end_of_many_logs_is_as_durable_as_that_of_few(count):
-    storage = Storage()
+def test_a_clean_end_of_many_logs_is_as_durable_as_that_of_few(count, storage):
     for partition in range(count):
         append(storage.open(partition=partition), 2)
     storage.memory.log = []
@@ -169,9 +160,12 @@ def _with_checkpoints(count=1):
     return storage
 
 
-def test_checkpoints_of_a_deleted_log_do_not_outlive_it():
+@pytest.mark.parametrize("kills", [0, 2])
+def test_checkpoints_of_a_deleted_log_do_not_outlive_it(kills):
     storage = _with_checkpoints()
     storage.dirs.delete("t", 0, NOW_MS)
+    for _ in range(kills):
+        storage.kill()
     append(storage.open(), 5)
     storage.kill()
     log = storage.open()
@@ -185,16 +179,6 @@ def test_checkpoints_of_a_log_that_was_set_aside_do_not_outlive_it():
     storage.kill()
     log = storage.dirs.open("t", 0, bytes(reversed(range(16))), SMALL)
     assert (log.log_start_offset, log.log_end_offset) == (0, 5)
-
-
-def test_checkpoints_of_a_log_whose_deletion_was_interrupted_do_not_outlive_it():
-    storage = _with_checkpoints()
-    storage.dirs.delete("t", 0, NOW_MS)
-    for _ in range(2):
-        storage.kill()
-    append(storage.open(), 5)
-    storage.kill()
-    assert storage.open().log_start_offset == 0
 
 
 def test_many_deleted_logs_are_one_write_of_the_checkpoints():
@@ -216,8 +200,7 @@ def test_checkpoints_follow_a_deletion_at_the_next_maintenance():
         assert storage.disk.read(f"data/{name}") == b"0\n0\n"
 
 
-def test_what_a_full_disk_refused_is_written_later():
-    storage = Storage()
+def test_what_a_full_disk_refused_is_written_later(storage):
     log_dir = storage.dirs.dirs[0]
     append(storage.open(), 4)
     storage.flush()
@@ -236,8 +219,7 @@ def test_what_a_full_disk_refused_is_written_later():
 
 
 @pytest.mark.parametrize("count", [4, MANY_LOGS + 1])
-def test_a_full_disk_at_the_end_does_not_keep_the_other_logs_from_being_flushed(count):
-    storage = Storage()
+def test_a_full_disk_at_the_end_does_not_keep_the_other_logs_from_being_flushed(count, storage):
     logs = [storage.open(partition=partition) for partition in range(count)]
     for log in logs:
         append(log, 2)
@@ -262,8 +244,7 @@ def test_removals_go_on_when_there_is_no_room_for_checkpoints():
     assert storage.disk.read(f"data/{LOG_START_OFFSETS}") == b"0\n0\n"
 
 
-def test_a_paused_checkpoint_does_not_bring_back_the_recovery_point_of_a_truncated_log(storage):
-    log = storage.open()
+def test_a_paused_checkpoint_does_not_bring_back_the_recovery_point_of_a_truncated_log(storage, log):
     for _ in range(3):
         append(log)
     storage.flush()
@@ -275,8 +256,7 @@ def test_a_paused_checkpoint_does_not_bring_back_the_recovery_point_of_a_truncat
     assert (storage.open().log_end_offset, storage.open().damaged_offset) == (1, -1)
 
 
-def test_a_start_offset_that_moves_during_its_checkpoint_is_written_again(storage):
-    log = storage.open()
+def test_a_start_offset_that_moves_during_its_checkpoint_is_written_again(storage, log):
     append(log, 3)
     log.advance_log_start_offset(1)
     steps = log.log_dir.write_start_offsets()

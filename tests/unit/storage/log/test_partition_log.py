@@ -8,7 +8,6 @@ from tests.support.in_process.truncating import start_over, truncate
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
-from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.log import upkeep
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log.timestamps import search_newest, search_timestamp
@@ -20,7 +19,6 @@ def test_offsets_and_epochs_are_stamped(log):
     result = log.append_as_leader(batch(2), 5, NOW_MS)
     assert (result.base_offset, result.last_offset, result.log_append_time_ms) == (3, 4, -1)
     data = log.read(4, 1000, 5)
-    assert not isinstance(data, ErrorCode)
     header = parse_header(data)
     assert (header.base_offset, header.partition_leader_epoch) == (3, 5)
     assert (log.epoch_at(2), log.epoch_at(3), log.latest_epoch) == (0, 5, 5)
@@ -97,10 +95,6 @@ def test_a_rolled_segment_is_flushed_whatever_the_setting(storage):
     assert storage.open().log_end_offset == flushed
 
 
-def _replicated(*batches):
-    return b"".join(batches)
-
-
 def test_a_follower_takes_the_leaders_batches(storage):
     leader = storage.open(SMALL, "leader")
     for number in range(20):
@@ -109,7 +103,6 @@ def test_a_follower_takes_the_leaders_batches(storage):
     follower = storage.open(SMALL, "follower")
     while follower.log_end_offset < 60:
         data = leader.read(follower.log_end_offset, 500, 60)
-        assert not isinstance(data, ErrorCode)
         result = follower.append_as_follower(bytes(data) + b"cut off", NOW_MS)
         assert result.error == ErrorCode.NONE, result
     assert read_all(follower) == read_all(leader)
@@ -122,7 +115,7 @@ def test_a_follower_takes_the_leaders_batches(storage):
 
 def test_a_follower_refuses_what_does_not_follow(log):
     assert log.append_as_follower(b"", NOW_MS).base_offset == -1
-    data = _replicated(batch(5, base_offset=10), batch(2, base_offset=15))
+    data = batch(5, base_offset=10) + batch(2, base_offset=15)
     assert log.append_as_follower(data, NOW_MS).error == ErrorCode.INVALID_RECORD
     start_over(log, 10)
     result = log.append_as_follower(data, NOW_MS)
@@ -194,7 +187,10 @@ def test_retention_waits_for_the_high_watermark(storage):
     log.offsets.high_watermark = 40
     storage.dirs.run_maintenance(later + 400_000)
     assert (log.log_start_offset, log.log_end_offset) == (40, 40)
-    assert append(log).base_offset == 40
+    assert [segment.base_offset for segment in log.local.segments] == [40]
+    storage.kill()
+    log = storage.open()
+    assert log.log_start_offset == append(log).base_offset == 40
 
 
 def test_producers_expire(storage):
@@ -250,7 +246,6 @@ def test_an_empty_follower_begins_with_the_batch_that_its_start_is_in(storage, l
 
 def test_a_log_that_is_not_on_disk_is_known_without_a_look_at_the_disk(storage, log):
     disk = storage.disk
-    assert isinstance(disk, MemoryDisk)
     calls = disk.calls
     assert log.is_blank and not log.is_loaded
     assert (log.log_start_offset, log.log_end_offset, log.flushed_offset, log.latest_epoch) == (0, 0, 0, -1)
@@ -357,19 +352,6 @@ def test_roll(storage):
     assert storage.disk.exists("data/t-0/00000000000000000000.timeindex")
     assert storage.disk.exists("data/t-0/00000000000000000002.log")
     assert append(log).base_offset == 2
-
-
-def test_everything_old_goes_and_the_end_stays(storage):
-    log = _log_of(storage, 20)
-    local = log.load(NOW_MS)
-    assert local is not None
-    config = LogConfig(retention_ms=10, file_delete_delay_ms=5)
-    log.update_config(config)
-    storage.dirs.run_maintenance(NOW_MS + 600_000)
-    assert (len(local.segments), local.active.base_offset) == (1, 20)
-    storage.kill()
-    log = storage.open()
-    assert (log.log_start_offset, log.log_end_offset) == (20, 20)
 
 
 def test_a_crash_between_any_two_steps_leaves_a_whole_log():

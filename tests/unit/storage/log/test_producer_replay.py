@@ -1,7 +1,7 @@
 """What is known of producers after a start."""
 
 import pytest
-from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, append, batch
 
 
 def _retries(log, count, producer_id=7):
@@ -15,8 +15,7 @@ def _retries(log, count, producer_id=7):
 
 @pytest.mark.parametrize("how", ["restart", "kill"])
 @pytest.mark.parametrize("count", [1, 3, 7, 30])
-def test_the_last_five_batches_of_a_producer_are_known_after_a_start(how, count):
-    storage = Storage()
+def test_the_last_five_batches_of_a_producer_are_known_after_a_start(how, count, storage):
     assert not any(_retries(storage.open(SMALL), count))
     storage.flush()
     getattr(storage, how)()

@@ -95,7 +95,6 @@ def test_rot_below_the_recovery_point_is_found_and_nothing_is_cut(number):
     """This may be the only replica, and whatever lies behind the rot is whole."""
     log = _rotten(number).open(SMALL)
     local = log.load()
-    assert local is not None
     assert (local.damaged_offset, log.log_end_offset) == (2 * number, 60)
 
 
@@ -116,7 +115,6 @@ def test_a_log_whose_frames_have_rotted_is_loaded_and_can_be_mended(number, byte
     """Offset, length, magic or the number of records: whatever lies before it is there."""
     log = _rotten(number, byte).open(SMALL)
     local = log.load()
-    assert local is not None
     assert log.log_end_offset == 60
     assert local.damaged_offset == 2 * number
     assert repair(log)
@@ -154,7 +152,6 @@ def test_rot_is_looked_for_in_the_youngest_bytes_alone(monkeypatch):
     monkeypatch.setattr(log_dir, "CHECKED_BYTES", 0)
     log = _rotten(4).open(SMALL)
     local = log.load()
-    assert local is not None
     assert (local.damaged_offset, log.log_end_offset) == (-1, 60)
 
 
@@ -327,7 +324,6 @@ def test_what_a_failed_sync_left_in_the_page_cache_is_written_again(storage):
 
 def test_a_closed_segment_without_its_batches_ends_the_log(storage):
     log = _fill(storage)
-    assert log.local is not None
     bases = [segment.base_offset for segment in log.local.segments]
     storage.flush()
     hollow = storage.disk.open(f"data/t-0/{bases[-2]:020}.log")

@@ -44,8 +44,7 @@ def test_the_high_watermark_holds_back():
     assert _plan(old, high_watermark=19, now_ms=9999) == 1
     assert _plan(old, high_watermark=20, now_ms=9999) == 2
     assert _plan(LogConfig(retention_ms=-1, retention_bytes=0), high_watermark=9) == 0
-    held = _plan(old, high_watermark=9, now_ms=9999)
-    assert held == 0
+    assert _plan(old, high_watermark=9, now_ms=9999) == 0
 
 
 def test_a_compacted_log_deletes_for_its_start_only():

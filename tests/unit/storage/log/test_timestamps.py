@@ -95,8 +95,7 @@ def _check_unread(log):
 
 
 @pytest.mark.parametrize("codec", [0, 1])
-def test_the_first_unread_record_is_the_one_that_a_consumer_gets_next(codec):
-    storage = Storage()
+def test_the_first_unread_record_is_the_one_that_a_consumer_gets_next(codec, storage):
     log = storage.open(COMPACT)
     for turn in range(6):
         for producer in (7, 8, -1):

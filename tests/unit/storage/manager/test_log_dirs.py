@@ -14,8 +14,7 @@ from odradek.storage.manager.log_dirs import LogDirs
 OTHER_ID = bytes(reversed(range(16)))
 
 
-def test_ten_thousand_partitions_cost_no_disk_call_each():
-    storage = Storage()
+def test_ten_thousand_partitions_cost_no_disk_call_each(storage):
     for partition in range(10_000):
         storage.open(partition=partition)
     before = storage.memory.calls
@@ -79,9 +78,7 @@ def test_a_broken_directory_leaves_the_other_alone():
     assert storage.disk.exists("b/.kafka_cleanshutdown")
 
 
-def test_a_deleted_log_is_renamed_at_once_and_removed_later():
-    storage = Storage()
-    log = storage.open()
+def test_a_deleted_log_is_renamed_at_once_and_removed_later(storage, log):
     append(log)
     storage.dirs.delete("t", 0, NOW_MS)
     assert storage.dirs.get("t", 0) is None
@@ -97,8 +94,7 @@ def test_a_deleted_log_is_renamed_at_once_and_removed_later():
     assert again.flushed_offset == 1, "what was submitted for the old log does not disturb"
 
 
-def test_what_a_stop_left_half_deleted_goes_at_the_start():
-    storage = Storage()
+def test_what_a_stop_left_half_deleted_goes_at_the_start(storage):
     append(storage.open())
     storage.dirs.delete("t", 0, NOW_MS)
     storage.kill()
@@ -106,8 +102,7 @@ def test_what_a_stop_left_half_deleted_goes_at_the_start():
     assert [name for name in storage.disk.listdir("data") if name.startswith("t-0")] == []
 
 
-def test_deleting_what_was_never_opened():
-    storage = Storage()
+def test_deleting_what_was_never_opened(storage):
     append(storage.open())
     storage.kill()
     storage.dirs.delete("t", 0, NOW_MS)
@@ -115,8 +110,7 @@ def test_deleting_what_was_never_opened():
     assert storage.open().log_end_offset == 0
 
 
-def test_a_long_topic_name_can_be_deleted():
-    storage = Storage()
+def test_a_long_topic_name_can_be_deleted(storage):
     append(storage.open(topic="n" * 249))
     storage.dirs.delete("n" * 249, 0, NOW_MS)
     (moved,) = [name for name in storage.disk.listdir("data") if name.endswith("-delete")]
@@ -204,8 +198,7 @@ def test_a_larger_log_of_an_older_topic_in_another_directory_is_set_aside():
     assert f"t-0.{'6f' * 16}-stray" in storage.disk.listdir("a")
 
 
-def test_logs_nobody_uses_are_visited_and_their_old_data_goes():
-    storage = Storage()
+def test_logs_nobody_uses_are_visited_and_their_old_data_goes(storage):
     config = LogConfig(retention_ms=1000, segment_bytes=1000, file_delete_delay_ms=0)
     for partition in range(20):
         append(storage.open(config, partition=partition))
@@ -225,8 +218,7 @@ def test_logs_nobody_uses_are_visited_and_their_old_data_goes():
     assert {(log.log_start_offset, log.log_end_offset) for log in logs} == {(1, 1)}
 
 
-def test_logs_nobody_has_opened_are_found_and_their_old_data_goes():
-    storage = Storage()
+def test_logs_nobody_has_opened_are_found_and_their_old_data_goes(storage):
     config = LogConfig(retention_ms=1000, segment_bytes=1000, file_delete_delay_ms=0)
     for partition in range(20):
         append(storage.open(config, partition=partition))
@@ -252,8 +244,7 @@ def test_logs_nobody_has_opened_are_found_and_their_old_data_goes():
     assert storage.dirs.get("unknown", 0) is None
 
 
-def test_what_is_due_is_remembered_once_per_log():
-    storage = Storage()
+def test_what_is_due_is_remembered_once_per_log(storage):
     log = storage.open(LogConfig(flush_messages=100, flush_ms=20))
     now = NOW_MS
     for _ in range(200):
@@ -269,8 +260,7 @@ def test_what_is_due_is_remembered_once_per_log():
     assert not storage.dirs.schedule._due and not storage.dirs.schedule._due_ms
 
 
-def test_young_logs_nobody_uses_stay_unloaded():
-    storage = Storage()
+def test_young_logs_nobody_uses_stay_unloaded(storage):
     storage.memory.now_ms = NOW_MS
     for partition in range(20):
         append(storage.open(partition=partition))
@@ -281,8 +271,7 @@ def test_young_logs_nobody_uses_stay_unloaded():
     assert not any(log.is_loaded for log in logs)
 
 
-def test_a_deleted_log_is_not_visited_and_never_touches_its_name_again():
-    storage = Storage()
+def test_a_deleted_log_is_not_visited_and_never_touches_its_name_again(storage):
     for partition in range(20):
         storage.open(LogConfig(), topic="other", partition=partition)
     old = storage.open(LogConfig(retention_bytes=1000))
@@ -320,9 +309,7 @@ def test_deadlines_are_announced():
     dirs.release_locks()
 
 
-def test_the_high_watermark_is_kept():
-    storage = Storage()
-    log = storage.open()
+def test_the_high_watermark_is_kept(storage, log):
     append(log, 3)
     log.offsets.high_watermark = 2
     storage.restart()
@@ -342,8 +329,7 @@ def test_the_last_high_watermark_is_known_without_loading():
     assert len(storage.dirs) == 0
 
 
-def test_the_high_watermark_of_another_topic_is_not_believed():
-    storage = Storage()
+def test_the_high_watermark_of_another_topic_is_not_believed(storage):
     append(storage.open(), 3)
     storage.open().offsets.high_watermark = 3
     storage.restart()
@@ -351,8 +337,7 @@ def test_the_high_watermark_of_another_topic_is_not_believed():
     assert log.log_end_offset == 0 and log.high_watermark <= 0
 
 
-def test_a_full_disk_delays_checkpoints_only():
-    storage = Storage()
+def test_a_full_disk_delays_checkpoints_only(storage):
     append(storage.open(), 3)
     storage.open().advance_log_start_offset(2)
     storage.memory.capacity = storage.memory.used_bytes

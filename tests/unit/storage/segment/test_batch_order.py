@@ -1,6 +1,7 @@
 """One field of a batch has changed on disk: a reader gets the right batches or an error, and the log notes it."""
 
 import os
+from itertools import cycle
 
 import pytest
 from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
@@ -86,12 +87,12 @@ def _consume(log, offset, max_bytes, copied_max, take=lambda region: region.take
     return found
 
 
-@pytest.mark.parametrize("how", ["run", "stop", "kill"])
 @pytest.mark.parametrize("change", CHANGES)
-def test_a_reader_gets_the_batches_before_the_damage_and_then_an_error(change, how):
+def test_a_reader_gets_the_batches_before_the_damage_and_then_an_error(change):
+    restarts = cycle(["run", "stop", "kill"])  # three against four kinds of read, so each meets each
     for number in (0, 3, 4, 7, 8, 12, 14):  # at the ends of both segments, at an index entry and between
         for max_bytes, copied_max in ((1, None), (3 * SIZE, None), (1 << 20, 0), (2 * SIZE, 0)):
-            log, whole = _damaged(number, CHANGES[change], how)
+            log, whole = _damaged(number, CHANGES[change], next(restarts))
             assert _consume(log, 0, max_bytes, copied_max) == whole[: number * SIZE], (number, max_bytes)
             assert number // 8 * 24 <= log.damaged_offset <= 3 * number
         assert repair(log)

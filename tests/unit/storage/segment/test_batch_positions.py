@@ -51,7 +51,6 @@ def _stopped():
     log = storage.open()
     for _ in range(COUNT):
         append(log, 2, value=b"v" * 20)
-    assert log.local is not None
     bases = [segment.base_offset for segment in log.local.segments]
     assert len(bases) > 3
     storage.dirs.close()

@@ -78,7 +78,6 @@ def test_what_has_rotted_is_cut_and_fetched_again():
     finish(catch_up.repair(partition))
     assert partition.log.log_end_offset == 6
     local = partition.log.load()
-    assert local is not None
     local.damaged_offset = 2
     local.log_dir.recovery_points[partition.log.name] = 6
     file = world.disk.open("d/t-0/00000000000000000000.log")

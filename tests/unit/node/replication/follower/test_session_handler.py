@@ -1,5 +1,7 @@
 """The follower's side of a fetch session."""
 
+import pytest
+
 from odradek.node.replication.follower.session_handler import (
     ADDED_MAX,
     BACKOFF_MS_MIN,
@@ -10,7 +12,8 @@ from odradek.node.replication.follower.session_handler import (
 TOPIC = b"t" * 16
 
 
-def schedule():
+@pytest.fixture
+def plan():
     return FetchSessionHandler(wait_ms_max=500, backoff_ms_max=1_000)
 
 
@@ -31,27 +34,26 @@ def indices(found):
     return [one.index for one in found.mentioned]
 
 
-def test_everything_is_mentioned_once_and_then_only_what_moved():
-    plan = schedule()
+def test_everything_is_mentioned_once_and_then_only_what_moved(plan):
     first, _ = followed(plan, 0), followed(plan, 1)
     full = ask(plan)
     assert (full.session_id, full.session_epoch, indices(full), full.max_wait_ms) == (0, 0, [0, 1], 500)
     plan.on_answer(77, is_session_lost=False)
     assert ask(plan)[:4] == (77, 1, [], [])
     plan.on_answer(77, is_session_lost=False)
+    assert plan.is_sent(first)
     plan.set_position(first, 1, 5, 1, 0)
+    assert not plan.is_sent(first), "a response would be for the old position"
     third = ask(plan)
     assert (third.session_epoch, indices(third), third.mentioned[0].fetch_offset) == (2, [0], 5)
 
 
-def test_nothing_is_asked_before_there_is_a_position():
-    plan = schedule()
+def test_nothing_is_asked_before_there_is_a_position(plan):
     plan.add(FetchState(TOPIC, 0))
     assert plan.next_request(0) is None and len(plan) == 1
 
 
-def test_what_leaves_is_forgotten():
-    plan = schedule()
+def test_what_leaves_is_forgotten(plan):
     first, _ = followed(plan, 0), followed(plan, 1)
     ask(plan)
     plan.on_answer(77, is_session_lost=False)
@@ -61,8 +63,7 @@ def test_what_leaves_is_forgotten():
     assert ask(plan).forgotten == []
 
 
-def test_what_leaves_and_comes_back_is_mentioned_and_not_forgotten():
-    plan = schedule()
+def test_what_leaves_and_comes_back_is_mentioned_and_not_forgotten(plan):
     first = followed(plan, 0)
     followed(plan, 1)
     ask(plan)
@@ -74,17 +75,7 @@ def test_what_leaves_and_comes_back_is_mentioned_and_not_forgotten():
     assert (indices(found), found.forgotten) == ([0], []) and plan.is_sent(again)
 
 
-def test_an_answer_is_not_for_whoever_has_not_asked_with_its_position():
-    plan = schedule()
-    first = followed(plan, 0)
-    ask(plan)
-    assert plan.is_sent(first)
-    plan.set_position(first, 1, 5, 1, 0)
-    assert not plan.is_sent(first)
-
-
-def test_a_lost_session_begins_anew():
-    plan = schedule()
+def test_a_lost_session_begins_anew(plan):
     followed(plan, 0)
     ask(plan)
     plan.on_answer(77, is_session_lost=False)
@@ -95,8 +86,7 @@ def test_a_lost_session_begins_anew():
     assert ask(plan)[:2] == (0, 0)
 
 
-def test_a_leader_without_a_session_to_spare_is_asked_for_everything_each_time():
-    plan = schedule()
+def test_a_leader_without_a_session_to_spare_is_asked_for_everything_each_time(plan):
     every = [followed(plan, index) for index in range(ADDED_MAX + 1)]
     ask(plan)
     plan.on_answer(0, is_session_lost=False)
@@ -106,8 +96,7 @@ def test_a_leader_without_a_session_to_spare_is_asked_for_everything_each_time()
         plan.on_answer(0, is_session_lost=False)
 
 
-def test_errors_put_a_partition_off_for_longer_each_time():
-    plan = schedule()
+def test_errors_put_a_partition_off_for_longer_each_time(plan):
     first, _ = followed(plan, 0), followed(plan, 1)
     ask(plan)
     plan.on_answer(77, is_session_lost=False)
@@ -127,8 +116,7 @@ def test_errors_put_a_partition_off_for_longer_each_time():
     assert first.backoff_ms == BACKOFF_MS_MIN and plan.next_deadline_ms() is None
 
 
-def test_a_partition_that_waits_for_its_disk_is_not_asked_for():
-    plan = schedule()
+def test_a_partition_that_waits_for_its_disk_is_not_asked_for(plan):
     first = followed(plan, 0)
     plan.hold(first)
     assert plan.next_request(0) is None
@@ -136,8 +124,7 @@ def test_a_partition_that_waits_for_its_disk_is_not_asked_for():
     assert ask(plan).mentioned[0].fetch_offset == 4
 
 
-def test_old_news_of_a_partition_that_has_left_is_nothing():
-    plan = schedule()
+def test_old_news_of_a_partition_that_has_left_is_nothing(plan):
     first = followed(plan, 0)
     plan.remove(first)
     plan.set_position(first, 1, 4, 1, 0)
@@ -146,15 +133,13 @@ def test_old_news_of_a_partition_that_has_left_is_nothing():
     assert plan.next_request(0) is None and plan.next_deadline_ms() is None and not len(plan)
 
 
-def test_the_same_key_is_followed_once():
-    plan = schedule()
+def test_the_same_key_is_followed_once(plan):
     followed(plan, 0)
     followed(plan, 0, offset=3)
     assert len(plan) == 1 and [one.fetch_offset for one in ask(plan).mentioned] == [3]
 
 
-def test_the_epoch_of_a_session_wraps_to_one():
-    plan = schedule()
+def test_the_epoch_of_a_session_wraps_to_one(plan):
     followed(plan, 0)
     plan.on_answer(77, is_session_lost=False)
     plan._session_epoch = 2**31 - 1
@@ -162,8 +147,7 @@ def test_the_epoch_of_a_session_wraps_to_one():
     assert ask(plan).session_epoch == 1
 
 
-def test_a_session_grows_bit_by_bit_and_its_partitions_do_not_wait_for_that():
-    plan = schedule()
+def test_a_session_grows_bit_by_bit_and_its_partitions_do_not_wait_for_that(plan):
     every = [followed(plan, index) for index in range(2 * ADDED_MAX + 1)]
     for _ in range(2):
         plan.start_over()
@@ -179,8 +163,7 @@ def test_a_session_grows_bit_by_bit_and_its_partitions_do_not_wait_for_that():
         assert ask(plan).max_wait_ms == 500 and all(plan.is_sent(one) for one in every)
 
 
-def test_a_session_ends_with_its_last_partition():
-    plan = schedule()
+def test_a_session_ends_with_its_last_partition(plan):
     only = followed(plan, 0)
     ask(plan)
     plan.on_answer(77, is_session_lost=False)

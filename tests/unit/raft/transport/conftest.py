@@ -1,0 +1,11 @@
+import pytest
+from tests.support.in_process.raft_transports import Node, addresses
+
+
+@pytest.fixture
+async def pair():
+    peers = addresses(1, 2)
+    async with Node(1, peers) as one, Node(2, peers) as two:
+        await one.record.heard("found 2")
+        await two.record.heard("found 1")
+        yield one, two
