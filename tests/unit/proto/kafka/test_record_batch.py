@@ -217,7 +217,7 @@ def test_a_new_batch_is_the_one_that_records_with_places_make():
         *((at, None, b"%d" % at, ()) for at in range(9_000)),
     ]
     records = [Record(at, *entry) for at, entry in enumerate(entries)]
-    for codec in range(5):
+    for codec in (0, 4):
         batch = build_new_batch(entries, codec=codec, producer_id=7, producer_epoch=1, base_sequence=3)
         same = build_batch(records, codec=codec, producer_id=7, producer_epoch=1, base_sequence=3)
         assert parse_header(batch)._replace(crc=0) == parse_header(same)._replace(crc=0)

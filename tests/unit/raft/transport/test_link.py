@@ -11,7 +11,6 @@ from tests.support.in_process.raft_transports import (
     LOOPBACK,
     Node,
     Record,
-    addresses,
     dial,
     frame,
     free_ports,
@@ -276,8 +275,7 @@ async def test_a_request_is_answered_by_the_node_that_was_asked(pair):
     assert await two.transport.ask(1, large, 10_000) == b"re: " + large
 
 
-async def test_a_request_to_a_node_that_is_away_is_not_sent():
-    peers = addresses(1, 2)
+async def test_a_request_to_a_node_that_is_away_is_not_sent(peers):
     async with Node(1, peers) as one:
         with pytest.raises(NotAskedError, match=f"node 2 is not reachable at {LOOPBACK}:{peers[2][1]}"):
             await one.transport.ask(2, b"", 10_000)
@@ -285,8 +283,7 @@ async def test_a_request_to_a_node_that_is_away_is_not_sent():
             await one.transport.ask(3, b"", 10_000)
 
 
-async def test_a_request_that_is_under_way_when_its_node_ends_fails_at_once():
-    peers = addresses(1, 2)
+async def test_a_request_that_is_under_way_when_its_node_ends_fails_at_once(peers):
     async with Node(1, peers) as one:
         async with Node(2, peers) as two:
             asked = asyncio.Event()

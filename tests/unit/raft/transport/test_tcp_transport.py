@@ -68,8 +68,7 @@ async def test_what_is_too_large_is_lost_alone(pair, caplog):
     assert one.record.events == ["found 2"]
 
 
-async def test_a_stopped_peer_is_lost_and_found_again():
-    peers = addresses(1, 2)
+async def test_a_stopped_peer_is_lost_and_found_again(peers):
     async with Node(1, peers) as one:
         for life in (1, 2):
             async with Node(2, peers) as two:
@@ -83,15 +82,13 @@ async def test_a_stopped_peer_is_lost_and_found_again():
     assert one.record.events == ["found 2", "lost 2"] * 2
 
 
-async def test_what_was_said_before_the_peer_was_there_is_heard():
-    peers = addresses(1, 2)
+async def test_what_was_said_before_the_peer_was_there_is_heard(peers):
     async with Node(1, peers, limits=replace(LIMITS, queue_age_ms_max=HOUR_MS)) as one, Node(2, peers) as two:
         one.say(2, 5)
         await two.hears(5)
 
 
-async def test_what_was_said_long_before_is_not():
-    peers = addresses(1, 2)
+async def test_what_was_said_long_before_is_not(peers):
     async with Node(1, peers, limits=replace(LIMITS, queue_age_ms_max=1)) as one:
         one.say(2, 5)
         await asyncio.sleep(0.02)
@@ -102,8 +99,7 @@ async def test_what_was_said_long_before_is_not():
             assert two.terms() == [6]
 
 
-async def test_a_peer_that_comes_late_is_dialled_when_it_calls():
-    peers = addresses(1, 2)
+async def test_a_peer_that_comes_late_is_dialled_when_it_calls(peers):
     async with Node(1, peers, limits=PATIENT) as one, Node(2, peers) as two:
         await two.record.heard("found 1")
         await one.record.heard("found 2")
@@ -111,9 +107,8 @@ async def test_a_peer_that_comes_late_is_dialled_when_it_calls():
 
 @pytest.mark.timeout(30)
 @pytest.mark.parametrize("end", [signal.SIGKILL, signal.SIGSTOP])
-async def test_a_process_that_is_killed_or_frozen_is_lost(end):
+async def test_a_process_that_is_killed_or_frozen_is_lost(end, peers):
     """Frozen: its kernel still takes every packet, so that only the missing answer to a ping tells."""
-    peers = addresses(1, 2)
     command = [sys.executable, "-c", PEER_PROGRAM, str(peers[2][1]), str(peers[1][1])]
     async with Node(1, peers, limits=replace(LIMITS, keepalive_ms=100, keepalive_timeout_ms=500)) as one:
         process = await asyncio.create_subprocess_exec(*command)
@@ -153,8 +148,7 @@ async def test_a_peer_without_messages_stays_connected():
 # -- peers that come and go
 
 
-async def test_the_first_peers_of_a_node_on_its_own():
-    peers = addresses(1, 2)
+async def test_the_first_peers_of_a_node_on_its_own(peers):
     record = Record()
     alone = TcpTransport(1, lambda: "", {}, record.on_batch, record.on_lost, record.on_found)
     server = await connect(alone, peers[1])
@@ -176,8 +170,7 @@ async def test_a_peer_that_is_taken_off_the_list_is_lost_on_both_sides(pair):
     assert one.terms() == []
 
 
-async def test_a_peer_that_moved_is_found_where_it_says_that_it_listens():
-    peers = addresses(1, 2)
+async def test_a_peer_that_moved_is_found_where_it_says_that_it_listens(peers):
     moved = peers | {2: addresses(2)[2]}
     async with Node(1, peers, limits=PATIENT) as one:
         for setting in (peers, moved, peers):
@@ -256,8 +249,7 @@ async def test_a_node_that_goes_on_without_others_is_joined_by_empty_nodes_only(
             assert "found 2" not in forced.record.events and "found 1" not in given_up.record.events
 
 
-async def test_a_node_that_goes_on_alone_tells_those_that_it_gave_up():
-    peers = addresses(1, 2)
+async def test_a_node_that_goes_on_alone_tells_those_that_it_gave_up(peers):
     alone, given_up = Node(1, {1: peers[1]}), Node(2, peers)
     alone.transport.history = History("1111")
     given_up.transport.history = History(give_up=given_up.record.note)
@@ -266,8 +258,7 @@ async def test_a_node_that_goes_on_alone_tells_those_that_it_gave_up():
     assert "start node 2 with empty directories" in given_up.record.events[0]
 
 
-async def test_of_two_processes_with_one_id_the_one_at_the_address_is_heard(caplog):
-    peers = addresses(1, 2)
+async def test_of_two_processes_with_one_id_the_one_at_the_address_is_heard(caplog, peers):
     elsewhere = peers | {2: addresses(2)[2]}
     async with Node(1, peers) as one, Node(2, peers) as real:
         await one.record.heard("found 2")
@@ -296,9 +287,8 @@ async def test_a_process_with_the_id_of_one_that_comes_later_is_heard_until_then
             await real.hears(7)
 
 
-async def test_nothing_is_left_behind(caplog):
+async def test_nothing_is_left_behind(caplog, peers):
     """What is collected later must not complain: of tasks whose outcome nobody took, of servers on a closed loop."""
-    peers = addresses(1, 2)
     for _ in range(3):
         async with Node(1, peers) as one, Node(2, peers) as two:
             await one.record.heard("found 2")

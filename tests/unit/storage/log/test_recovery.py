@@ -1,12 +1,14 @@
 """Loading: what is scanned, what is kept, what is made anew."""
 
+from itertools import product
+
 import pytest
 from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch, read_all
 from tests.support.in_process.truncating import repair
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.log import log_dir, saving
+from odradek.storage.log import log_dir
 from odradek.storage.segment.segment import Segment
 
 LOG = "data/t-0/00000000000000000000.log"
@@ -29,8 +31,7 @@ def _whole(end, start=0):
 def _check(log, end):
     assert log.log_end_offset == log.flushed_offset == end
     assert read_all(log) == _whole(end)
-    (producer,) = list(log.active_producers())
-    assert producer.last_sequence == end - 1
+    assert [producer.last_sequence for producer in log.active_producers()] == ([end - 1] if end else [])
 
 
 def test_a_clean_start_reads_the_end_alone(storage, log):
@@ -90,35 +91,20 @@ def _rotten(batch_number, byte=80):
     return storage
 
 
-@pytest.mark.parametrize("number", [0, 4, 13, 26, 27, 28, 29])
-def test_rot_below_the_recovery_point_is_found_and_nothing_is_cut(number):
-    """This may be the only replica, and whatever lies behind the rot is whole."""
-    log = _rotten(number).open(SMALL)
-    local = log.load()
-    assert (local.damaged_offset, log.log_end_offset) == (2 * number, 60)
-
-
-@pytest.mark.parametrize("number", [1, 4, 13, 29])
-def test_a_follower_cuts_what_has_rotted_and_all_that_follows(number):
-    storage = _rotten(number)
+@pytest.mark.parametrize(
+    ("number", "byte"),
+    [*product([0, 1, 4, 13, 26, 27, 28, 29], [80]), *product([0, 4, 8, 13], [0, 8, 11, 16, 26])],
+)
+def test_rot_below_the_recovery_point_is_found_and_only_a_repair_cuts_it(number, byte):
+    """In a record or in the header. This may be the only replica, and whatever lies behind the rot is whole."""
+    storage = _rotten(number, byte)
     log = storage.open(SMALL)
+    assert (log.load().damaged_offset, log.log_end_offset) == (2 * number, 60)
     assert repair(log)
     _check(log, 2 * number)
     assert not repair(log)
     storage.kill()
     _check(storage.open(SMALL), 2 * number)
-
-
-@pytest.mark.parametrize("number", [0, 4, 8, 13])
-@pytest.mark.parametrize("byte", [0, 8, 11, 16, 26])
-def test_a_log_whose_frames_have_rotted_is_loaded_and_can_be_mended(number, byte):
-    """Offset, length, magic or the number of records: whatever lies before it is there."""
-    log = _rotten(number, byte).open(SMALL)
-    local = log.load()
-    assert log.log_end_offset == 60
-    assert local.damaged_offset == 2 * number
-    assert repair(log)
-    assert log.log_end_offset == 2 * number
 
 
 def test_a_follower_fetches_everything_again_when_its_first_files_are_gone(storage, caplog):
@@ -232,31 +218,12 @@ def test_epochs_are_rebuilt_from_the_segments_in_which_one_begins(storage, monke
     assert len(scanned) < 8 < segments / 3
 
 
-def test_an_old_epoch_file_is_not_believed(storage):
-    """The file is replaced without a sync: a power cut may bring back the one before."""
-    _fill(storage, 3)
-    storage.flush()
-    saving.checkpoint(storage.open())
-    old = storage.disk.read("data/t-0/leader-epoch-checkpoint")
-    log = _fill(storage, 5, epoch=1)
-    log = _fill(storage, 5, epoch=2)
-    storage.flush()
-    do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
-    assert log.end_offset_for_epoch(1) == (1, 16)
-    file = storage.memory.open("data/t-0/leader-epoch-checkpoint")
-    file.truncate(0)
-    file.append([old])
-    storage.kill()
-    log = storage.open(SMALL)
-    assert [log.epoch_at(offset) for offset in (0, 5, 6, 15, 16, 25)] == [0, 0, 1, 1, 2, 2]
-    assert log.damaged_offset == -1
-
-
 @pytest.mark.parametrize(
-    "entries", [b"0\n3\n0 0\n1 6\n2 1", b"0\n3\n0 0\n1 6\n2 17\n", b"0\n2\n0 0\n2 16\n", b"0\n1\n2 0\n"]
+    "entries",
+    [b"0\n3\n0 0\n1 6\n2 1", b"0\n3\n0 0\n1 6\n2 17\n", b"0\n2\n0 0\n2 16\n", b"0\n1\n2 0\n", b"0\n1\n0 0\n"],
 )
 def test_an_epoch_file_that_contradicts_the_batches_is_not_believed(storage, entries):
-    """A prefix of text is text, and so is a number with a turned bit."""
+    """A prefix of text is text, and so is a number with a turned bit. A power cut may bring an older file back."""
     _fill(storage, 3)
     _fill(storage, 5, epoch=1)
     _fill(storage, 5, epoch=2)

@@ -26,6 +26,16 @@ def _segment(disk, base=100, count=COUNT, records=3):
     return segment
 
 
+@pytest.fixture
+def disk():
+    return _disk()
+
+
+@pytest.fixture
+def segment(disk):
+    return _segment(disk)
+
+
 def _append(segment, base, records, timestamp, value=b"v"):
     data = batch(records, base_offset=base, timestamp=timestamp, value=value)
     segment.append_all(data, [parse_header(data)], INTERVAL)
@@ -40,16 +50,13 @@ def _offsets(data):
 def _variants():
     """The same segment as it is written, after unloading, without its indexes, and with several writes."""
     live = _segment(_disk())
-    disk = _disk()
-    unloaded = _segment(disk)
+    unloaded = _segment(_disk())
     unloaded.finish_indexes()
     unloaded.write_indexes()
     unloaded.unload()
-    disk = _disk()
-    bare = _segment(disk)
+    bare = _segment(_disk())
     bare.unload()
-    disk = _disk()
-    pieces = _segment(disk, count=20)
+    pieces = _segment(_disk(), count=20)
     for number in range(20, COUNT):
         pieces.write_indexes()
         _append(pieces, 100 + number * 3, 3, NOW_MS + number * 10)
@@ -74,8 +81,7 @@ def test_every_read_is_whole_batches_within_its_limits(segment):
                 assert got == wanted[: max(fit, 1)]
 
 
-def test_a_reader_goes_on_where_it_stopped_without_walking():
-    disk = _disk()
+def test_a_reader_goes_on_where_it_stopped_without_walking(disk):
     segment = _segment(disk, count=500)
     segment.unload()
     offset = _next(segment, 100)
@@ -90,9 +96,7 @@ def _next(segment, offset):
     return headers[-1].last_offset + 1
 
 
-def test_a_read_at_the_end_is_one_disk_call():
-    disk = _disk()
-    segment = _segment(disk)
+def test_a_read_at_the_end_is_one_disk_call(disk, segment):
     disk.log = []
     assert _offsets(segment.read(274, 10**6, 280, True)) == [274, 277]
     assert _offsets(segment.read(274, 10**6, 279, True)) == [274], "cut below the end without a walk"
@@ -100,9 +104,7 @@ def test_a_read_at_the_end_is_one_disk_call():
     assert len(disk.log) == 2
 
 
-def test_indexes_are_kafkas_files():
-    disk = _disk()
-    segment = _segment(disk)
+def test_indexes_are_kafkas_files(disk, segment):
     segment.finish_indexes()
     segment.write_indexes()
     index = disk.read("t-0/00000000000000000100.index")
@@ -118,9 +120,7 @@ def test_indexes_are_kafkas_files():
 
 
 @pytest.mark.parametrize("damage", ["zeros", "half", "gone", "wrong"])
-def test_a_damaged_index_is_made_anew(damage):
-    disk = _disk()
-    segment = _segment(disk)
+def test_a_damaged_index_is_made_anew(damage, disk, segment):
     segment.finish_indexes()
     segment.write_indexes()
     path = "t-0/00000000000000000100.index"
@@ -139,9 +139,7 @@ def test_a_damaged_index_is_made_anew(damage):
     assert segment.max_timestamp == NOW_MS + 592
 
 
-def test_a_closed_segment_knows_its_newest_time_from_its_time_index():
-    disk = _disk()
-    segment = _segment(disk)
+def test_a_closed_segment_knows_its_newest_time_from_its_time_index(disk, segment):
     segment.finish_indexes()
     segment.write_indexes()
     closed = Segment(disk, "t-0", 100, 280)
@@ -156,9 +154,7 @@ def test_a_closed_segment_knows_its_newest_time_from_its_time_index():
 
 @pytest.mark.parametrize("loaded", [True, False])
 @pytest.mark.parametrize("offset", [100, 101, 103, 150, 199, 277, 279, 280])
-def test_truncate(offset, loaded):
-    disk = _disk()
-    segment = _segment(disk)
+def test_truncate(offset, loaded, segment):
     if not loaded:
         segment.finish_indexes()
         segment.write_indexes()
@@ -175,8 +171,7 @@ def test_truncate(offset, loaded):
     assert segment.offsets.last_entry is None or segment.offsets.last_entry[1] < segment.size
 
 
-def test_recovery_keeps_the_index_before_the_recovery_point():
-    disk = _disk()
+def test_recovery_keeps_the_index_before_the_recovery_point(disk):
     _segment(disk).write_indexes()
     segment = Segment(disk, "t-0", 100, 280)
     position = segment.start_recovery(200)
@@ -191,9 +186,7 @@ def test_recovery_keeps_the_index_before_the_recovery_point():
     assert Segment(disk, "t-0", 100, 280).start_recovery(0) == 0
 
 
-def test_damage_in_the_data_is_an_error_not_a_loop():
-    disk = _disk()
-    segment = _segment(disk)
+def test_damage_in_the_data_is_an_error_not_a_loop(disk, segment):
     segment.unload()
     file = disk.open(segment.log_path)
     size = segment.size // COUNT
@@ -204,8 +197,7 @@ def test_damage_in_the_data_is_an_error_not_a_loop():
         segment.locate(104)
 
 
-def test_a_batch_larger_than_any_chunk():
-    disk = _disk()
+def test_a_batch_larger_than_any_chunk(disk):
     segment = _segment(disk, count=2)
     _append(segment, 106, 1, NOW_MS, b"x" * 3_000_000)
     _append(segment, 107, 1, NOW_MS)
