@@ -1,27 +1,28 @@
-"""Data that an earlier release has stored opens whole: records, topics, offsets of groups, producers.
+"""Data and backups that an earlier release has stored open whole. Never write an archive of a release again.
 
-`stored/format-N.tar.xz` is the data directory of a node, written by the last release with data format N. That node was
-stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop.
-That of format 3 has a transaction too, which committed the same offsets again. That of format 4 also has a user, and a
-compacted topic whose tombstone is gone. That of format 5 has the purge point of that topic. That of format 6 has the
-feature level 6. That of format 7 has a record in the journal. That of format 8 has a consumer group and a streams
-group, with their settings and rebalances. That of format 9 has a share group with a dead letter and delayed records.
-That of format 10 has a reserve, and a journal with its tag.
-`make_stored.py` makes the file of a format from that of the one before.
+`sample_data` describes `stored/release-N.tar.xz`. `stored/format-N.tar.xz` is the data directory of a node with data
+format N. Each has the content of the one before, and:
+
+1. topics, records and a group's offsets, after a kill
+2. a clean stop
+3. a transaction, which committed the same offsets again
+4. a user, and a compacted topic whose tombstone is gone
+5. the purge point of that topic
+6. the feature level 6
+7. a record in the journal
+8. a consumer group and a streams group, with their settings and rebalances
+9. a share group with a dead letter and delayed records
+10. a reserve, and a journal with its tag
 """
 
-from __future__ import annotations
-
 import asyncio
-import tarfile
 from contextlib import closing
-from pathlib import Path
 
 import pytest
-from confluent_kafka import TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
-from tests.compat.node.make_stored import KEEPING, new_consumer, unpack
-from tests.compat.node.reading import read_all
+from tests.promises import sample_data
+from tests.promises.sample_data import KEEPING, unpack
 from tests.support.clients import confluent
 from tests.support.clients.compacted import configure, put, read_table
 from tests.support.clients.kafka_messages import ask
@@ -46,88 +47,73 @@ from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.purge_point import read_purge_point
-from odradek.testing import Broker
+from odradek.testing import Broker, BrokerThread
 
-FOLDER = Path(__file__).parent / "stored"
-STORED = sorted(FOLDER.glob("format-*.tar.xz"), key=lambda path: (len(path.name), path.name))
-#: `make test` takes the formats of the two releases.
-MOSTLY_LONG = [
-    one if one.name in ("format-1.tar.xz", "format-4.tar.xz") else pytest.param(one, marks=pytest.mark.long)
-    for one in STORED
-]
+RELEASES = sorted(path.name.removesuffix(".tar.xz") for path in sample_data.FOLDER.glob("release-*"))
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+SCRAM_LOGINS = {
+    "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,GRPC:PLAINTEXT",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+    "listener.name.plaintext.scram-sha-256.sasl.jaas.config": f"{SCRAM};",
+}
 
 
-@pytest.mark.parametrize(
-    "archive", [*STORED[:5], *MOSTLY_LONG[5:]], ids=lambda archive: archive.name.partition(".")[0]
-)
-def test_data_of_an_earlier_release_opens_whole_and_takes_a_user(archive: Path, tmp_path: Path) -> None:
-    with tarfile.open(archive) as stored:
-        stored.extractall(tmp_path / "data", filter="data")
-    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
+@pytest.mark.parametrize("form", ["killed", "stopped", "backup"])
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
+    unpack(release, tmp_path)
+    monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
+    data = None if form == "backup" else tmp_path / form
+    with BrokerThread(settings=sample_data.SETTINGS | SCRAM_LOGINS, data=data, grpc=True) as broker:
+        if form == "backup":
+            assert main(["backup", "verify", str(tmp_path / form)]) == 0
+            assert main(["backup", "restore", str(tmp_path / form), "-s", broker.grpc_servers]) == 0
+        sample_data.check(broker)
+        assert broker.run(topics_seen_by(broker.broker, "alice", "alice-secret")) == "orders"
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("number", range(1, 11))
+def test_each_format_opens_whole_and_takes_a_user_a_transaction_and_compaction(number, tmp_path):
+    unpack(f"format-{number}", tmp_path / "data")
+    with Server(Odradek(), tmp_path, KEEPING | {"log.cleaner.backoff.ms": "20"}) as node:
         node.start()
         check(node)
         node.stop()
         node.start()  # reads what this release has made of it
         check(node)
-        admin, scram = confluent.admin(node), ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
+        old = read_table(node, "orders", 1)
+        first_key = old[0][1]
+        producer = confluent.producer(node, transactional_id="new")
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        producer.produce("orders", b"new", first_key, partition=1)
+        with closing(confluent.consumer(node, "billing")) as consumer:
+            offsets = [TopicPartition("orders", 0, 12)]
+            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 30)
+        producer.commit_transaction(30)
+        admin = confluent.admin(node)
+        scram = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
         upsertion = UserScramCredentialUpsertion("alice", scram, b"secret", b"salt")
         admin.alter_user_scram_credentials([upsertion])["alice"].result(30)
+
         node.kill()
         node.start()
         admin = confluent.admin(node)
         assert list(admin.describe_user_scram_credentials().result(30)) == ["alice"]
-        check(node)
-
-
-@pytest.mark.parametrize("archive", MOSTLY_LONG, ids=lambda archive: archive.name.partition(".")[0])
-def test_a_topic_of_an_earlier_release_is_compacted(archive: Path, tmp_path: Path) -> None:
-    with tarfile.open(archive) as stored:
-        stored.extractall(tmp_path / "data", filter="data")
-    with Server(Odradek(), tmp_path, {"log.cleaner.backoff.ms": "20"}) as node:
-        node.start()
-        old = read_table(node, "orders", 1)
-        put(node, "orders", [(old[0][1], b"new")], partition=1)
+        assert committed(node) == [12, 23]
+        records = [*old, (35, first_key, b"new")]
+        wait_until(lambda: read_table(node, "orders", 1) == records, 30, node.log_tail)
         configure(node, "orders", {"cleanup.policy": "compact", "max.compaction.lag.ms": "1"})
-        wanted = sorted(
-            {key: (offset, key, value) for offset, key, value in [*old, (35, old[0][1], b"new")]}.values()
-        )
-        wait_until(lambda: read_table(node, "orders", 1) == wanted, 30, node.log_tail)
-        assert len(old) == 35 and 1 < len(wanted) < 36
+        newest = sorted({key: (offset, key, value) for offset, key, value in records}.values())
+        wait_until(lambda: read_table(node, "orders", 1) == newest, 30, node.log_tail)
 
 
-@pytest.mark.parametrize("archive", MOSTLY_LONG, ids=lambda archive: archive.name.partition(".")[0])
-def test_a_transaction_continues_the_records_and_offsets_of_an_earlier_release(
-    archive: Path, tmp_path: Path
-) -> None:
-    with tarfile.open(archive) as stored:
-        stored.extractall(tmp_path / "data", filter="data")
-    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
-        node.start()
-        producer, consumer = (
-            confluent.producer(node, transactional_id="new"),
-            confluent.consumer(node, "billing"),
-        )
-        producer.init_transactions(30)
-        producer.begin_transaction()
-        producer.produce("orders", b"new", partition=1)
-        producer.send_offsets_to_transaction(
-            [TopicPartition("orders", 0, 12)], consumer.consumer_group_metadata(), 30
-        )
-        producer.commit_transaction(30)
-        node.kill()
-        node.start()
-        committed = consumer.committed([TopicPartition("orders", 0), TopicPartition("orders", 1)], timeout=30)
-        consumer.assign([TopicPartition("orders", 1, 0)])
-        assert confluent.poll(consumer, 36)[-1].value() == b"new"
-        consumer.close()
-        assert [place.offset for place in committed] == [12, 23]
-
-
-def test_the_journal_is_used_once_the_level_is_raised_and_restores_what_a_log_lacks(tmp_path: Path) -> None:
+@pytest.mark.ci
+def test_the_journal_is_used_once_the_level_is_raised_and_restores_what_a_log_lacks(tmp_path):
     data = tmp_path / "data"
-    unpack("format-6", tmp_path)
-    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
+    unpack("format-6", tmp_path / "data")
+    with Server(Odradek(), tmp_path, KEEPING) as node:
         node.start()
         check(node)
         put(node, "empty", [(b"key", b"before")])
@@ -140,27 +126,29 @@ def test_the_journal_is_used_once_the_level_is_raised_and_restores_what_a_log_la
         node.kill()
         segment.write_bytes(synced)  # as a power cut would
         node.start()
-        assert list(read_all(node, "empty", 0).values()) == [b"before", b"after"]
+        assert values(node, "empty", 0) == [b"before", b"after"]
         put(node, "empty", [(b"key", b"last")])
         node.stop()
     assert b"last" in segment.read_bytes() and not list(data.glob(".odradek-journal.*"))
 
 
 @pytest.mark.parametrize(("name", "topic", "index"), [("format-7", "empty", 2), ("format-10", "tagged", 0)])
+@pytest.mark.ci
 def test_a_stored_journal_restores_what_a_log_lacks(tmp_path, name, topic, index):
-    unpack(name, tmp_path)
+    unpack(name, tmp_path / "data")
     (segment,) = tmp_path.glob(f"data/{topic}-{index}/*.log")
     segment.write_bytes(b"")
     with Server(Odradek(), tmp_path, KEEPING) as node:
         node.start()
-        assert list(read_all(node, topic, index).values()) == [b"in the journal"]
+        assert values(node, topic, index) == [b"in the journal"]
 
 
+@pytest.mark.ci
 def test_groups_of_an_earlier_release_get_the_consumer_protocol_with_the_upgrade(
     tmp_path, capsys, monkeypatch
-) -> None:
+):
     """`groups-4.tar.xz` also has the stable classic group `shipping`, with a static member."""
-    unpack("groups-4", tmp_path)
+    unpack("groups-4", tmp_path / "data")
     monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
     grpc = f"{HOST}:{free_port()}"
     joining = {"member_id": "new", "rebalance_timeout_ms": 1000, "subscribed_topic_names": ["orders"]}
@@ -187,7 +175,9 @@ def test_groups_of_an_earlier_release_get_the_consumer_protocol_with_the_upgrade
         assert main(["cluster", "features", "upgrade", "--yes", "-s", grpc]) == 0
         assert "streams.version: raised from 0 to 1" in capsys.readouterr().out
 
-        member = new_consumer(node, "billing")
+        member = Consumer(
+            {"bootstrap.servers": node.bootstrap, "group.id": "billing", "group.protocol": "consumer"}
+        )
         member.subscribe(["orders"])
         found = sorted((one.partition(), one.offset()) for one in confluent.poll(member, 36))
         member.close()
@@ -207,8 +197,8 @@ def test_groups_of_an_earlier_release_get_the_consumer_protocol_with_the_upgrade
         assert fetched.topics[0].partitions[0].committed_offset == 13
 
 
-async def test_groups_of_format_8_open_with_their_members_settings_and_rebalances(tmp_path: Path) -> None:
-    unpack("format-8", tmp_path)
+async def test_groups_of_format_8_open_with_their_members_settings_and_rebalances(tmp_path):
+    unpack("format-8", tmp_path / "data")
     async with Broker(
         settings=KEEPING | {"odradek.coordinator.shards": 8}, data=tmp_path / "data", grpc=False
     ) as broker:
@@ -243,9 +233,9 @@ async def test_groups_of_format_8_open_with_their_members_settings_and_rebalance
 
 
 async def test_a_share_group_of_format_9_opens_with_its_member_and_the_states_of_its_records(
-    tmp_path: Path,
-) -> None:
-    unpack("format-9", tmp_path)
+    tmp_path,
+):
+    unpack("format-9", tmp_path / "data")
     async with Broker(
         settings=KEEPING | {"odradek.coordinator.shards": 8}, data=tmp_path / "data", grpc=False
     ) as broker:
@@ -265,14 +255,10 @@ async def test_a_share_group_of_format_9_opens_with_its_member_and_the_states_of
         assert await worker.nothing()
 
 
-async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_path: Path) -> None:
+async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_path):
     """`secured-4.tar.xz` has some of each in a snapshot, and changes behind it. Its tokens last a hundred years."""
-    with tarfile.open(FOLDER / "secured-4.tar.xz") as stored:
-        stored.extractall(tmp_path, filter="data")
-    settings = AUTHORIZER | {
-        "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT",
-        "sasl.enabled.mechanisms": "SCRAM-SHA-256",
-        "listener.name.plaintext.scram-sha-256.sasl.jaas.config": f"{SCRAM};",
+    unpack("secured-4", tmp_path)
+    settings = {
         "odradek.scram.users": "SCRAM-SHA-256=[name=admin,password=first],SCRAM-SHA-256=[name=gone,password=first]",
         "odradek.coordinator.shards": 8,
         "super.users": "User:admin",
@@ -294,21 +280,14 @@ async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_pa
     wanted += [acl("WRITE TOPIC orders", f"User:device{number}") for number in range(1, 150)]
     everything = acls.AclBindingFilter(acls.ANY, acls.ANY, None, None, None, acls.ANY, acls.ANY)
 
-    async def seen_by(user, password, more):
-        client = Client(*await asyncio.open_connection("127.0.0.1", broker._port))
-        with closing(client.writer):
-            if (await client.scram(user, password, more=more)).error_code:
-                return None
-            return " ".join(
-                sorted(one.name for one in (await client.ask(MetadataRequest(topics=None))).topics)
-            )
-
-    async with Broker(settings=settings, data=tmp_path, grpc=False) as broker:
+    async with Broker(settings=AUTHORIZER | SCRAM_LOGINS | settings, data=tmp_path, grpc=False) as broker:
         for level in (4, 6):
             node = broker._server._node
             assert node.image.features[DATA_VERSION] == level
             assert sorted(finish(acls.find(node.image, everything))) == sorted(wanted)
-            assert {login: await seen_by(*login) for login in topics_by_login} == topics_by_login
+            assert {
+                login: await topics_seen_by(broker, *login) for login in topics_by_login
+            } == topics_by_login
             await revoke(node, f"device{level}")
             node.data_format.on_acls_changed([wanted[-1].pattern])
             await (node.data_format._raising or asyncio.sleep(0))
@@ -318,23 +297,23 @@ async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_pa
             await broker.restart()
 
 
-def test_a_log_that_an_earlier_release_has_compacted_counts_as_purged(tmp_path: Path) -> None:
-    with tarfile.open(STORED[3]) as stored:
-        stored.extractall(tmp_path / "data", filter="data")
+@pytest.mark.ci
+def test_a_log_that_an_earlier_release_has_compacted_counts_as_purged(tmp_path):
+    unpack("format-4", tmp_path / "data")
     with Server(Odradek(), tmp_path) as node:
         node.start()
         put(node, "table", [(b"new", b"1")])
     assert read_purge_point(OsDisk(), f"{tmp_path}/data/table-0").offset == 100
 
 
-def check(node: Server) -> None:
+def check(node):
     topics = confluent.admin(node).list_topics(timeout=30).topics
+    assert len(topics.pop("__consumer_offsets").partitions) == 8
     for name in "__transaction_state", "t", "dlq.t", "tagged":
         topics.pop(name, None)
     if topics.pop("table", None):
         assert read_table(node, "table") == [(1, b"kept", b"1"), (98, b"hot", b"1")]
     assert {name: len(topic.partitions) for name, topic in topics.items()} == {
-        "__consumer_offsets": 8,
         "orders": 2,
         "packed": 1,
         "empty": 3,
@@ -342,21 +321,27 @@ def check(node: Server) -> None:
     orders = {number: f"order {number}".encode() * 4 for number in range(70)}
     for partition, start in ((0, 7), (1, 0)):
         expected = {number // 2: orders[number] for number in range(partition, 70, 2) if number // 2 >= start}
-        assert read_from(node, partition, start) == expected
+        assert {offset: value for offset, _, value in read_table(node, "orders", partition)} == expected
     packed = [f"{codec} {number} ".encode() + b"x" * 50 for codec in CODECS for number in range(20)]
-    assert list(read_all(node, "packed", 0).values()) == packed
-    consumer = confluent.consumer(node, "billing")
-    committed = consumer.committed([TopicPartition("orders", 0), TopicPartition("orders", 1)], timeout=30)
-    consumer.close()
-    assert [place.offset for place in committed] == [11, 23]
+    assert values(node, "packed", 0) == packed
+    assert committed(node) == [11, 23]
 
 
-def read_from(node: Server, partition: int, start: int) -> dict[int, bytes]:
-    """The records from the log start offset on, by offset."""
-    consumer = confluent.consumer(node, "reader")
-    place = TopicPartition("orders", partition, 0)
-    assert consumer.get_watermark_offsets(place, timeout=30) == (start, 35)
-    consumer.assign([TopicPartition("orders", partition, start)])
-    messages = confluent.poll(consumer, 35 - start)
-    consumer.close()
-    return {int(message.offset() or 0): bytes(message.value() or b"") for message in messages}
+def committed(node):
+    with closing(confluent.consumer(node, "billing")) as consumer:
+        places = consumer.committed([TopicPartition("orders", 0), TopicPartition("orders", 1)], timeout=30)
+    return [place.offset for place in places]
+
+
+def values(node, topic, partition):
+    return [value for _, _, value in read_table(node, topic, partition)]
+
+
+async def topics_seen_by(broker, user, password, more=""):
+    """Log in with SCRAM and return the names of the topics, or None if the login fails."""
+    client = Client(*await asyncio.open_connection(HOST, broker._port))
+    with closing(client.writer):
+        if (await client.scram(user, password, more=more)).error_code:
+            return None
+        response = await client.ask(MetadataRequest(topics=None))
+    return " ".join(sorted(topic.name for topic in response.topics))

@@ -1,0 +1,65 @@
+"""Lists the HTTP routes and the metrics of a real node. A metric appears only with a sample, so the node gets work."""
+
+import json
+import re
+from contextlib import closing
+from http.client import HTTPSConnection
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+from tests.support.processes.servers import HOST, Odradek, Server, quiet_ports
+from tests.support.security.pki import Authority
+from tests.support.security.secured import basic, login, secured
+from tests.support.waiting import wait_until
+
+from odradek.client import AccessDeniedError, TopicPartition, sync
+
+#: Those of the API come from /openapi.json. Those under /console/ may change with the console.
+PAGES = ["/", "/openapi.json", "/metrics", "/metrics/node", "/metrics/cluster"]
+PAGES += ["/healthz/live", "/healthz/ready", "/healthz/in-sync"]
+#: These depend on the system, or on prometheus-client.
+NOT_EVERYWHERE = re.compile(r"^process_|^python_|_linux_")
+
+
+def routes_and_metrics(folder):
+    ca = Authority(folder)
+    http_port, grpc_port = quiet_ports(2)
+    grpc = f"{HOST}:{grpc_port}"
+    listeners = {"odradek.http.listener": f"{HOST}:{http_port}", "odradek.grpc.listener": grpc}
+
+    def get(path, password=None):
+        with closing(HTTPSConnection(HOST, http_port, context=ca.client_context())) as connection:
+            connection.request("GET", path, headers={"Authorization": basic("root", password)})
+            response = connection.getresponse()
+            return response.read().decode() if response.status == 200 else ""
+
+    with Server(Odradek(), folder, secured(ca) | listeners) as node:
+        node.start()
+        use(grpc, ca)
+        get("/metrics", "a wrong password")
+        # A scrape does not wait long for the numbers of queues and groups.
+        late = 'state="ready"', "kafka_consumergroup_lag{", "kafka_topic_partition_current_offset{"
+        page = wait_until(
+            lambda: all(map((text := get("/metrics")).count, late)) and text, 30, f"metrics with {late}"
+        )
+        yield from metrics(page)
+        yield from ((f"route {path}", ["get"]) for path in PAGES if get(path))
+        for path, methods in json.loads(get("/openapi.json"))["paths"].items():
+            yield f"route {path}", methods
+
+
+def use(grpc, ca):
+    root = login(ca, "root")
+    with sync.Admin(grpc, security=root) as admin, sync.Producer(grpc, security=root) as producer:
+        admin.create_queue("jobs")
+        producer.publish("jobs", b"job")
+        admin.set_group_offsets("readers", {TopicPartition("jobs", 0): 0})
+    with sync.Admin(grpc, security=login(ca, "alice")) as admin, pytest.raises(AccessDeniedError):
+        admin.delete_topic("jobs")
+
+
+def metrics(page):
+    for family in text_string_to_metric_families(page):
+        for sample in family.samples:
+            if not NOT_EVERYWHERE.search(sample.name):
+                yield f"metric {sample.name}", [f"is:{family.type}", *sample.labels]

@@ -1,0 +1,98 @@
+"""The data that each release stores in `stored/release-N.tar.xz`: how it is written, and what must come back."""
+
+import shutil
+import tarfile
+from contextlib import suppress
+from datetime import timedelta
+from pathlib import Path
+
+from tests.support.security.kafka_permissions import AUTHORIZER
+from tests.support.waiting import wait_until
+
+from odradek.client import TopicPartition
+from odradek.client.descriptions import Acl, ConfigChange, ConfigResource, QuotaEntity
+from odradek.node.cli import main
+from odradek.testing import BrokerThread
+
+FOLDER = Path(__file__).with_name("stored")
+KEEPING = {"offsets.retention.minutes": "2147483647"}
+SETTINGS = AUTHORIZER | KEEPING
+ORDERS = TopicPartition("orders", 0)
+ACL = Acl("User:alice", "read", "topic", "ord", prefixed=True)
+QUOTA = QuotaEntity(user="alice"), {"producer_byte_rate": 1e6}
+CONFIGS = [
+    (ConfigResource.topic("orders"), "max.message.bytes", "50000"),
+    (ConfigResource.group("billing"), "consumer.session.timeout.ms", "50000"),
+    (ConfigResource.cluster(), "log.cleaner.backoff.ms", "50000"),
+]
+
+
+def unpack(name, folder):
+    with tarfile.open(FOLDER / f"{name}.tar.xz") as archive:
+        archive.extractall(folder, filter="data")
+
+
+def store(release, folder):
+    """Store the same data three times: as a kill leaves it, after Raft snapshots and a stop, and as a backup."""
+    with BrokerThread(settings=SETTINGS, data=folder / "stopped", grpc=True) as broker:
+        fill(broker)
+        assert main(["backup", "create", str(folder / "backup"), "-s", broker.grpc_servers]) == 0
+        groups = broker.broker._server._node.quorum.groups
+
+        async def copy_and_take_snapshots():
+            shutil.copytree(folder / "stopped", folder / "killed")
+            for group in groups:
+                group.take_snapshot()
+
+        broker.run(copy_and_take_snapshots())
+        wait_until(lambda: all(group.snapshot_index for group in groups), 30, "the snapshots")
+    with tarfile.open(FOLDER / f"release-{release}.tar.xz", "w:xz") as archive:
+        archive.add(folder, ".")
+
+
+def fill(broker):
+    broker.create_topic("orders", 2)
+    with broker.producer(transactional_id="shop", compression="zstd") as producer:
+        for value in b"deleted", b"first", b"aborted", b"second":
+            with suppress(InterruptedError), producer.transaction():
+                producer.publish("orders", value, b"key", headers=[("h", b"1")], partition=0, timestamp_ms=7)
+                if value == b"aborted":
+                    raise InterruptedError
+    broker.create_queue("jobs", backoff_ms=0, topic_configs={"odradek.queue.max.delay.ms": 10**13})
+    with broker.producer() as producer:
+        for value in b"accepted", b"rejected":
+            producer.publish("jobs", value, partition=0)
+        producer.publish("jobs", b"delayed", partition=0, delay=timedelta(days=36_500))
+        with broker.queue_consumer("jobs") as worker:
+            assert worker.accept(worker.receive(30_000))
+            assert worker.reject(worker.receive(30_000))
+        producer.publish("jobs", b"ready", partition=0)
+    with broker.admin() as admin:
+        wait_until(lambda: admin.describe_queue("jobs").counts.dead == 1, 30, "the dead letter")
+        admin.update_configs(
+            ConfigResource.topic(admin.describe_queue("jobs").dead_letter_topic),
+            [ConfigChange("retention.ms", -1)],
+        )
+        admin.delete_records({ORDERS: 2})
+        admin.set_group_offsets("billing", {ORDERS: 3})
+        for resource, name, value in CONFIGS:
+            admin.update_configs(resource, [ConfigChange(name, value)])
+        admin.set_user("alice", "alice-secret")
+        admin.create_acls([ACL])
+        admin.update_quotas(*QUOTA)
+
+
+def check(broker):
+    records = broker.records("orders", committed=True)
+    assert [(record.offset, record.value) for record in records] == [(2, b"first"), (6, b"second")]
+    assert (records[0].key, list(records[0].headers), records[0].timestamp_ms) == (b"key", [("h", b"1")], 7)
+    with broker.admin() as admin:
+        assert admin.get_topic("orders").partition_count == 2
+        assert [place.offset for place in admin.list_group_offsets("billing")] == [3]
+        for resource, name, value in CONFIGS:
+            assert [config.value for config in admin.list_configs(resource, [name])] == [value]
+        assert admin.list_acls() == [ACL]
+        assert admin.list_quotas() == [QUOTA]
+        wait_until(lambda: admin.describe_queue("jobs").counts.ready == 1, 30, "the index of the queue")
+        for state, value in {"ready": b"ready", "delayed": b"delayed", "dead": b"rejected"}.items():
+            assert [message.record.value for message in admin.peek_queue("jobs", state)] == [value]

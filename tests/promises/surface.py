@@ -1,0 +1,147 @@
+"""Lists what programs and stored data depend on, and compares it with the lists of the releases in `surface/`.
+
+A line is `KIND NAME: WORDS`, and a release's file has the words that it added. Each word is a promise that must stay:
+
+    0:topic   the first positional parameter      .topic    an attribute or an enum member
+    topic=    a keyword parameter                 is:Error  a base class, or a type
+    needs:x   a required parameter or flag. This word is the opposite: it may go, but must not be added.
+"""
+
+import argparse
+import pkgutil
+from collections import defaultdict
+from importlib import import_module
+from itertools import chain
+from pathlib import Path
+from unittest.mock import Mock
+
+from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
+from tests.promises.http_surface import routes_and_metrics
+from tests.promises.python_surface import python_names
+from tests.promises.stored_surface import stored_constants, stored_records
+
+from odradek import v1
+from odradek.client.cli.main import _add_server_spellings
+from odradek.jepsen import cli as jepsen_cli
+from odradek.node import cli
+from odradek.node.config.definitions import broker_names
+from odradek.node.config.group_configs import group_configs
+from odradek.storage.log_config import topic_definitions
+from odradek.testing import pytest_plugin
+
+FOLDER = Path(__file__).with_name("surface")
+
+
+def current(folder):
+    """Return the words by name for this checkout. A node runs in `folder` meanwhile."""
+    return merged(
+        python_names(),
+        plugin(),
+        protobuf(),
+        commands("command odradek", cli._parser()),
+        commands("command odradek.jepsen", jepsen_cli._parser()),
+        settings(),
+        routes_and_metrics(folder),
+        stored_records(),
+        stored_constants(),
+    )
+
+
+def merged(*parts):
+    surface = defaultdict(set)
+    for name, words in chain(*parts):
+        surface[name].update(words)
+    return dict(surface)
+
+
+def read(files):
+    lines = (line.partition(":") for file in files for line in file.read_text().splitlines())
+    return merged((name, words.split()) for name, _, words in lines)
+
+
+def write(release, surface):
+    file = FOLDER / f"{release}.txt"
+    earlier = read(set(FOLDER.glob("*.txt")) - {file})
+    with file.open("w") as out:
+        for name, words in sorted(surface.items()):
+            added = words - earlier.get(name, set())
+            if added or name not in earlier:
+                print(f"{name}:", *sorted(added), file=out)
+
+
+def breaks(recorded, surface):
+    """Yield a sentence for each recorded promise that `surface` does not keep."""
+    for name, words in sorted(recorded.items()):
+        if name not in surface:
+            yield f"{name} is gone"
+            continue
+        if lost := [word for word in words - surface[name] if not word.startswith("needs:")]:
+            yield f"{name} has lost {' '.join(sorted(lost))}"
+        if needed := [word for word in surface[name] - words if word.startswith("needs:")]:
+            yield f"{name} now {' '.join(sorted(needed))}"
+
+
+def plugin():
+    spy = Mock()
+    pytest_plugin.pytest_addoption(spy)
+    pytest_plugin.pytest_configure(spy)
+    yield "pytest options", [call.args[0] for call in spy.addini.mock_calls + spy.addoption.mock_calls]
+    yield "pytest markers", [call.args[1].partition("(")[0] for call in spy.addinivalue_line.mock_calls]
+    yield "pytest marker arguments", pytest_plugin._BROKER_ARGUMENTS | pytest_plugin._TOPIC_ARGUMENTS
+    yield "pytest fixtures", [name for name in vars(pytest_plugin) if name.startswith("odradek_")]
+
+
+def protobuf():
+    for module in pkgutil.iter_modules(v1.__path__, "odradek.v1."):
+        if module.name.endswith("_pb2"):
+            file = FileDescriptorProto.FromString(import_module(module.name).DESCRIPTOR.serialized_pb)
+            path = f"proto {module.name}"
+            yield path, [file.package, f"go:{file.options.go_package}", f"java:{file.options.java_package}"]
+            yield from protobuf_types(path, file.message_type, file.enum_type)
+            for service in file.service:
+                for method in service.method:
+                    takes = "takes:" + "stream:" * method.client_streaming + method.input_type
+                    returns = "returns:" + "stream:" * method.server_streaming + method.output_type
+                    yield f"{path}.{service.name}.{method.name}", [takes, returns]
+
+
+def protobuf_types(path, messages, enums):
+    for enum in enums:
+        yield f"{path}.{enum.name}", [f"{value.number}:{value.name}" for value in enum.value]
+    for message in messages:
+        words = []
+        for field in message.field:
+            kind = field.type_name or FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower()
+            kind += "[]" * (field.label == field.LABEL_REPEATED)
+            if field.HasField("oneof_index"):
+                kind += f":oneof:{message.oneof_decl[field.oneof_index].name}"
+            words.append(f"{field.number}:{field.name}:{kind}")
+        yield f"{path}.{message.name}", words
+        yield from protobuf_types(f"{path}.{message.name}", message.nested_type, message.enum_type)
+
+
+def commands(path, parser):
+    """Describe a command and its verbs. `--flag=` takes a value, and `0=...` is a repeated positional."""
+    if hasattr(parser, "filled"):
+        _add_server_spellings(parser.filled())
+    for label, action in chain(
+        parser._option_string_actions.items(), enumerate(parser._get_positional_actions())
+    ):
+        if isinstance(action, argparse._SubParsersAction):
+            for verb, subparser in action.choices.items():
+                yield from commands(f"{path} {verb}", subparser)
+        else:
+            yield path, [f"{label}={choice}" for choice in action.choices or ()]
+        forms = {0: [""], "?": ["", "="], "+": ["=", "=..."], "*": ["", "=", "=..."]}.get(action.nargs, ["="])
+        yield path, [f"{label}{form}" for form in forms]
+        if action.required and action.nargs != "*":  # Pythons differ on whether "*" is required
+            yield path, [f"needs:{action.option_strings[0] if action.option_strings else label}"]
+
+
+def settings():
+    for owner, names in {
+        "brokers": broker_names,
+        "topics": topic_definitions,
+        "groups": group_configs,
+    }.items():
+        yield from ((f"setting of {owner} {name}", []) for name in names())

@@ -1,0 +1,151 @@
+"""Three nodes of an earlier commit are upgraded one by one while clients work. The tests need git's history."""
+
+from contextlib import closing
+
+import grpc
+import pytest
+from confluent_kafka import TopicPartition
+from tests.support.clients import confluent
+from tests.support.clients.audit import assert_exactly_once_in_order
+from tests.support.clients.compacted import read_table
+from tests.support.clients.kafka_messages import ask
+from tests.support.clients.load import PARTITIONS, Load
+from tests.support.processes.clusters import Cluster, OdradekFromFile
+from tests.support.processes.earlier_code import unpack_commit
+from tests.support.processes.presets import OF_THREE, QUICK_GROUPS, replicated_topic
+from tests.support.processes.servers import HOST, free_port
+
+from odradek.client import OdradekError, sync
+from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.common.version import VERSION
+from odradek.proto.kafka.api import ApiKey
+from odradek.v1.record_service_pb2 import ReadRecordsRequest
+from odradek.v1.record_service_pb2_grpc import RecordServiceStub
+
+pytestmark = pytest.mark.timeout(600)
+RELEASES = {"0.3.0": "57c23cc9"}
+BEFORE_QUEUES = [
+    pytest.param("f31506b", id="0.2.0", marks=pytest.mark.ci),
+    pytest.param("a8be4a4b", id="format-8", marks=pytest.mark.long),
+]
+
+
+class EarlierNode(OdradekFromFile):
+    """A node that runs the code of another checkout, without its compiled core."""
+
+    def __init__(self, root):
+        self._path = ":".join(str(package.parent) for package in root.glob("*/odradek"))
+
+    def command(self, *arguments):
+        return ["env", f"PYTHONPATH={self._path}", "ODRADEK_PURE_PYTHON=1", *super().command(*arguments)]
+
+
+@pytest.fixture
+def cluster(commit, tmp_path):
+    unpack_commit(commit, tmp_path)
+    listeners = {node: {"odradek.grpc.listener": f"{HOST}:{free_port()}"} for node in (1, 2, 3)}
+    with Cluster(EarlierNode(tmp_path), tmp_path, 3, OF_THREE | QUICK_GROUPS, listeners) as cluster:
+        cluster.start()
+        yield cluster
+
+
+def upgrade(cluster, before_each):
+    """Upgrade the nodes while a producer writes, and check that each of its records is there once."""
+    topic = replicated_topic(cluster, PARTITIONS, {"min.insync.replicas": "2"})
+    load = Load(cluster, topic, per_s=100, enable_idempotence=True)
+    try:
+        for node, server in cluster.nodes.items():
+            before_each(node)
+            cluster.stop(node)
+            load.reach(load.sent + 20)
+            server.flavour = OdradekFromFile()
+            cluster.start([node])
+            cluster.await_in_sync({topic: PARTITIONS, "orders": 1}, 3)
+        load.finish()
+    finally:
+        load.abandon()
+    assert_exactly_once_in_order(cluster, topic, load)
+
+
+def grpc_address(cluster):
+    return cluster.nodes[1].properties["odradek.grpc.listener"]
+
+
+def assert_releases(cluster, first_old_node, old_release):
+    with sync.Admin(grpc_address(cluster)) as admin:
+        releases = [(node.reachable, node.version) for node in admin.list_nodes()]
+    assert releases == [(True, VERSION if node < first_old_node else old_release) for node in cluster.nodes]
+
+
+def work(cluster, count):
+    """Accept so many messages of the queue `jobs`, and yield their values."""
+    with sync.QueueConsumer(grpc_address(cluster), "jobs") as worker:
+        for _ in range(count):
+            message = worker.receive(60_000)
+            assert message and worker.accept(message)
+            yield message.value
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("release", "commit"), RELEASES.items())
+def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(cluster, release):
+    cluster.create_topic("orders")
+    with sync.Admin(grpc_address(cluster)) as admin:
+        admin.create_queue("jobs", topic="orders")
+    results = replicated_topic(cluster)
+    producer = confluent.producer(cluster, transactional_id="shop", transaction_timeout_ms=600_000)
+    producer.init_transactions(60)
+    producer.begin_transaction()
+
+    def process_an_order(node):
+        assert_releases(cluster, node, release)
+        producer.commit_transaction(60)
+        order = b"%d" % node
+        confluent.send(cluster, "orders", [order], enable_idempotence=True)
+        assert list(work(cluster, 1)) == [order]
+        # A new member starts at the offset of the transaction that was open during the last restart.
+        with closing(confluent.consumer(cluster, "billing")) as member:
+            member.subscribe(["orders"])
+            assert [message.value() for message in confluent.poll(member, 1)] == [order]
+            producer.begin_transaction()
+            producer.produce(results, order)
+            offsets = [TopicPartition("orders", 0, node)]
+            producer.send_offsets_to_transaction(offsets, member.consumer_group_metadata(), 60)
+            assert producer.flush(60) == 0
+
+    upgrade(cluster, process_an_order)
+    process_an_order(4)
+    producer.abort_transaction(60)
+    assert [value for _, _, value in read_table(cluster, results)] == [b"1", b"2", b"3"]
+
+
+@pytest.mark.parametrize("commit", BEFORE_QUEUES)
+def test_an_upgrade_keeps_records_and_offsets_and_then_allows_queues(cluster):
+    cluster.create_topic("orders")
+    address = grpc_address(cluster)
+
+    def use_both_releases(node):
+        confluent.send(cluster, "orders", [b"%d" % node], enable_idempotence=True)
+        with closing(confluent.consumer(cluster, "billing")) as consumer:
+            consumer.commit(offsets=[TopicPartition("orders", 0, node)], asynchronous=False)
+        if node == 1:
+            return
+        assert_releases(cluster, node, "")
+        with sync.Admin(address) as admin, pytest.raises(OdradekError, match="INVALID_UPDATE_VERSION"):
+            admin.upgrade_features()
+        with grpc.insecure_channel(address) as channel:
+            request = ReadRecordsRequest(topic="orders", backward=True)
+            page = RecordServiceStub(channel).ReadRecords(request, timeout=30)
+        assert [int(found.record.value) for found in page.records] == list(range(node, 0, -1))
+
+    upgrade(cluster, use_both_releases)
+    joining = {"group_id": "jobs", "member_id": "m", "subscribed_topic_names": ["orders"]}
+    refused = ask(cluster.nodes[3], ApiKey.SHARE_GROUP_HEARTBEAT, 1, **joining)
+    assert "features upgrade" in refused.error_message
+    with sync.Admin(address) as admin:
+        assert [place.offset for place in admin.list_group_offsets("billing")] == [3]
+        with pytest.raises(OdradekError, match="features upgrade"):
+            admin.update_configs(ConfigResource.group("jobs"), [ConfigChange("odradek.share.backoff.ms", 1)])
+        admin.upgrade_features()
+        admin.create_queue("jobs", topic="orders", start="earliest")
+    assert list(work(cluster, 3)) == [b"1", b"2", b"3"]
