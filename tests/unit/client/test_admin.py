@@ -1,4 +1,4 @@
-"""The Admin against a real node in this process, and against one that fails as a test says."""
+"""The Admin against a real node in this process."""
 
 import pytest
 
@@ -13,22 +13,13 @@ from odradek.client.errors import (
     UnknownTopicError,
 )
 from odradek.client.records import Position, TopicPartition
-from odradek.node.config import load_config
-from odradek.node.server.server import Server
-
-NOBODY = "127.0.0.1:1"
+from odradek.testing import Broker
 
 
 @pytest.fixture
-async def address(tmp_path):
-    settings = ["odradek.grpc.listener=127.0.0.1:0"]
-    broker = Server(
-        load_config(data=str(tmp_path / "data"), listen="127.0.0.1:0", assignments=settings).config
-    )
-    await broker.start()
-    assert broker.grpc_address is not None
-    yield broker.grpc_address
-    await broker.stop()
+async def address():
+    async with Broker() as broker:
+        yield broker.grpc_servers
 
 
 @pytest.fixture
@@ -117,8 +108,8 @@ async def test_the_cluster(admin, address):
     assert not (await admin.get_cluster(address)).nodes
 
 
-async def test_what_must_not_be_made_twice_goes_to_a_node_that_answers(address):
+async def test_what_must_not_be_made_twice_goes_to_a_node_that_answers(address, deaf):
     for number in range(6):
         # Whichever of the two is asked first.
-        async with Admin(f"{NOBODY},{address}", timeout_ms=10_000) as admin:
+        async with Admin(f"{deaf},{address}", timeout_ms=10_000) as admin:
             await admin.create_topic(f"t{number}")

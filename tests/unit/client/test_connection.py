@@ -147,8 +147,8 @@ async def test_a_node_that_comes_back_is_found_soon():
     await node.stop()
 
 
-async def test_a_closed_connection_calls_nobody():
-    connection = ClusterConnection("127.0.0.1:1")
+async def test_a_closed_connection_calls_nobody(deaf):
+    connection = ClusterConnection(deaf)
     await connection.close()
     with pytest.raises(ClosedError):
         await connection.call(METADATA, pb.MetadataRequest())

@@ -17,10 +17,10 @@ async def test_a_task_whose_timer_is_due_runs_in_one_turn():
     assert other.done()
 
 
-async def test_a_fork_with_an_open_channel_is_noticed(monkeypatch):
+async def test_a_fork_with_an_open_channel_is_noticed(deaf, monkeypatch):
     """This fails if grpcio renames its thread."""
     monkeypatch.setattr(event_loop, "_is_grpc_inherited", False)
-    async with grpc.aio.insecure_channel("127.0.0.1:1"):
+    async with grpc.aio.insecure_channel(deaf):
         event_loop._before_fork()
     event_loop.check_loop(None)
     event_loop._in_child()

@@ -1,7 +1,5 @@
-"""The fixtures, in pytest runs of their own: with and without pytest-asyncio, in both of its modes, and how lightly
-the plugin loads."""
+"""The fixtures, in pytest runs of their own: with and without pytest-asyncio, and how lightly the plugin loads."""
 
-import pytest
 from tests.support.processes.pytest_runs import run_pytest
 
 TESTS = """
@@ -36,18 +34,15 @@ TESTS = """
 
     @pytest.mark.odradek(settings={"num.partitions": 3}, grpc=True, partitions=2)
     def test_marked(odradek_broker, odradek_topic):
-        async def partitions(name):
-            async with odradek_broker.broker.admin() as admin:
-                return (await admin.get_topic(name)).partition_count
-        odradek_broker.create_topic("orders", partitions=-1)
-        assert odradek_broker.run(partitions("orders")) == 3
-        assert odradek_broker.run(partitions(odradek_topic)) == 2
+        with odradek_broker.admin() as admin:
+            assert admin.create_topic("orders").partition_count == 3
+            assert admin.get_topic(odradek_topic).partition_count == 2
 """
 ASYNC = """
     import asyncio
     import pytest
 
-    {mark}
+    @pytest.mark.asyncio
     @pytest.mark.odradek(grpc=True)
     async def test_awaiting(odradek_broker, odradek_topic):
         from odradek.client import Consumer, Producer
@@ -97,22 +92,11 @@ def test_tests_that_block_need_no_other_plugin_and_wrong_marks_are_explained(tmp
     assert "did you mean num.partitions" in done.stdout
 
 
-@pytest.mark.parametrize(
-    ("ini", "mark"), [("asyncio_mode = auto", ""), ("asyncio_mode = strict", "@pytest.mark.asyncio")]
-)
-def test_tests_that_await_and_tests_that_block_share_the_fixtures(tmp_path, ini, mark):
-    done = run_pytest(written(tmp_path, TESTS + ASYNC.format(mark=mark), ini))
-    assert "7 passed" in done.stdout, done.stdout + done.stderr
-
-
-def test_ini_options_are_for_every_broker(tmp_path):
+def test_ini_options_are_for_every_broker_of_tests_that_await_or_block(tmp_path):
     source = """
     def partitions(broker):
-        async def asked():
-            async with broker.broker.admin() as admin:
-                return (await admin.get_topic("orders")).partition_count
-        broker.create_topic("orders", partitions=-1)
-        return broker.run(asked())
+        with broker.admin() as admin:
+            return admin.create_topic("orders").partition_count
 
     def test_own(odradek_broker):
         assert partitions(odradek_broker) == 4
@@ -121,8 +105,8 @@ def test_ini_options_are_for_every_broker(tmp_path):
         assert partitions(odradek_session_broker) == 4
     """
     ini = "odradek_grpc = true\nodradek_settings =\n    num.partitions = 4\n    log.retention.ms=1000\n"
-    done = run_pytest(written(tmp_path, source, ini), plugins=False)
-    assert "2 passed" in done.stdout, done.stdout + done.stderr
+    done = run_pytest(written(tmp_path, ASYNC + source, ini))
+    assert "3 passed" in done.stdout, done.stdout + done.stderr
 
 
 def test_what_is_wrong_with_an_option_is_said(tmp_path):

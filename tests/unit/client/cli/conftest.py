@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import socket
 from dataclasses import dataclass
+from functools import cache
 
 import pytest
 
-from odradek.node.cli import main
+from odradek.node import cli
 from odradek.testing import BrokerThread
+
+_shared_parser = cache(cli._parser)  # building it takes most of the time of a short command
 
 
 @dataclass(frozen=True)
@@ -23,14 +26,6 @@ def server():
     """One node for all tests."""
     with BrokerThread(settings={"num.partitions": 2}, grpc=True) as broker:
         yield broker.grpc_servers
-
-
-@pytest.fixture(scope="session")
-def deaf():
-    """host:port that refuses connections: it is taken, and nothing listens there."""
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        yield f"127.0.0.1:{taken.getsockname()[1]}"
 
 
 @pytest.fixture
@@ -50,12 +45,13 @@ def _own_profiles(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def alone(capsys):
+def alone(capsys, monkeypatch):
     """The command without a node."""
+    monkeypatch.setattr(cli, "_parser", _shared_parser)
 
     def run(*arguments):
         try:
-            code = main(list(arguments))
+            code = cli.main(list(arguments))
         except SystemExit as stopped:
             code = int(stopped.code or 0)
         captured = capsys.readouterr()

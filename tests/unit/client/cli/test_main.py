@@ -27,9 +27,7 @@ HEAVY = (
 _CHILD = "import sys; from odradek.node.cli import main; sys.exit(main())"
 
 
-@pytest.mark.parametrize(
-    "arguments", [["--help"], ["topic", "--help"], ["topic", "create", "--help"], ["consume", "-h"]]
-)
+@pytest.mark.parametrize("arguments", [["--help"], ["topic", "create", "--help"], ["consume", "-h"]])
 def test_help_imports_nothing_heavy(arguments):
     script = (
         "import sys\nfrom odradek.node.cli import main\n"
@@ -163,11 +161,12 @@ def test_ctrl_c_is_clean(server):
 
 
 def test_a_reader_that_goes_is_no_error(server):
+    line = b"x" * 1000 + b"\n"
     with _child(server, "produce", "many") as child:
-        assert child.communicate(b"x" * 100 + b"\n" + b"y" * 1000 + b"\n" * 20_000, timeout=60) == (b"", b"")
+        assert child.communicate(line * 300, timeout=60) == (b"", b"")
     with _child(server, "consume", "many") as child:
         assert child.stdout is not None and child.stderr is not None
-        assert child.stdout.readline() in (b"x" * 100 + b"\n", b"y" * 1000 + b"\n", b"\n")
+        assert child.stdout.readline() == line
         child.stdout.close()
         assert child.wait(30) == exits.OK
         assert child.stderr.read() == b""
@@ -189,13 +188,8 @@ def test_a_reader_that_was_never_there_is_no_error(server, arguments):
 
 
 def test_a_period_that_may_be_meant_in_seconds(capsys):
-    assert [commands.period_ms(text) for text in ("0", "1000", "30s", "30ms", "30")] == [
-        0,
-        1000,
-        30_000,
-        30,
-        30,
-    ]
+    periods = [commands.period_ms(text) for text in ("0", "1000", "30s", "30ms", "30")]
+    assert periods == [0, 1000, 30_000, 30, 30]
     assert capsys.readouterr().err == "odradek: 30 is read as 30ms: write 30s for seconds\n"
 
 

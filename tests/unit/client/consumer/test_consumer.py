@@ -166,14 +166,14 @@ async def test_another_stream_goes_on_behind_the_last_record():
         await consumer.close()
 
 
-async def test_the_place_in_the_group_is_the_same_for_every_stream():
+async def test_the_place_in_the_group_is_the_same_for_every_stream(deaf):
     async with reading(group_id="g") as (consumer, end, streams):
         first = (await end.hears("subscribe")).subscribe.instance_id
         await end.say(assigned((0, 0)))
         end.end(grpc.StatusCode.UNAVAILABLE)
         end = await streams.opened()
         assert (await end.hears("subscribe")).subscribe.instance_id == first != ""
-        assert Consumer("127.0.0.1:1", topics=["t"])._config.instance_id != first
+        assert Consumer(deaf, topics=["t"])._config.instance_id != first
         await end.say(assigned((0, 0)))
         end.end()
         await consumer.close()
@@ -260,20 +260,20 @@ async def _closing(consumer, end):
 
 
 @pytest.mark.parametrize("settings", [{}, {"topics": "t"}, {"topics": ["t"], "offset_reset": "x"}])
-def test_settings_that_cannot_be(settings):
+def test_settings_that_cannot_be(deaf, settings):
     with pytest.raises(ValueError):
-        Consumer("127.0.0.1:1", **settings)
+        Consumer(deaf, **settings)
 
 
-def test_a_setting_that_is_none():
+def test_a_setting_that_is_none(deaf):
     settings = {"topic": "t"}
     with pytest.raises(TypeError, match="topic"):
-        Consumer("127.0.0.1:1", topics=["t"], **settings)
+        Consumer(deaf, topics=["t"], **settings)
 
 
-async def test_before_the_start_nothing_is_read():
+async def test_before_the_start_nothing_is_read(deaf):
     with pytest.raises(ClosedError, match="not started"):
-        await anext(Consumer("127.0.0.1:1", topics=["t"]))
+        await anext(Consumer(deaf, topics=["t"]))
 
 
 async def until_revoking(consumer, end):

@@ -191,8 +191,8 @@ async def test_closing_says_the_last_and_waits_for_the_node():
         await one.connection.close()
 
 
-async def test_closing_before_there_is_a_stream():
-    one = Keeping("127.0.0.1:1")
+async def test_closing_before_there_is_a_stream(deaf):
+    one = Keeping(deaf)
     await one.keeper.close()
     await one.connection.close()
     assert one.state.assignment == frozenset[TopicPartition]()

@@ -43,15 +43,13 @@ def test_the_client_does_not_import_the_patterns():
     assert log_access.__doc__
 
 
-def test_serializers_belong_to_the_pattern_and_not_to_its_cluster():
+def test_serializers_belong_to_the_pattern_and_not_to_its_cluster(deaf):
     with pytest.raises(TypeError, match="value_deserializer"):
-        Cluster("127.0.0.1:1", consumer={"value_deserializer": bytes.decode})
+        Cluster(deaf, consumer={"value_deserializer": bytes.decode})
 
 
-async def test_on_revoked_of_a_pattern_does_not_replace_that_of_the_program():
+async def test_on_revoked_of_a_pattern_does_not_replace_that_of_the_program(deaf):
     told = []
-    reader = Cluster("127.0.0.1:1", consumer={"on_revoked": told.append}).reader(
-        topics=["t"], on_revoked=told.append
-    )
+    reader = Cluster(deaf, consumer={"on_revoked": told.append}).reader(topics=["t"], on_revoked=told.append)
     await reader._callbacks["revoked"](())
     assert told == [(), ()]

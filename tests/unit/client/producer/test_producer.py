@@ -263,14 +263,14 @@ async def test_a_record_larger_than_the_buffer_is_refused():
         {"max_buffered_bytes": 0},
     ],
 )
-def test_settings_that_cannot_be(settings):
+def test_settings_that_cannot_be(deaf, settings):
     with pytest.raises(ValueError):
-        Producer("127.0.0.1:1", **settings)
+        Producer(deaf, **settings)
 
 
-def test_a_producer_that_is_not_closed_says_what_that_costs(caplog):
+def test_a_producer_that_is_not_closed_says_what_that_costs(deaf, caplog):
     async def forget(*, to_close):
-        producer = Producer("127.0.0.1:1")
+        producer = Producer(deaf)
         producer.start()
         await producer.send("t", b"lost")
         if to_close:
@@ -285,15 +285,15 @@ def test_a_producer_that_is_not_closed_says_what_that_costs(caplog):
     assert "may have lost records" in caplog.text
 
 
-def test_a_setting_that_is_none():
+def test_a_setting_that_is_none(deaf):
     settings = {"linger": 5}
     with pytest.raises(TypeError, match="Producer has no setting 'linger', only acks"):
-        Producer("127.0.0.1:1", **settings)
+        Producer(deaf, **settings)
 
 
-async def test_records_that_cannot_be():
+async def test_records_that_cannot_be(deaf):
     bad: Any
-    async with Producer("127.0.0.1:1") as producer:
+    async with Producer(deaf) as producer:
         for bad in ({"value": "text"}, {"value": b"", "key": 5}, {"value": b"", "headers": [("a", "b")]}):
             with pytest.raises(TypeError):
                 await producer.send("t", **bad)
@@ -340,9 +340,9 @@ async def test_who_waits_for_room_hears_of_the_end():
         assert isinstance(promise.exception(), ClosedError)
 
 
-async def test_before_the_start_nothing_is_taken():
+async def test_before_the_start_nothing_is_taken(deaf):
     with pytest.raises(ClosedError, match="not started"):
-        await Producer("127.0.0.1:1").send("t", b"0")
+        await Producer(deaf).send("t", b"0")
 
 
 @pytest.mark.parametrize("chosen", [{}, {b"bad": 0.5}, {b"bad": -1}])
@@ -369,9 +369,9 @@ async def test_another_event_loop_is_refused_before_anything_happens():
         assert log.values() == [b"written"]
 
 
-async def test_a_producer_that_is_not_closed_warns():
+async def test_a_producer_that_is_not_closed_warns(deaf):
     with pytest.warns(ResourceWarning, match="unclosed Producer"):
-        Producer("127.0.0.1:1").start()
+        Producer(deaf).start()
         gc.collect()
 
 

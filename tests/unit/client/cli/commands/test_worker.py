@@ -68,8 +68,8 @@ def test_printed_lines_come_whole_and_at_once(tmp_path, monkeypatch, unbuffered)
         ("w_broken:idle", exits.FAILED, 'w_broken.py", line 1'),
     ],
 )
-def test_a_wrong_target_is_explained(alone, tmp_path, monkeypatch, target, code, said):
-    (tmp_path / "w_tasks.py").write_text(MODULE.format(server="127.0.0.1:1", topic="t"))
+def test_a_wrong_target_is_explained(deaf, alone, tmp_path, monkeypatch, target, code, said):
+    (tmp_path / "w_tasks.py").write_text(MODULE.format(server=deaf, topic="t"))
     (tmp_path / "w_broken.py").write_text("import w_absent")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))

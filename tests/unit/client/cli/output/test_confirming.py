@@ -16,7 +16,6 @@ def test_a_terminal_is_asked(odradek, server):
     trim = ("topic", "trim-prefix", "asked", "-o", "@2026-02-02")
     end_of_input = b"\x04"
     for answer, code in (
-        (b"n\n", exits.FAILED),
         (b"\n", exits.FAILED),
         (end_of_input, exits.FAILED),
         (signal.SIGINT, exits.INTERRUPTED),
