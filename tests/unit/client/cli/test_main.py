@@ -160,7 +160,8 @@ def test_ctrl_c_is_clean(server):
         assert child.stderr.read() == b""
 
 
-def test_a_reader_that_goes_is_no_error(server):
+def test_a_reader_that_goes_is_no_error(server, monkeypatch):
+    monkeypatch.setenv("PYTHONUNBUFFERED", "1")
     line = b"x" * 1000 + b"\n"
     with _child(server, "produce", "many") as child:
         assert child.communicate(line * 300, timeout=60) == (b"", b"")

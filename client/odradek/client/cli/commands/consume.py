@@ -284,7 +284,9 @@ async def _print_records(
         )
         printed = [printer(record) for record in records]
         if output is None:
-            out.write(b"".join(printed))
+            data = b"".join(printed)
+            while data:  # with PYTHONUNBUFFERED, a signal or a closed pipe cuts a write short
+                data = data[out.write(data) :]
             out.flush()
         else:
             output.write(records, printed)
