@@ -95,7 +95,7 @@ class Rpc(Generic[RequestT, ResponseT]):
 def rpc_of(request: type[RequestT]) -> Rpc[RequestT, Any]:
     """Find the method that takes this request. Each .proto file has one service, and `X` takes `XRequest`."""
     (service,) = request.DESCRIPTOR.file.services_by_name.values()
-    method = service.methods_by_name[request.DESCRIPTOR.name.removesuffix("Request")]
+    method: Any = service.methods_by_name[request.DESCRIPTOR.name.removesuffix("Request")]
     return Rpc(f"{service.name}/{method.name}", request, GetMessageClass(method.output_type))
 
 

@@ -11,7 +11,7 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.connection import CONNECT_TIMEOUT_MS, ClusterConnection, Rpc
+from odradek.client.connection import CONNECT_TIMEOUT_MS, ClusterConnection, rpc_of
 from odradek.client.encoding import BatchIdentity
 from odradek.client.errors import (
     AccessDeniedError,
@@ -29,16 +29,10 @@ from odradek.v1 import transaction_service_pb2 as pb
 if TYPE_CHECKING:
     from odradek.client.consumer.exactly_once import OffsetClaim
 
-INIT: Final = Rpc(
-    "TransactionService/InitTransactions", pb.InitTransactionsRequest, pb.InitTransactionsResponse
-)
-SEND_OFFSETS: Final = Rpc("TransactionService/SendOffsets", pb.SendOffsetsRequest, pb.SendOffsetsResponse)
-COMMIT: Final = Rpc(
-    "TransactionService/CommitTransaction", pb.CommitTransactionRequest, pb.CommitTransactionResponse
-)
-ABORT: Final = Rpc(
-    "TransactionService/AbortTransaction", pb.AbortTransactionRequest, pb.AbortTransactionResponse
-)
+INIT: Final = rpc_of(pb.InitTransactionsRequest)
+SEND_OFFSETS: Final = rpc_of(pb.SendOffsetsRequest)
+COMMIT: Final = rpc_of(pb.CommitTransactionRequest)
+ABORT: Final = rpc_of(pb.AbortTransactionRequest)
 
 ABORT_TIMEOUT_MS: Final = 5_000
 """An abort holds up an exception or a cancellation for at most so long."""

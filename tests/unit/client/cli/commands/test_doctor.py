@@ -36,12 +36,7 @@ def test_a_cluster_of_one_is_well(odradek, tmp_path):
     found = json.loads(outcome.out)
     assert all(one["check"] in ("quorum", "fsync", "disk", "core") for one in found["findings"]), found
     looked_at = found["looked_at"]
-    assert (looked_at["nodes"], looked_at["listeners"], looked_at["clocks"], looked_at["voters"]) == (
-        1,
-        2,
-        1,
-        1,
-    )
+    assert [looked_at[what] for what in ("nodes", "listeners", "clocks", "voters")] == [1, 2, 1, 1]
     assert looked_at["partitions"] >= 1 and looked_at["groups"] >= 1 and looked_at["fsyncs"] > 0
     assert not list(tmp_path.glob(".odradek-doctor*"))
     text = odradek("doctor", "--watch", "0", "--data", str(tmp_path)).out
