@@ -123,7 +123,7 @@ class ConnectionOwner(ABC):
 
 
 @dataclass(slots=True)
-class _Input:
+class _ConnectionInput:
     """The requests on their way from a connection's socket to its session."""
 
     reader: FrameReader
@@ -146,7 +146,7 @@ class _Pauses:
 
 
 @dataclass(slots=True)
-class _Output:
+class _ConnectionOutput:
     """The responses on their way from a connection's session to its socket."""
 
     corked: list[Part] | None = None  # while responses are collected for one write
@@ -189,9 +189,9 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self._listener = listener
         self._handler: FrameHandler | None = None
         self.memory = listener.memory
-        self._in = _Input(FrameReader(listener.receive_buffer, listener.limits.frame_bytes_max))
+        self._in = _ConnectionInput(FrameReader(listener.receive_buffer, listener.limits.frame_bytes_max))
         self._pauses = _Pauses()
-        self._out = _Output()
+        self._out = _ConnectionOutput()
         self.is_active = True
         """Whether the connection has sent or received bytes since the last check for `connections.max.idle.ms`."""
         self._idle_timer: asyncio.TimerHandle | None = None
