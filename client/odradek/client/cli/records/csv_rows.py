@@ -189,7 +189,7 @@ def _delimiter(rows: list[str]) -> str:
 
 def _lines(read: Read, encoding: str | None) -> Iterator[str]:
     """Yield the lines of the input with their ends. A byte-order mark tells the encoding, else it is `encoding`."""
-    data = io.BufferedReader(_Input(read))
+    data = io.BufferedReader(_CsvInput(read))
     start = data.peek(4)
     if start.startswith(_WORKBOOKS):
         raise ValueError('the input is a workbook or an archive: save the sheet as "CSV UTF-8"')
@@ -207,7 +207,7 @@ def _lines(read: Read, encoding: str | None) -> Iterator[str]:
         yield line.lstrip(text_files.MARK)
 
 
-class _Input(io.RawIOBase):
+class _CsvInput(io.RawIOBase):
     """Makes a file object of a `Read` function."""
 
     def __init__(self, read: Read) -> None:
