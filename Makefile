@@ -45,9 +45,13 @@ fix: $(VENV)/.installed-test ## format the code, and fix what ruff can
 test-ci: $(VENV)/.installed-browser ## run what CI adds: three real nodes, upgrades, the wheel, the console
 	$(PY) -m tests.run test-ci $(ARGS)
 
+# The newest Python gets a clone, because an installation compiles the core into the source tree.
 test-all: $(VENV)/.installed-browser ## run all tests, and those of make test with the newest Python too
-	$(if $(ARGS),,$(MAKE) test VENV=build/$(notdir $(NEWEST_PYTHON)) PYTHON=$(NEWEST_PYTHON))
 	$(PY) -m tests.run test-all $(ARGS)
+ifeq ($(ARGS),)
+	rm -rf build/newest && git clone --quiet . build/newest
+	$(MAKE) -C build/newest test PYTHON=$(NEWEST_PYTHON)
+endif
 
 sim: $(VENV)/.installed-test ## simulate clusters with faults in virtual time (SEEDS=100, SEED=7, ARGS=--month)
 	$(PY) -m tests.sim $(if $(SEED),$(SEED),--seeds $(or $(SEEDS),100)) $(ARGS)

@@ -84,7 +84,8 @@ def simulate(*arguments: str) -> str:
 @pytest.mark.parametrize(
     ("seeds", "expected"),
     [
-        (10, (*USUAL, *CONDITIONS)),
+        (3, USUAL[:5]),
+        pytest.param(10, (*USUAL, *CONDITIONS), marks=pytest.mark.ci),
         pytest.param(
             20, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long
         ),
@@ -111,7 +112,9 @@ def test_share_groups_keep_their_promises_under_faults() -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", ["5", pytest.param("11", marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "seed", [pytest.param("5", marks=pytest.mark.ci), pytest.param("11", marks=pytest.mark.long)]
+)
 def test_a_seed_is_the_same_run_every_time(seed: str) -> None:
     runs = [
         simulate(seed, "--chaos", "3", *WITH_GROUPS, *WITH_SHARE_GROUPS, *more) for more in ([], ["--twice"])
