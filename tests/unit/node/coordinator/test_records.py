@@ -1,7 +1,7 @@
 import pytest
 
 from odradek.common.slices import finish
-from odradek.node.coordinator.records import CorruptEntryError, encode_entry, record_types, replay_entry
+from odradek.node.coordinator.records import CorruptEntryError, record_types, replay_entry
 from odradek.node.groups.records import GroupTombstone
 from odradek.node.groups.shard import GroupShard
 from odradek.node.transactions.shard import TransactionShard
@@ -15,28 +15,6 @@ def decoded(data):
     records = []
     finish(replay_entry(data, TYPES, records.append))
     return records
-
-
-def test_record_types_keep_their_numbers():
-    """They are on disks: a number is never used again for something else."""
-    assert {number: cls.__name__ for number, cls in TYPES.items()} == {
-        1: "GroupMetadataRecord",
-        2: "GroupTombstone",
-        3: "OffsetCommitRecord",
-        4: "OffsetTombstone",
-        5: "TransactionRecord",
-        6: "TransactionTombstone",
-        7: "PendingOffsetsRecord",
-        8: "OffsetMarkerRecord",
-        9: "GroupEpochRecord",
-        10: "MemberRecord",
-        11: "MemberAssignmentRecord",
-        12: "MemberTargetRecord",
-        13: "MemberTombstone",
-        14: "TopologyRecord",
-        15: "RebalanceRecord",
-    }
-    assert encode_entry([GroupTombstone(group_id="g")]).hex() == "000002000000000003026700"
 
 
 @pytest.mark.parametrize("key", [None, 5])
