@@ -153,7 +153,7 @@ class ClassicGroup(AnyGroup):
             return bool(protocol_type) and bool(protocols)
         if protocol_type != self.protocol_type:
             return False
-        return any(self._support.get(protocol.name) == len(self.members) for protocol in protocols)
+        return any(self._support.get(protocol.name, 0) == len(self.members) for protocol in protocols)
 
     def candidate_protocols(self) -> tuple[str, ...]:
         """Return the protocols that all members support, in the order of the leader's preference."""

@@ -53,6 +53,10 @@ def test_who_may_join():
     assert group.supports_protocols("consumer", (GroupProtocol("y", b""),))
     assert not group.supports_protocols("consumer", (GroupProtocol("x", b""),))
     assert not group.supports_protocols("connect", (GroupProtocol("y", b""),))
+    group.state = GroupState.PREPARING_REBALANCE  # it waits for a member that has only got its id
+    group.remove("a")
+    group.remove("b")
+    assert group.supports_protocols("consumer", (GroupProtocol("x", b""),))
 
 
 def test_the_longest_rebalance_timeout_counts():
