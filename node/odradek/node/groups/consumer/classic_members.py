@@ -42,6 +42,7 @@ from odradek.node.groups.history import RebalanceCause, RebalanceHistory, who
 from odradek.node.groups.modern.group import ModernMember
 from odradek.node.groups.modern.protocol import changed
 from odradek.node.groups.ports import GroupPorts
+from odradek.node.groups.records import MemberRecord
 from odradek.node.groups.table import JOIN, SESSION, SYNC, GroupTable
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -105,14 +106,7 @@ class ClassicMembers:
         before = None if member is None else member.profile
         profile = changed(before, group.group_id, member_id, classic_profile(command, subscription))
         if member and instance_id is not None and not member.is_classic and protocol.may_downgrade(group, 1):
-            is_same = TopicSelector.of(profile) == TopicSelector.of(member.profile)
-            if rebalances := not (is_same and _is_complete(group)):
-                self._history.begin(
-                    group, RebalanceCause.MEMBER_JOINED, f"{who(profile)} came back as a classic member", now
-                )
-            protocol.downgrade(
-                group, to_classic_group(group, group.epoch, now, command), rebalances, now, out
-            )
+            self._downgrade(group, member, profile, command, now, out)
             return
         if group.classic_members == group.size and group.resolved_index < protocol.topics_index:
             finish(group.resolve(now.image, self._ports))  # no ConsumerGroupHeartbeat will do it
@@ -130,6 +124,38 @@ class ClassicMembers:
         protocol.assign_if_due(
             group, partial(self._joined, group, member, member.heartbeats, owned, token), now, out
         )
+
+    def _downgrade(
+        self,
+        group: ConsumerGroup,
+        replaced: ModernMember,
+        profile: MemberRecord,
+        command: JoinGroup,
+        now: MachineContext,
+        out: Result[object],
+    ) -> None:
+        """Make the group classic as its last other member is replaced. It rebalances unless all get their targets."""
+        keeps_targets = (
+            TopicSelector.of(profile) == TopicSelector.of(replaced.profile)
+            and group.epoch == group.assignment_epoch
+            and all(member is replaced or self._will_sync(group, member) for member in group.unsettled)
+        )
+        if keeps_targets:
+            for member in list(group.unsettled):
+                group.assign(
+                    member, member.current._replace(assigned=dict.fromkeys(member.target, group.epoch))
+                )
+            self._history.end(group, group.epoch, now, out)
+        else:
+            reason = f"{who(profile)} came back as a classic member"
+            self._history.begin(group, RebalanceCause.MEMBER_JOINED, reason, now)
+        classic = to_classic_group(group, group.epoch, now, command)
+        self._protocol.downgrade(group, classic, not keeps_targets, now, out)
+
+    def _will_sync(self, group: ConsumerGroup, member: ModernMember) -> bool:
+        """Whether a member has joined at the group epoch, has nothing to give up, and has yet to send SyncGroup."""
+        deadline = self._timers.deadline_of((SYNC, group.group_id, member.profile.member_id))
+        return deadline is not None and member.current.epoch == group.epoch and not member.current.revoking
 
     def _joined(
         self,
@@ -229,11 +255,3 @@ def _member(group: ConsumerGroup, command: SyncGroup | MemberHeartbeat) -> Moder
     if command.generation != member.current.epoch:
         raise GroupError(ErrorCode.ILLEGAL_GENERATION)
     return member
-
-
-def _is_complete(group: ConsumerGroup) -> bool:
-    """Whether all members own their targets, and the classic ones have the group epoch as their generation."""
-    return group.epoch == group.assignment_epoch and all(
-        not one.is_classic and not one.current.revoking and one.current.assigned.keys() == one.target.keys()
-        for one in group.unsettled
-    )

@@ -103,6 +103,24 @@ def test_a_static_member_changes_its_protocol_in_both_directions_without_a_rebal
     )
 
 
+def test_a_downgrade_gives_a_member_that_has_yet_to_sync_its_target():
+    world = ModernWorld()
+    world.join("new", instance_id="i")
+    waiting = world.classic_join().member_id
+    back = world.classic_join(instance_id="i").member_id
+    assert sorted([world.classic_sync(back), world.classic_sync(waiting)]) == [[0, 1], [2, 3]]
+    assert (world.group.TYPE, world.group.rebalance) == ("classic", None)
+
+
+def test_a_downgrade_rebalances_if_a_member_has_synced_without_its_target():
+    world = ModernWorld()
+    world.join("new", instance_id="i")
+    waiting = world.classic_join().member_id
+    assert world.classic_sync(waiting) == []
+    world.do(GroupShard.join, world.join_command(instance_id="i"))
+    assert (world.group.TYPE, world.classic_beat(waiting)) == ("classic", REJOIN)
+
+
 def test_a_static_member_that_converts_a_group_before_its_first_assignment_gets_partitions():
     world = ModernWorld()
     world.classic_join(instance_id="i")
