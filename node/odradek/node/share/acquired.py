@@ -112,11 +112,16 @@ class AcquiredBatches:
         self.count += end - first
         return True
 
-    def ranges(self) -> list[list[int]]:
-        """Return first offset, end offset and delivery count of the acquired records, in ascending order."""
+    def ranges(self, batch_size: int | None) -> list[list[int]]:
+        """Return first offset, end offset and delivery count of the acquired records, in ascending order.
+
+        A range that has reached `batch_size` records ends with its stored batch."""
         merged: list[list[int]] = []
         for first, end, deliveries in sorted(self._ranges):
-            if merged and merged[-1][1] == first and merged[-1][2] == deliveries:
+            follows = merged and merged[-1][1] == first and merged[-1][2] == deliveries
+            if follows and (
+                batch_size is None or first - merged[-1][0] < batch_size or first not in self._parts
+            ):
                 merged[-1][1] = end
             else:
                 merged.append([first, end, deliveries])

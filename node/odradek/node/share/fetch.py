@@ -28,7 +28,7 @@ from odradek.node.share.store import LINGER_MS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFetchRequest
 
-_BATCH_OPTIMIZED: Final = 0
+BATCH_OPTIMIZED: Final = 0
 _MEMBER_ID_LENGTH_MAX: Final = 255
 _UNPAUSED_STEPS: Final = 64
 _LOOK_AGAIN_MS: Final = 500
@@ -273,7 +273,7 @@ class ShareRequest:
                     room,
                     self._started_ms,
                     is_first=is_first,
-                    whole_batches=request.share_acquire_mode == _BATCH_OPTIMIZED,
+                    whole_batches=request.share_acquire_mode == BATCH_OPTIMIZED,
                 )
             except ShareError as failure:
                 self._outcome(key).failure = failure.with_traceback(None)

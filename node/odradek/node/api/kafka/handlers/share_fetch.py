@@ -18,7 +18,7 @@ from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.node.share.acknowledgements import ShareError
-from odradek.node.share.fetch import ShareOutcome, ShareRequest
+from odradek.node.share.fetch import BATCH_OPTIMIZED, ShareOutcome, ShareRequest
 from odradek.node.share.management import manage
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
@@ -108,12 +108,15 @@ class _PendingShareRequest(ShareRequest):
         if (failure := outcome.acknowledge_failure) is not None:
             answer.acknowledge_error_code, answer.acknowledge_error_message = failure.error, failure.message
         if outcome.acquired is not None:
+            request = self.request
+            assert isinstance(request, ShareFetchRequest)
+            batch_size = request.batch_size if request.share_acquire_mode == BATCH_OPTIMIZED else None
             answer.records = outcome.acquired.records()
             answer.acquired_records = [
                 ShareFetchResponse.AcquiredRecords(
                     first_offset=first, last_offset=end - 1, delivery_count=count
                 )
-                for first, end, count in outcome.acquired.ranges()
+                for first, end, count in outcome.acquired.ranges(batch_size)
             ]
         return answer
 

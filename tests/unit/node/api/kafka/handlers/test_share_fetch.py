@@ -69,6 +69,17 @@ async def test_whole_batches_are_acquired_unless_the_mode_is_record_limit(any_to
     assert await member.offsets(2, mode=0, max_bytes=1) == [3, 4, 5]
 
 
+@pytest.mark.parametrize(("mode", "expected"), [(0, [(0, 5), (6, 10), (11, 17)]), (1, [(0, 17)])])
+async def test_ranges_end_with_the_batch_that_reaches_the_batch_size(indexed, mode, expected):
+    await make_queue(indexed)
+    for size in 3, 3, 4, 1, 7:
+        await publish(indexed, *[{}] * size)
+    member = ShareMember(indexed)
+    await member.fetch(mode=mode, batch_size=5)
+    ranges = member.response.responses[0].partitions[0].acquired_records
+    assert [(span.first_offset, span.last_offset) for span in ranges] == expected
+
+
 async def test_a_whole_batch_ends_at_a_record_that_is_not_next(indexed):
     await make_queue(indexed)
     await publish(indexed, {}, {}, {"delay_ms": 60_000}, {})
