@@ -1,13 +1,14 @@
 """Models the subscriptions of a consumer or share group's members, and their choice of the assignor.
 
 A pattern is matched with the permissions of the member that sent it. Kafka uses those of whichever member of the group
-sends the next heartbeat. Patterns never match the internal topics.
+sends the next heartbeat.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Final, NamedTuple
 from zlib import crc32
 
@@ -18,6 +19,7 @@ from odradek.node.groups.modern.group import HASH_MASK, UNRESOLVED, ModernGroup,
 from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import MemberRecord
 from odradek.node.metadata.image import MetadataImage, TopicImage
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.runtime.regex import compile_pattern
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -57,7 +59,7 @@ def select(
             topics[topic.topic_id] = topic
         yield
     if selector.pattern and selector.pattern not in matches:
-        matches[selector.pattern] = yield from _matching(selector.pattern, image)
+        matches[selector.pattern] = yield from _matching(selector.pattern, image, ports)
     for topic in matches.get(selector.pattern, ()):
         if ports.may_describe(selector.principal, selector.host, topic.name):
             topics[topic.topic_id] = topic
@@ -71,15 +73,17 @@ def select(
     return SelectedTopics(counts, names, digest, image.applied_index)
 
 
-def _matching(text: str, image: MetadataImage) -> Steps[list[TopicImage]]:
+def _matching(text: str, image: MetadataImage, ports: GroupPorts) -> Steps[list[TopicImage]]:
     try:
         pattern = compile_pattern(text, _PATTERN_BYTES_MAX)
     except ValueError as error:
         message = f"SubscribedTopicRegex `{text:.200}` is not a valid regular expression: {error!s:.200}."
         raise GroupError(ErrorCode.INVALID_REGULAR_EXPRESSION, message) from None
+    # An application that subscribes to `.*` cannot parse the records of internal topics.
+    internal = map(ports.internal_topic, INTERNAL_TOPIC_IDS) if "__" in text else ()
     found = []
-    for topic in image.topics_by_name.values():
-        if pattern.fullmatch(topic.name):
+    for topic in chain(image.topics_by_name.values(), internal):
+        if topic and pattern.fullmatch(topic.name):
             found.append(topic)
         yield
     return found

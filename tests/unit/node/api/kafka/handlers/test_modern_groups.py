@@ -208,13 +208,15 @@ async def test_groups_are_listed_by_type_and_state(kafka):
     )
 
 
-async def test_version_0_gets_a_member_id_and_an_internal_topic_is_subscribed_only_by_name(kafka):
+async def test_version_0_gets_a_member_id_and_an_internal_topic_is_subscribed_only_on_purpose(kafka):
     by_name = await send(
         kafka, join(CONSUMER, version=0, member_id="", subscribed_topic_names=["__consumer_offsets"])
     )
     assert len(by_name.member_id) == 22 and by_name.assignment.topic_partitions
     by_pattern = await send(kafka, join(CONSUMER, group_id="other", subscribed_topic_regex=".*"))
     assert not by_pattern.assignment.topic_partitions
+    by_prefix = await send(kafka, join(CONSUMER, group_id="monitor", subscribed_topic_regex="__c.*"))
+    assert by_prefix.assignment == by_name.assignment
 
 
 @pytest.mark.parametrize(("api", "feature"), [(CONSUMER, "group.version"), (STREAMS, "streams.version")])
@@ -237,7 +239,9 @@ async def test_a_pattern_follows_the_acls_and_a_group_shows_only_to_who_may_see_
     alice = await grant(kafka.node, "alice", "READ GROUP c", "READ TOPIC t")
     bob = await grant(kafka.node, "bob", "DESCRIBE GROUP c", "DESCRIBE TOPIC u")
     joined = await send(
-        kafka, join(CONSUMER, member_id="m", subscribed_topic_names=[], subscribed_topic_regex=".*"), alice
+        kafka,
+        join(CONSUMER, member_id="m", subscribed_topic_names=[], subscribed_topic_regex=".|__.*"),
+        alice,
     )
     assert [one.topic_id for one in joined.assignment.topic_partitions] == [t]
     (hidden,) = (await kafka.ask("CONSUMER_GROUP_DESCRIBE", context=bob, group_ids=["c"])).groups
