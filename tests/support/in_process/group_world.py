@@ -19,6 +19,7 @@ from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.records import encode_entry, record_types, replay_entry
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.classic.group import ClassicGroup, GroupState
+from odradek.node.groups.commands import GroupProtocol, JoinGroup, SyncGroup
 from odradek.node.groups.records import GroupTombstone
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import StoredGroups, group_record
@@ -237,3 +238,19 @@ def subscription(topics: str) -> bytes:
     names = [name.encode() for name in topics.split("+") if name]
     body = b"".join(len(name).to_bytes(2, "big") + name for name in names)
     return b"\0\1" + len(names).to_bytes(4, "big") + body + b"\0\0\0\0"
+
+
+def join(member_id="", instance=None, metadata=None, **fields):
+    protocols = (GroupProtocol("range", metadata or subscription("t")),)
+    command = JoinGroup("g", member_id, instance, "c", "/h", 10_000, 30_000, "consumer", protocols, False)
+    return command._replace(**fields)
+
+
+def stable(world, **fields):
+    """Makes a Stable group of one member, and returns the answer to its JoinGroup."""
+    token = world.do(GroupShard.join, join(**fields))
+    world.settle()
+    joined = world.answer(token)
+    command = SyncGroup("g", joined.generation, joined.member_id, None, None, None, {})
+    assert not world.ask(GroupShard.sync, command).error
+    return joined

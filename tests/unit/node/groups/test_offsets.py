@@ -2,18 +2,14 @@ from types import SimpleNamespace
 
 import pytest
 from tests.support.in_process.coordinator_config import coordinator_config
-from tests.support.in_process.group_world import WALL_MS, World, subscription
+from tests.support.in_process.group_world import WALL_MS, World, join, stable
 
 from odradek.common.slices import finish
 from odradek.node.groups.commands import (
     CommitOffsets,
     DeleteGroup,
     DeleteOffsets,
-    GroupProtocol,
-    JoinGroup,
-    JoinResult,
     OffsetToCommit,
-    SyncGroup,
 )
 from odradek.node.groups.shard import GroupShard
 from odradek.proto.kafka.errors import ErrorCode
@@ -31,21 +27,6 @@ def commit(*offsets, generation=-1, member="", instance=None, retention_ms=-1):
 
 def one(world, command):
     return world.ask(GroupShard.commit, command).errors[0]
-
-
-def stable(world, protocol_type="consumer", metadata=None):
-    data = subscription("t") if metadata is None else metadata
-    token = world.do(
-        GroupShard.join,
-        JoinGroup(
-            "g", "", None, "c", "/h", 10_000, 30_000, protocol_type, (GroupProtocol("x", data),), False
-        ),
-    )
-    world.settle()
-    joined = world.answer(token)
-    assert isinstance(joined, JoinResult)
-    world.ask(GroupShard.sync, SyncGroup("g", joined.generation, joined.member_id, None, None, None, {}))
-    return joined
 
 
 @pytest.fixture
@@ -93,10 +74,7 @@ def test_a_group_with_members_checks_who_commits(world):
 
 def test_between_join_and_sync_a_member_commits_for_the_generation_before(world):
     joined = stable(world)
-    again = JoinGroup(
-        "g", joined.member_id, None, "c", "/h", 10_000, 30_000, "consumer", (GroupProtocol("x", b"!"),), False
-    )
-    rejoined = world.ask(GroupShard.join, again)
+    rejoined = world.ask(GroupShard.join, join(joined.member_id, metadata=b"!"))
     command = commit(generation=rejoined.generation, member=joined.member_id)
     assert one(world, command) is ErrorCode.REBALANCE_IN_PROGRESS
 
@@ -106,8 +84,8 @@ def delete(world, *partitions):
     return list(result.errors) or [result.error]
 
 
-def test_offsets_of_other_groups_with_members_cannot(world):
-    stable(world, "connect", b"")
+def test_offsets_of_other_groups_with_members_cannot_be_deleted(world):
+    stable(world, protocol_type="connect")
     assert delete(world, ("t", 0)) == [ErrorCode.NON_EMPTY_GROUP]
 
 
@@ -163,10 +141,7 @@ def test_unreadable_subscriptions_keep_everything():
 
 def test_a_group_that_nobody_ever_used_goes_away():
     world = World(RETENTION)
-    world.ask(
-        GroupShard.join,
-        JoinGroup("g", "", None, "c", "/h", 15_000, 1, "consumer", (GroupProtocol("x", b""),), True),
-    )
+    world.ask(GroupShard.join, join(session_timeout_ms=15_000, known_member_id_required=True))
     world.advance(10_000)
     assert "g" in world.shard.groups, "an id is given out and may be used"
     world.advance(20_000)

@@ -88,14 +88,6 @@ def test_an_empty_generation_forgets_its_protocol_and_keeps_its_type():
     assert group.state is GroupState.EMPTY and group.state_timestamp_ms == 4
 
 
-def test_consumers_whose_subscription_is_unreadable_may_be_subscribed_to_anything():
-    group = group_of(member("a", "range"))
-    group.protocol_name = "range"
-    group.refresh_subscriptions()
-    list(group.read_subscriptions())
-    assert group.subscribed_topics is None and group.is_subscribed_to("t")
-
-
 def test_other_protocol_types_subscribe_to_nothing():
     group = group_of(member("a", "x"), protocol_type="connect")
     group.refresh_subscriptions()

@@ -2,11 +2,10 @@
 
 import pytest
 from tests.support.in_process.coordinator_config import coordinator_config
-from tests.support.in_process.group_world import World
+from tests.support.in_process.group_world import World, join, stable
 
 from odradek.node.groups.commands import (
     GroupProtocol,
-    JoinGroup,
     JoinResult,
     LeaveGroup,
     LeavingMember,
@@ -16,27 +15,11 @@ from odradek.node.groups.commands import (
 from odradek.node.groups.shard import GroupShard
 from odradek.proto.kafka.errors import ErrorCode
 
-RANGE = (GroupProtocol("range", b"1"),)
-
-
-def join(member_id="", *, instance=None, protocols=RANGE, kind="consumer", known=False):
-    return JoinGroup("g", member_id, instance, "c", "/h", 10_000, 30_000, kind, protocols, known)
-
 
 def sync(member_id, generation, **checks):
     return SyncGroup(
         "g", generation, member_id, None, checks.get("kind"), checks.get("name"), {member_id: b"all"}
     )
-
-
-def stable(world, **options):
-    """A Stable group of one dynamic member."""
-    token = world.do(GroupShard.join, join())
-    world.settle()
-    joined = world.answer(token)
-    assert isinstance(joined, JoinResult) and joined.error is ErrorCode.NONE
-    world.ask(GroupShard.sync, sync(joined.member_id, joined.generation))
-    return joined
 
 
 @pytest.fixture
@@ -54,7 +37,7 @@ def test_a_member_of_no_group_is_unknown(world):
 
 
 def test_an_id_for_a_dynamic_member_is_no_static_members(world):
-    told = world.ask(GroupShard.join, join(known=True))
+    told = world.ask(GroupShard.join, join(known_member_id_required=True))
     again = world.ask(GroupShard.join, join(told.member_id, instance="i"))
     assert again.error is ErrorCode.UNKNOWN_MEMBER_ID
 
@@ -62,7 +45,7 @@ def test_an_id_for_a_dynamic_member_is_no_static_members(world):
 def test_no_common_protocol(world):
     member = stable(world).member_id
     other = (GroupProtocol("other", b""),)
-    for command in (join(protocols=other), join(member, protocols=other), join(kind="connect")):
+    for command in (join(protocols=other), join(member, protocols=other), join(protocol_type="connect")):
         answer = world.ask(GroupShard.join, command)
         assert answer == JoinResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL, command.member_id)
 
@@ -87,7 +70,6 @@ def test_a_group_that_is_too_large_for_a_new_limit_shrinks_at_once():
     assert world.ask(GroupShard.join, join("c-2")).error is ErrorCode.GROUP_MAX_SIZE_REACHED
     world.advance(30_000)
     joined = world.answer(again)
-    assert isinstance(joined, JoinResult)
     assert [m.member_id for m in joined.members] == [first.member_id]
 
 
@@ -114,14 +96,13 @@ def test_members_without_an_assignment_get_an_empty_one(world):
     rejoined = world.ask(GroupShard.join, join(leader.member_id))
     world.ask(GroupShard.sync, sync(leader.member_id, rejoined.generation))
     joined = world.answer(other)
-    assert isinstance(joined, JoinResult)
     command = SyncGroup("g", joined.generation, joined.member_id, None, None, None, {"stranger": b"?"})
     assert world.ask(GroupShard.sync, command).assignment == b""
 
 
 def test_every_leaving_member_has_its_own_answer(world):
     joined = stable(world)
-    pending = world.ask(GroupShard.join, join(known=True))
+    pending = world.ask(GroupShard.join, join(known_member_id_required=True))
     asked = (
         LeavingMember("nobody", None),
         LeavingMember(pending.member_id, None),

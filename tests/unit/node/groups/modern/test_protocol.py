@@ -97,8 +97,8 @@ def test_only_a_member_that_will_lose_much_and_has_no_news_gets_half_the_interva
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_large_targets_take_several_entries_and_a_new_leader_completes_them(restarts):
-    world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"}, partitions=40)
-    members = [f"{number:0>100000}" for number in range(40)]
+    world = ModernWorld({"group.consumer.assignment.interval.ms": "1000"}, partitions=6)
+    members = [f"{number:0>400000}" for number in range(6)]
     for member in members:
         world.join(member)
     world.advance(1000)
@@ -109,7 +109,7 @@ def test_large_targets_take_several_entries_and_a_new_leader_completes_them(rest
             world.carry_out(world.shard.on_deadline(world.now()))
         assert world.group.state_name == "Assigning"
         world.restart()
-    assert sorted(world.confirm(*members)) == [[number] for number in range(40)]
+    assert sorted(world.confirm(*members)) == [[number] for number in range(6)]
     assert world.group.state_name == "Stable" and max(map(len, world.log[entries:])) < 2 << 20
 
 
@@ -243,10 +243,8 @@ def test_only_an_empty_group_takes_commits_without_a_member(world):
 
 
 def test_offsets_stay_while_subscribed_and_for_the_retention_after_the_last_member():
-    day = str(DAY_MS)
-    world = ModernWorld(
-        {"group.consumer.session.timeout.ms": day, "group.consumer.max.session.timeout.ms": day}
-    )
+    names = "group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"
+    world = ModernWorld(dict.fromkeys((*names, "offsets.retention.check.interval.ms"), str(DAY_MS)))
     world.join("a")
     world.commit("a", 2)
     deleted = world.ask(GroupShard.delete_offsets, DeleteOffsets("g", (("t", 0),)))

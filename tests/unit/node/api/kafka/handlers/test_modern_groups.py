@@ -3,6 +3,7 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.kafka_messages import build
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 
@@ -150,19 +151,7 @@ async def send(kafka, request, context=()):
 
 
 def error_of(response):
-    while not (code := getattr(response, "error_code", 0)):
-        inner = next(
-            (
-                getattr(response, name)
-                for name in ("groups", "topics", "partitions")
-                if hasattr(response, name)
-            ),
-            None,
-        )
-        if not inner:
-            break
-        response = inner[0]
-    return ErrorCode(code).name
+    return next((ErrorCode(code).name for code in errors_in(response) if code), "NONE")
 
 
 async def test_bad_input_gets_kafkas_code_and_changes_nothing(start):

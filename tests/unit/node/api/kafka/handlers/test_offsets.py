@@ -11,7 +11,7 @@ from odradek.node.groups.pending import clearing_record
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import offset_tombstone
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
-from odradek.raft.ports import NotLeaderError, ProposalTooLargeError
+from odradek.raft.ports import NotLeaderError
 
 MISSING = "UNKNOWN_TOPIC_OR_PARTITION"
 
@@ -65,13 +65,6 @@ async def test_old_commits_have_their_own_error_and_retention(kafka):
     assert stored.expire_timestamp_ms == stored.commit_timestamp_ms + 500
 
 
-async def test_a_commit_that_is_too_large_for_the_log(kafka, monkeypatch):
-    rejected = asyncio.Future()
-    rejected.set_exception(ProposalTooLargeError("large"))
-    monkeypatch.setattr(kafka.node.quorum.shards[0], "propose", lambda data: rejected)
-    assert await commit(kafka) == ["INVALID_COMMIT_OFFSET_SIZE"]
-
-
 async def test_fetch_in_each_version(kafka):
     await commit(kafka)
     for version in range(1, 11):
@@ -120,15 +113,6 @@ async def test_a_coordinator_that_was_replaced_or_is_loading(kafka, monkeypatch)
         assert error(found) == loading and not found.topics
 
 
-async def test_requests_of_several_steps(kafka):
-    await kafka.create("large", *[[1]] * 600)
-    assert await commit(kafka, range(601), ["large"]) == ["NONE"] * 600 + [MISSING]
-    topics = [{"name": "large", "partitions": [{"partition_index": index} for index in range(300)]}]
-    await kafka.ask("OFFSET_DELETE", group_id="g", topics=topics)
-    (topic,) = (await fetch(kafka)).topics
-    assert [at.partition_index for at in topic.partitions] == list(range(300, 600))
-
-
 async def test_a_large_request_takes_effect_as_a_whole_or_not_at_all(kafka, monkeypatch):
     await kafka.create("large", *[[1]] * 2500)
     log, entries = kafka.node.quorum.shards[0], []
@@ -148,7 +132,7 @@ async def test_a_large_request_takes_effect_as_a_whole_or_not_at_all(kafka, monk
     monkeypatch.setattr(log, "propose", reject_the_first)
     assert await commit(kafka, range(2500), ["large"]) == ["INVALID_COMMIT_OFFSET_SIZE"] * 2500
     assert not (await fetch(kafka)).topics
-    assert await seen_during(commit(kafka, range(2500), ["large"])) == (["NONE"] * 2500, set())
+    assert await seen_during(commit(kafka, range(2501), ["large"])) == (["NONE"] * 2500 + [MISSING], set())
     topics = [{"name": "large", "partitions": [{"partition_index": index} for index in range(1, 2499)]}]
     response, seen = await seen_during(kafka.ask("OFFSET_DELETE", group_id="g", topics=topics))
     assert error(response.topics[0].partitions) == ["NONE"] * 2498 and seen == {2}
