@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import struct
 from collections.abc import Mapping
-from typing import TypeVar
 
 from tests.apis.api import (
     EARLIEST,
@@ -17,24 +15,20 @@ from tests.apis.api import (
     TopicPartition,
     Written,
 )
+from tests.support.clients.kafka_stream import KafkaStream
 
 from odradek.common.slices import finish
 from odradek.node.groups.classic.consumer_protocol import decode_assignment
-from odradek.proto.kafka.api import ApiKey
-from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
 from odradek.proto.kafka.messages import classic_group as groups
 from odradek.proto.kafka.messages import configs, offsets, topics
-from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
-from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
-from odradek.proto.kafka.messages.transactions import InitProducerIdRequest, InitProducerIdResponse
+from odradek.proto.kafka.messages.fetch import FetchRequest
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
+from odradek.proto.kafka.messages.metadata import MetadataRequest
+from odradek.proto.kafka.messages.produce import ProduceRequest
+from odradek.proto.kafka.messages.transactions import InitProducerIdRequest
 from odradek.proto.kafka.schema import Message
 
-R = TypeVar("R", bound=Message)
-TIMEOUT_S = 20
 SPECIAL = {EARLIEST: -2, LATEST: -1}
 TOPIC_RESOURCE = 2
 SET = 0
@@ -45,29 +39,19 @@ class KafkaApi:
 
     name = "kafka"
 
-    def __init__(self, address: str, client_id: str = "kafka-api") -> None:
+    def __init__(self, address: str) -> None:
         self._address = address
-        self._client_id = client_id
         self._turn = asyncio.Lock()
-        self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+        self._stream: KafkaStream | None = None
 
-    async def ask(self, version: int, request: Message, answer: type[R]) -> R:
+    async def ask(self, version: int, request: Message):
         async with self._turn:
-            if self._streams is None:
-                host, _, port = self._address.rpartition(":")
-                self._streams = await asyncio.open_connection(host, int(port))
-            reader, writer = self._streams
-            key = request.INFO.key
-            assert key is not None
-            header = RequestHeader(int(ApiKey(key)), version, 1, self._client_id)
-            writer.writelines(encode_request_frame(header, request))
-            (size,) = struct.unpack(">i", await asyncio.wait_for(reader.readexactly(4), TIMEOUT_S))
-            frame = await reader.readexactly(size)
-            return decode(answer, version, frame, decode_response_header(frame, key, version)[1])
+            self._stream = self._stream or await KafkaStream.open(self._address)
+            return await self._stream.ask(request, version)
 
     async def close(self) -> None:
-        if self._streams is not None:
-            self._streams[1].close()
+        if self._stream is not None:
+            self._stream.close()
 
     # -- data
 
@@ -78,7 +62,7 @@ class KafkaApi:
             timeout_ms=10_000,
             topic_data=[ProduceRequest.TopicProduceData(name=topic, partition_data=[data])],
         )
-        answer = (await self.ask(12, request, ProduceResponse)).responses[0].partition_responses[0]
+        answer = (await self.ask(12, request)).responses[0].partition_responses[0]
         return Written(_name(answer.error_code), answer.base_offset, answer.log_append_time_ms)
 
     async def fetch(
@@ -103,7 +87,7 @@ class KafkaApi:
             max_bytes=max_bytes,
             topics=[FetchRequest.FetchTopic(topic=topic, partitions=[asked])],
         )
-        answer = (await self.ask(12, request, FetchResponse)).responses[0].partitions[0]
+        answer = (await self.ask(12, request)).responses[0].partitions[0]
         return Fetched(
             _name(answer.error_code),
             answer.high_watermark,
@@ -120,19 +104,19 @@ class KafkaApi:
         request = ListOffsetsRequest(
             replica_id=-1, topics=[ListOffsetsRequest.ListOffsetsTopic(name=topic, partitions=[asked])]
         )
-        answer = (await self.ask(8, request, ListOffsetsResponse)).topics[0].partitions[0]
+        answer = (await self.ask(8, request)).topics[0].partitions[0]
         return Listed(_name(answer.error_code), answer.offset, answer.timestamp)
 
     async def partition_count(self, topic: str) -> int | str:
         request = MetadataRequest(
             topics=[MetadataRequest.MetadataRequestTopic(name=topic)], allow_auto_topic_creation=False
         )
-        found = (await self.ask(12, request, MetadataResponse)).topics[0]
+        found = (await self.ask(12, request)).topics[0]
         return _name(found.error_code) if found.error_code else len(found.partitions)
 
     async def producer_id(self) -> tuple[int, int]:
         request = InitProducerIdRequest(transactional_id=None, transaction_timeout_ms=1000)
-        answer = await self.ask(4, request, InitProducerIdResponse)
+        answer = await self.ask(4, request)
         assert answer.error_code == 0
         return answer.producer_id, answer.producer_epoch
 
@@ -149,18 +133,18 @@ class KafkaApi:
             ],
         )
         request = topics.CreateTopicsRequest(topics=[entry], timeout_ms=10_000)
-        return _name((await self.ask(7, request, topics.CreateTopicsResponse)).topics[0].error_code)
+        return _name((await self.ask(7, request)).topics[0].error_code)
 
     async def delete_topic(self, topic: str) -> str:
         request = topics.DeleteTopicsRequest(topic_names=[topic], timeout_ms=10_000)
-        return _name((await self.ask(5, request, topics.DeleteTopicsResponse)).responses[0].error_code)
+        return _name((await self.ask(5, request)).responses[0].error_code)
 
     async def grow_topic(self, topic: str, count: int) -> str:
         entry = topics.CreatePartitionsRequest.CreatePartitionsTopic(
             name=topic, count=count, assignments=None
         )
         request = topics.CreatePartitionsRequest(topics=[entry], timeout_ms=10_000)
-        return _name((await self.ask(3, request, topics.CreatePartitionsResponse)).results[0].error_code)
+        return _name((await self.ask(3, request)).results[0].error_code)
 
     async def delete_records(self, topic: str, partition: int, before: int) -> str:
         entry = topics.DeleteRecordsRequest.DeleteRecordsPartition(partition_index=partition, offset=before)
@@ -168,7 +152,7 @@ class KafkaApi:
             topics=[topics.DeleteRecordsRequest.DeleteRecordsTopic(name=topic, partitions=[entry])],
             timeout_ms=10_000,
         )
-        answer = await self.ask(2, request, topics.DeleteRecordsResponse)
+        answer = await self.ask(2, request)
         return _name(answer.topics[0].partitions[0].error_code)
 
     async def configs(self, topic: str) -> dict[str, str | None]:
@@ -176,7 +160,7 @@ class KafkaApi:
             resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=None
         )
         request = configs.DescribeConfigsRequest(resources=[entry])
-        (result,) = (await self.ask(4, request, configs.DescribeConfigsResponse)).results
+        (result,) = (await self.ask(4, request)).results
         assert result.error_code == 0, result
         return {one.name: one.value for one in result.configs}
 
@@ -188,7 +172,7 @@ class KafkaApi:
             resource_type=TOPIC_RESOURCE, resource_name=topic, configs=[change]
         )
         request = configs.IncrementalAlterConfigsRequest(resources=[entry])
-        answer = await self.ask(1, request, configs.IncrementalAlterConfigsResponse)
+        answer = await self.ask(1, request)
         return _name(answer.responses[0].error_code)
 
     # -- groups
@@ -211,7 +195,7 @@ class KafkaApi:
                 for (topic, index), offset in offsets_by.items()
             ],
         )
-        answer = await self.ask(9, request, offsets.OffsetCommitResponse)
+        answer = await self.ask(9, request)
         return {
             (topic.name, one.partition_index): _name(one.error_code)
             for topic in answer.topics
@@ -221,7 +205,7 @@ class KafkaApi:
     async def committed(self, group: str) -> dict[TopicPartition, tuple[int, str]]:
         asked = offsets.OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group, topics=None)
         request = offsets.OffsetFetchRequest(groups=[asked])
-        (answer,) = (await self.ask(9, request, offsets.OffsetFetchResponse)).groups
+        (answer,) = (await self.ask(9, request)).groups
         assert answer.error_code == 0, answer
         return {
             (topic.name, one.partition_index): (one.committed_offset, one.metadata or "")
@@ -231,7 +215,7 @@ class KafkaApi:
 
     async def describe(self, group: str) -> GroupView:
         request = groups.DescribeGroupsRequest(groups=[group])
-        (found,) = (await self.ask(6, request, groups.DescribeGroupsResponse)).groups
+        (found,) = (await self.ask(6, request)).groups
         members = [
             GroupMember(
                 one.client_id,
@@ -248,7 +232,7 @@ class KafkaApi:
 
     async def delete_group(self, group: str) -> str:
         request = groups.DeleteGroupsRequest(groups_names=[group])
-        return _name((await self.ask(2, request, groups.DeleteGroupsResponse)).results[0].error_code)
+        return _name((await self.ask(2, request)).results[0].error_code)
 
 
 def _name(code: int) -> str:

@@ -9,14 +9,12 @@ import json
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import count
-from types import SimpleNamespace
 
 import pytest
-from tests.apis.roles import Member
 from tests.support.in_process import share_members as share
+from tests.support.in_process.cluster import BOTH, LONG_TIMEOUTS, Cluster
 from tests.support.in_process.group_members import ConsumerMember
 from tests.support.in_process.handlers import CONTEXT
-from tests.support.processes.servers import HOST, quiet_ports
 from tests.support.security import grpc_permissions as grpc
 from tests.support.security.kafka_permissions import (
     AUTHORIZER,
@@ -31,38 +29,26 @@ from tests.support.waiting import until
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.config import NodeConfig
 from odradek.node.controller.topics import NewTopic
 from odradek.node.net.peer import decode_response
-from odradek.node.ports import system_ports
 from odradek.node.quorum import shard_leaders
 from odradek.node.requests.api import EncodedResponse, settled
 from odradek.node.requests.coordinator_proxy import BATCHES
 from odradek.node.security.authorization import acls
-from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
 
 APIS = {api.key.name: api for api in TABLE}
-ROLES = {1: "broker,controller", 2: "controller", 3: "broker"}
 SECURED = AUTHORIZER | {"super.users": "User:ANONYMOUS;User:controller"}
 
 
-def settings_of(number, ports):
-    login = "broker" if ROLES[number] == "broker" else "controller"
+def settings_of(login):
     jaas = (
         f'org.apache.kafka.common.security.plain.PlainLoginModule required username="{login}" password="secret"'
         ' user_broker="secret" user_controller="secret";'
     )
-    listeners = {"broker": f"NODES://{HOST}:0", "controller": f"CONTROLLER://{HOST}:{ports.get(number)}"}
-    return {
-        "node.id": str(number),
-        "process.roles": ROLES[number],
-        "listeners": ",".join(listeners[role] for role in ROLES[number].split(",")),
-        "controller.quorum.voters": ",".join(f"{one}@{HOST}:{port}" for one, port in ports.items()),
-        "controller.listener.names": "CONTROLLER",
+    return LONG_TIMEOUTS | {
         "inter.broker.listener.name": "NODES",
         "listener.security.protocol.map": "NODES:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
         "sasl.enabled.mechanisms": "PLAIN",
@@ -70,11 +56,6 @@ def settings_of(number, ports):
         "sasl.mechanism.controller.protocol": "PLAIN",
         "listener.name.nodes.plain.sasl.jaas.config": jaas,
         "listener.name.controller.plain.sasl.jaas.config": jaas,
-        "log.dirs": ROOT,
-        "controlled.shutdown.enable": "false",
-        # The nodes share one loop, which compiles the codecs of many versions in a row.
-        "controller.quorum.fetch.timeout.ms": "5000",
-        "broker.session.timeout.ms": "30000",
         "group.initial.rebalance.delay.ms": "0",
         "delegation.token.secret.key": "key",
         "odradek.coordinator.shards": "2",
@@ -82,21 +63,14 @@ def settings_of(number, ports):
     }
 
 
-class Cluster:
-    def __init__(self):
-        self.nodes, self.topic_id, self._users = {}, None, count()
-
-    @property
-    def controller(self):
-        return next(node.controller for node in self.nodes.values() if node.controller.is_active)
+class MixedCluster(Cluster):
+    topic_id = None
+    _users = count()
 
     def is_balanced(self):
         for number in 1, 2:
             shard_leaders.balance(number, self.nodes[number].quorum.shards, lambda _: True)
         return all(list(node.coordinators.leaders()) == [1, 2] for node in self.nodes.values())
-
-    async def current(self):
-        await asyncio.gather(*(node.current() for node in self.nodes.values()))
 
     async def create(self, name, leader):
         (outcome,) = await self.controller.create_topics([NewTopic(name, assignments=[(0, [leader])])])
@@ -129,25 +103,13 @@ class Cluster:
 
 @asynccontextmanager
 async def running(settings):
-    cluster, brokers, ports = Cluster(), [], dict(enumerate(quiet_ports(2), 1))
-    transport = system_ports(asyncio.get_running_loop()).raft_transport
-
-    async def start(number):
-        outside = replace(memory_ports(VolatileDisk()), raft_transport=transport, is_threaded=False)
-        broker = Server(NodeConfig(settings_of(number, ports) | settings), outside)
-        await broker.start()
-        brokers.append(broker)
-        cluster.nodes[number] = broker._node
-
-    try:
-        await asyncio.gather(start(1), start(2))
+    async with MixedCluster(BOTH, "controller", "broker", settings=settings) as cluster:
+        await cluster.start([1, 2], settings_of("controller"))
         await cluster.user(NODE, name="broker", host="*")
-        await start(3)
+        await cluster.start([3], settings_of("broker"))
         await until(cluster.is_balanced)
         cluster.topic_id = await cluster.create("t", 3)
         yield cluster
-    finally:
-        await asyncio.gather(*(broker.stop() for broker in brokers))
 
 
 def renamed(value, key):
@@ -344,13 +306,11 @@ async def test_without_an_authorizer_the_audit_log_and_the_group_name_the_client
 @pytest.mark.ci
 async def test_a_broker_that_is_no_super_user_writes_and_reads_dead_letters():
     async with running(SECURED) as cluster:
-        leader = Member(SimpleNamespace(_node=cluster.nodes[3]))
+        leader = cluster.members[3]
         await cluster.create("t", 3)
         configs = {"errors.deadletterqueue.group.enable": "true"}
         await cluster.controller.create_topics([NewTopic("dlq.q", assignments=[(0, [1])], configs=configs)])
-        first = Member(
-            SimpleNamespace(_node=next(one for one in cluster.nodes.values() if one.controller.is_active))
-        )
+        first = cluster.members[cluster.controller.node_id]
         await share.configure(first, "q", {"errors.deadletterqueue.topic.name": "dlq.q"})
         await cluster.current()
         await share.make_queue(leader)

@@ -4,9 +4,9 @@ import asyncio
 from functools import partial
 
 import pytest
-from tests.apis.roles import PARTITIONS, Cluster
 from tests.support.clients.offsets_topic import TOPIC, Monitor, commit
 from tests.support.clients.raw_producer import V2, RawProducer
+from tests.support.in_process.cluster import BOTH, Cluster
 from tests.support.security.kafka_permissions import AUTHORIZER, acl
 from tests.support.waiting import until
 
@@ -23,13 +23,22 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import FindQuorumResponse
 from odradek.testing.memory import VolatileDisk
 
-BOTH = "broker,controller"
+PARTITIONS = "offsets.topic.num.partitions"
 
 
 async def with_topic(cluster, settings):
     await cluster.start(cluster.roles, {PARTITIONS: "1"} | settings)
     await cluster.decide(lambda controller: controller.create_topics([NewTopic("t", 250, 1)]))
     return await cluster.coordinator()
+
+
+async def partition_counts(cluster, number):
+    """The number of partitions by Metadata, and by DescribeConfigs."""
+    ask = cluster.members[number].ask
+    (topic,) = (one for one in (await ask("METADATA", topics=None)).topics if one.name == TOPIC)
+    asked = {"resource_type": 4, "resource_name": str(number), "configuration_keys": [PARTITIONS]}
+    (described,) = (await ask("DESCRIBE_CONFIGS", resources=[asked])).results
+    return len(topic.partitions), int(described.configs[0].value)
 
 
 async def test_a_reader_goes_on_at_the_next_coordinator():
@@ -120,7 +129,7 @@ async def test_a_new_cluster_has_the_partitions_of_the_setting_and_keeps_them(ca
     async with Cluster("controller", "broker") as cluster:
         await cluster.start([1], {PARTITIONS: "5"})
         await cluster.start([2], {})
-        assert await cluster.partitions(2) == (5, 5)
+        assert await partition_counts(cluster, 2) == (5, 5)
         await cluster.decide(lambda controller: controller.create_topics([NewTopic("t", 1, 1)]))
         await commit(cluster.members[2].ask, "billing", {0: 7})
         await cluster.stop(2)
@@ -141,7 +150,7 @@ async def test_a_log_without_a_stored_number_has_eight_partitions(monkeypatch):
             await cluster.start([1], {})
             await cluster.stop(1)
         await cluster.start([1], {PARTITIONS: "5"})
-        assert await cluster.partitions(1) == (8, 8)
+        assert await partition_counts(cluster, 1) == (8, 8)
 
 
 @pytest.mark.parametrize("role", ["controller", BOTH])

@@ -5,7 +5,7 @@ import asyncio
 import grpc.aio
 import pytest
 import pytest_asyncio
-from tests.apis.roles import Cluster
+from tests.support.in_process.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.in_process.queue_worker import ACCEPT, Queue
 from tests.support.waiting import until
 
@@ -15,13 +15,7 @@ from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.queue_service_pb2_grpc import QueueServiceStub
 
-SETTINGS = {
-    "odradek.coordinator.shards": "1",
-    "auto.leader.rebalance.enable": "false",
-    # The nodes share a loop, and a pause of the process must not change leaders.
-    "controller.quorum.fetch.timeout.ms": "5000",
-    "broker.session.timeout.ms": "30000",
-}
+SETTINGS = LONG_TIMEOUTS | {"odradek.coordinator.shards": "1", "auto.leader.rebalance.enable": "false"}
 OF_NODE_5 = {"odradek.grpc.listener": "127.0.0.1:0", "controlled.shutdown.enable": "true"}
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.apis.roles import Cluster
+from tests.support.in_process.cluster import Cluster
 from tests.support.in_process.share_members import ACCEPT, ShareMember, counts, make_queue, publish
 from tests.support.waiting import until
 

@@ -3,7 +3,7 @@
 import asyncio
 
 from confluent_kafka.admin import AdminClient, NewTopic
-from tests.apis.roles import Cluster
+from tests.support.in_process.cluster import Cluster
 from tests.support.processes.servers import HOST, free_port
 
 from odradek.node.cluster.lifecycle import BrokerLifecycle

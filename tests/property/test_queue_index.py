@@ -281,7 +281,7 @@ WEIGHTS = {
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(20), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(20, 500))]
+    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 500))]
 )
 def test_each_record_is_taken_once_and_never_early(seed, monkeypatch):
     world = World(seed)

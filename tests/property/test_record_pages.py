@@ -253,7 +253,7 @@ def by_partition(records):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(8), *(pytest.param(one, marks=pytest.mark.long) for one in range(8, 100))]
+    "seed", [*range(4), *(pytest.param(one, marks=pytest.mark.long) for one in range(4, 100))]
 )
 async def test_the_pages_in_both_directions_have_each_wanted_record_once(node, monkeypatch, seed):
     dice, topic, is_in_order = random.Random(seed), f"pages-{seed}", seed % 2 == 0

@@ -5,7 +5,6 @@ import os
 import shlex
 import subprocess
 import sys
-from contextlib import aclosing
 from pathlib import Path
 
 import pytest
@@ -106,19 +105,19 @@ def test_one_controller_brings_the_super_user_back(tmp_path, layout):
 
 @pytest.fixture
 async def cluster(tmp_path):
-    async with aclosing(ScramControllers(tmp_path)) as controllers:
+    async with ScramControllers(tmp_path) as controllers:
         yield controllers
 
 
 @pytest.mark.long
 async def test_without_a_quorum_a_first_user_counts_that_another_controller_names(cluster):
-    await asyncio.gather(*cluster.start(1, 2, 3))
+    await asyncio.gather(*cluster.boot(1, 2, 3))
     await cluster.alter(upsertions=[upsertion("seen")])
-    await waiting.until(lambda: "seen" in cluster.nodes[3]._node.image.scram)
+    await waiting.until(lambda: "seen" in cluster.servers[3]._node.image.scram)
     await cluster.stop(3)
-    await waiting.until(lambda: any(node._node.controller.is_active for node in cluster.nodes.values()))
+    await waiting.until(lambda: any(node._node.controller.is_active for node in cluster.servers.values()))
     await cluster.alter(upsertions=[upsertion("one")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     more = {"odradek.scram.users": "SCRAM-SHA-256=[name=one,password=new]"}
     async with asyncio.timeout(30):
-        await asyncio.gather(*cluster.start(1, user="one", password="new"), *cluster.start(3, more=more))
+        await asyncio.gather(*cluster.boot(1, user="one", password="new"), *cluster.boot(3, more=more))

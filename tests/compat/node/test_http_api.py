@@ -11,7 +11,7 @@ import pytest
 from jsonschema import Draft202012Validator
 from openapi_spec_validator import validate
 from tests.support.clients.http_api import PATHS, UNARY, HttpApi
-from tests.support.in_process.roles import cluster
+from tests.support.in_process.cluster import http_cluster
 from tests.support.security.grpc_permissions import ROWS, START, G, Q
 from tests.support.security.pki import Authority
 from tests.support.security.secured import basic, secured
@@ -33,7 +33,7 @@ async def api():
 
 @pytest.mark.ci
 async def test_every_method_is_served_by_every_kind_of_node(caplog):
-    async with cluster({"odradek.grpc.listener": "127.0.0.1:0"}, {}) as apis:
+    async with http_cluster({"odradek.grpc.listener": "127.0.0.1:0"}, {}) as apis:
         controller, leader, _ = apis
         await controller.ok("CreateTopic", {"name": "t", "assignments": [{"nodeIds": [1]}]})
         await controller.ok("CreateQueue", Q)
@@ -77,7 +77,7 @@ async def test_the_history_is_whole_where_the_nodes_log_in_to_each_other(tmp_pat
         settings[f"listener.name.{listener}.plain.sasl.jaas.config"] = (
             f'{module} required username="node" password="secret" user_node="secret";'
         )
-    async with cluster({}, {}, settings=settings) as apis:
+    async with http_cluster({}, {}, settings=settings) as apis:
         root = apis[0].with_headers(authorization=basic("root"))
         await root.ok("CreateTopic", {"name": "t"})
         await root.ok("SetGroupOffsets", G | {"positions": [START]})

@@ -1,52 +1,23 @@
 """A client that takes the steps of a login one at a time."""
 
-import asyncio
-import contextlib
 from base64 import b64encode
 
+from tests.support.clients.kafka_stream import KafkaStream
 from tests.support.security.logins import PASSWORDS
 
-from odradek.common.slices import finish
 from odradek.node.security.authentication import scram
-from odradek.proto.kafka.api import response_class
-from odradek.proto.kafka.codec import decode_steps
 from odradek.proto.kafka.errors import ErrorCode as E
-from odradek.proto.kafka.headers import RequestHeader, decode_response_header, request_frame_steps
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest as Alter
 
 SHA256 = scram.MECHANISMS["SCRAM-SHA-256"]
 
 
-def frame(request, version):
-    return b"".join(finish(request_frame_steps(RequestHeader(request.INFO.key, version, 7, "test"), request)))
-
-
 def plain(user, password=None):
     return f"\0{user}\0{password or (PASSWORDS['PLAIN'] if user == 'alice' else f'{user}-secret')}".encode()
 
 
-class Client:
-    def __init__(self, reader, writer):
-        self.reader, self.writer = reader, writer
-
-    async def read(self):
-        """None if the node has closed the connection."""
-        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionResetError):
-            async with asyncio.timeout(20):
-                return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4)))
-
-    async def response(self, request, version=1):
-        data, key = await self.read(), request.INFO.key
-        if data is not None:
-            position = decode_response_header(data, key, version)[1]
-            return finish(decode_steps(response_class(key), version, memoryview(data), position))
-        return None
-
-    async def ask(self, request, version=1):
-        self.writer.write(frame(request, version))
-        return await self.response(request, version)
-
+class Client(KafkaStream):
     async def raw(self, message):
         self.writer.write(len(message).to_bytes(4) + message)
         return await self.read()

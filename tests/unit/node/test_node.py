@@ -2,8 +2,7 @@
 
 from tests.unit.node.whole_node import ask, make_topic, started
 
-from odradek.proto.kafka.api import ApiKey
-from odradek.proto.kafka.messages.configs import AlterConfigsRequest, AlterConfigsResponse
+from odradek.proto.kafka.messages.configs import AlterConfigsRequest
 
 
 async def test_changed_configs_of_all_topics_and_of_one_reach_an_open_log(tmp_path):
@@ -15,8 +14,6 @@ async def test_changed_configs_of_all_topics_and_of_one_reach_an_open_log(tmp_pa
         resource = AlterConfigsRequest.AlterConfigsResource(
             resource_type=kind, resource_name=name, configs=[change]
         )
-        await ask(
-            broker, ApiKey.ALTER_CONFIGS, 2, AlterConfigsRequest(resources=[resource]), AlterConfigsResponse
-        )
+        await ask(broker, AlterConfigsRequest(resources=[resource]), 2)
         assert log.config.retention_ms == value
     await broker.stop()

@@ -7,7 +7,7 @@ from tests.support.in_process.handlers import Kafka
 from tests.support.in_process.queue_worker import Queue
 from tests.support.security.grpc_permissions import START, call
 from tests.support.waiting import until
-from tests.unit.node.api.grpc.cluster import Cluster, at, batch
+from tests.unit.node.api.grpc.cluster import ThreeNodes, at, batch
 
 from odradek.node.history import recorder
 from odradek.testing import Broker
@@ -28,7 +28,7 @@ async def samples_until(client, condition):
 
 
 async def test_any_node_tells_the_history_of_all():
-    async with Cluster() as cluster, asyncio.timeout(60):
+    async with ThreeNodes() as cluster, asyncio.timeout(60):
         one, two, three = cluster.clients.values()
         await one.refusal("GetHistory", "FAILED_PRECONDITION.*odradek.http.listener")
         topic = await cluster.topic([2, 3], [3, 2], records=5)
@@ -53,7 +53,7 @@ async def test_any_node_tells_the_history_of_all():
 
         one.node.history.start()
         await until(lambda: one.node.history.report(-1).sample_count > len(samples))
-        await cluster.brokers.pop(1).stop()
+        await cluster.stop(2)
         kept = await samples_until(three, lambda some: not some[-1].HasField("lag_records"))
         assert kept[: len(samples)] == samples[:]
         times = [each.time_ms for each in kept]

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from unittest.mock import Mock
 
 import grpc
@@ -43,13 +43,13 @@ def without_late_completions(monkeypatch):
 
 @pytest.fixture
 async def controllers(tmp_path):
-    async with aclosing(Controllers(tmp_path)) as controllers:
+    async with Controllers(tmp_path) as controllers:
         yield controllers
 
 
 async def first_of_two(controllers, more=None):
     controllers.launch(1, controllers.voters(1, 2) | (more or {}))
-    quorum = controllers.nodes[1]._quorum
+    quorum = controllers.servers[1]._quorum
     await until(lambda: quorum.groups)
     return quorum
 
@@ -102,7 +102,7 @@ async def test_a_node_that_is_only_a_grpc_server_is_talked_to_until_it_is_upgrad
         with pytest.raises(NotAskedError, match="no such API"):
             await quorum.ask(2, b"strange", 10_000)
     await controllers.launch(2, controllers.voters(1, 2))
-    assert controllers.nodes[2]._quorum.connections._grpc is None
+    assert controllers.servers[2]._quorum.connections._grpc is None
     await controllers.stop(2)
     await until(lambda: 2 not in quorum.peers.reachable)
     quorum.history.is_blank = lambda: True  # the stand-in has no history
@@ -164,7 +164,7 @@ async def test_nodes_that_know_no_frames_found_a_cluster_over_tls(controllers, t
     )
     settings = Authority(tmp_path).node_properties() | controllers.voters(1, 2)
     await asyncio.gather(*(controllers.launch(number, settings, "SSL") for number in (1, 2)))
-    assert all(node._quorum.connections._grpc for node in controllers.nodes.values())
+    assert all(node._quorum.connections._grpc for node in controllers.servers.values())
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.kafka_messages import build
+from tests.support.clients.kafka_stream import KafkaStream
 from tests.support.in_process.stream_node import Client, on_node, settle
 from tests.support.security.kafka_permissions import AUTHORIZER, grant
 from tests.support.waiting import until
@@ -21,7 +22,6 @@ from odradek.node.requests.request_order import MAY_BE_LATE, RequestOrder, subje
 from odradek.node.requests.router import after
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.controller import EnvelopeResponse
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
 from odradek.testing import Broker
@@ -152,20 +152,19 @@ async def test_a_commit_that_waits_in_a_closed_connection_is_carried_out_unless_
     async with Broker() as broker, broker.producer() as producer:
         await broker.create_topic("t")
         node = broker._server._node
-        reader, writer = await asyncio.open_connection(*broker.bootstrap_servers.split(":"))
+        stream = await KafkaStream.open(broker.bootstrap_servers)
         topics = [{"topic": "t", "partitions": [{"partition_max_bytes": 1000}]}]
         fetch = build(request_class(ApiKey.FETCH), {"topics": topics, "min_bytes": 1, "max_wait_ms": 60_000})
-        for request in (commit_of(10), fetch, commit_of(11)):
-            writer.writelines(encode_request_frame(RequestHeader(request.INFO.key, 8, 0, ""), request))
+        headers = stream.write([commit_of(10), fetch, commit_of(11)], 8)
         await until(lambda: len(node.fetch.watchers))
         if is_closed:
-            writer.write_eof()
+            stream.writer.write_eof()
         if has_later:
             await node.router.send(CLIENT, commit_of(20), after(5))
         await producer.send("t", b"wakes the fetch")
-        for _ in range(3):
-            await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-        writer.close()
+        for header in headers:
+            assert await stream.response(header)
+        stream.close()
         assert await committed(node.router) == expected
 
 

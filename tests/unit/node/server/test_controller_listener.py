@@ -2,7 +2,6 @@
 
 import asyncio
 import socket
-from contextlib import aclosing
 
 import pytest
 from tests.support.in_process.controllers import Controllers
@@ -31,7 +30,7 @@ AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.Sta
 
 @pytest.fixture
 async def controllers(tmp_path):
-    async with aclosing(Controllers(tmp_path)) as controllers:
+    async with Controllers(tmp_path) as controllers:
         yield controllers
 
 
@@ -50,7 +49,7 @@ async def test_the_listener_serves_what_controllers_serve(controllers):
 async def test_voters_are_described_before_the_election_and_after(controllers):
     ports = {number: controllers.ports[number] for number in (1, 2)}
     first = controllers.launch(1, controllers.voters(1, 2))
-    await until(lambda: controllers.nodes[1]._quorum.groups)
+    await until(lambda: controllers.servers[1]._quorum.groups)
     assert await controllers.described(1) == (-1, ports)
     await asyncio.gather(first, controllers.launch(2, controllers.voters(1, 2)))
     assert await controllers.described(1) == await controllers.described(2) == (1, ports)
@@ -85,9 +84,9 @@ def secured(authority, protocol, name):
 
 @pytest.mark.parametrize("protocol", ["SSL", "SASL_PLAINTEXT", "SASL_SSL"])
 async def test_secured_controllers_found_a_cluster(controllers, tmp_path, protocol):
-    settings = secured(Authority(tmp_path), protocol, "node") | controllers.servers(1, 2)
+    settings = secured(Authority(tmp_path), protocol, "node") | controllers.bootstrap(1, 2)
     await asyncio.gather(*(controllers.launch(number, settings, protocol) for number in (1, 2)))
-    first, second = (node._node.image for node in controllers.nodes.values())
+    first, second = (node._node.image for node in controllers.servers.values())
     assert first.cluster_id == second.cluster_id != ""
 
 
@@ -108,7 +107,7 @@ async def test_a_controller_that_seeks_the_quorum_is_told_its_principal(
     controllers, tmp_path, caplog, monkeypatch
 ):
     monkeypatch.setattr(dynamic_quorum, "_QUIET_S", 0)
-    settings = secured(Authority(tmp_path), "SASL_PLAINTEXT", "stranger") | controllers.servers(1, 2)
+    settings = secured(Authority(tmp_path), "SASL_PLAINTEXT", "stranger") | controllers.bootstrap(1, 2)
     for number in 1, 2:
         controllers.launch(number, settings, "SASL_PLAINTEXT")
     await until(lambda: "only super.users, which lacks 'User:stranger'" in caplog.text)
@@ -126,7 +125,7 @@ async def test_an_observer_registers_keeps_its_id_and_is_unregistered(controller
         return (await controllers.ask(1, UnregisterControllerRequest(controller_id=node_id), 0)).error_code
 
     await controllers.launch(1, controllers.voters(1))
-    await controllers.launch(2, controllers.servers(1))
+    await controllers.launch(2, controllers.bootstrap(1))
     assert await controllers.described(1) == (1, {number: controllers.ports[number] for number in (1, 2)})
     assert "rejec" not in caplog.text
     for node_id, host, error in (
@@ -142,7 +141,7 @@ async def test_an_observer_registers_keeps_its_id_and_is_unregistered(controller
     await controllers.stop(2)
     assert await unregister(1) == ErrorCode.INVALID_REQUEST
     assert [await unregister(2), await unregister(2)] == [0, ErrorCode.CONTROLLER_ID_NOT_REGISTERED]
-    quorum = controllers.nodes[1]._quorum
+    quorum = controllers.servers[1]._quorum
     assert quorum.metadata.membership.members == quorum.peers.addresses.keys() == {1}
 
 
@@ -158,26 +157,28 @@ async def test_nodes_that_disagree_found_no_cluster(
 ):
     monkeypatch.setattr("odradek.node.server.dynamic_quorum._QUIET_S", 0)
     for number in (1, 2):
-        controllers.launch(number, controllers.servers(1, 2, 3))
-    controllers.launch(3, controllers.servers(*servers) | settings)
+        controllers.launch(number, controllers.bootstrap(1, 2, 3))
+    controllers.launch(3, controllers.bootstrap(*servers) | settings)
     await until(lambda: reason in caplog.text)
-    assert not any(node._node.image.cluster_id for node in controllers.nodes.values())
+    assert not any(node._node.image.cluster_id for node in controllers.servers.values())
 
 
 async def test_controllers_of_other_clusters_are_named(controllers, caplog):
     same_id = {"odradek.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg"}
     for number in (1, 2):
-        await controllers.launch(number, controllers.servers(number) | same_id)
+        await controllers.launch(number, controllers.bootstrap(number) | same_id)
     await controllers.stop(2)
-    await controllers.launch(2, controllers.servers(1, 2))
+    await controllers.launch(2, controllers.bootstrap(1, 2))
     await until(lambda: "where node 1 belongs to another cluster" in caplog.text)
     with pytest.raises(ConfigError, match="names controllers of cluster MkU3OEVBNTcwNTJENDM2Qg"):
-        await controllers.launch(3, controllers.servers(1) | {"odradek.cluster.id": "AkU3OEVBNTcwNTJENDM2Qg"})
+        await controllers.launch(
+            3, controllers.bootstrap(1) | {"odradek.cluster.id": "AkU3OEVBNTcwNTJENDM2Qg"}
+        )
 
 
 async def test_a_feature_waits_for_a_controller_that_is_no_broker(controllers):
     await controllers.launch(1, controllers.voters(1))
-    await controllers.launch(2, controllers.servers(1))
+    await controllers.launch(2, controllers.bootstrap(1))
     await controllers.stop(2)
     update = UpdateFeaturesRequest.FeatureUpdateKey(
         feature="kraft.version", max_version_level=1, upgrade_type=1
@@ -186,7 +187,7 @@ async def test_a_feature_waits_for_a_controller_that_is_no_broker(controllers):
     assert (await controllers.ask(1, request, 2)).error_code == ErrorCode.NONE, "every release has this one"
     update.feature, update.upgrade_type = "transaction.version", 2
     assert "Controller 2 does not answer" in (await controllers.ask(1, request, 2)).error_message
-    await controllers.launch(2, controllers.servers(1))
+    await controllers.launch(2, controllers.bootstrap(1))
     assert (await controllers.ask(1, request, 2)).error_code == ErrorCode.NONE
 
 
@@ -196,13 +197,13 @@ async def test_a_controller_that_is_reading_its_log_does_not_pass_for_an_empty_o
     may_go_on, start = asyncio.Event(), LocalQuorum.start
 
     async def slow_start(quorum, folder):
-        if quorum is controllers.nodes[1]._quorum:
+        if quorum is controllers.servers[1]._quorum:
             await may_go_on.wait()
         await start(quorum, folder)
 
     monkeypatch.setattr(LocalQuorum, "start", slow_start)
     monkeypatch.setattr(dynamic_quorum, "_QUIET_S", 0)
-    starts = [controllers.launch(number, controllers.servers(1, 2)) for number in (1, 2)]
+    starts = [controllers.launch(number, controllers.bootstrap(1, 2)) for number in (1, 2)]
     await until(lambda: "it is still reading its metadata" in caplog.text)
     may_go_on.set()
     await asyncio.gather(*starts)

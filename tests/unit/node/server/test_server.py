@@ -10,16 +10,14 @@ from tests.unit.node.whole_node import ask, make_topic, node, started
 from odradek.node.config import ConfigError, load_config
 from odradek.node.log_dirs.identity import format_uuid
 from odradek.node.server.server import Server
-from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.configs import (
     IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse,
 )
-from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
+from odradek.proto.kafka.messages.metadata import MetadataRequest
 
 
 async def topics(broker):
-    response = await ask(broker, ApiKey.METADATA, 12, MetadataRequest(topics=None), MetadataResponse)
+    response = await ask(broker, MetadataRequest(topics=None), 12)
     return [topic.name for topic in response.topics if not topic.is_internal]
 
 
@@ -41,7 +39,7 @@ async def until_assigned(broker, is_right):
 async def test_a_host_is_kept_out_from_the_start_or_later(tmp_path):
     setting = "max.connections.per.ip.overrides"
     broker = await started(tmp_path / "a", f"{setting}=localhost:0")
-    with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
+    with pytest.raises(ConnectionError):
         await topics(broker)
     await broker.stop()
 
@@ -53,9 +51,9 @@ async def test_a_host_is_kept_out_from_the_start_or_later(tmp_path):
         resource_type=4, resource_name="", configs=[change]
     )
     request = IncrementalAlterConfigsRequest(resources=[everyone])
-    answer = await ask(broker, ApiKey.INCREMENTAL_ALTER_CONFIGS, 1, request, IncrementalAlterConfigsResponse)
+    answer = await ask(broker, request, 1)
     assert answer.responses[0].error_code == 0
-    with pytest.raises((asyncio.IncompleteReadError, ConnectionError)):
+    with pytest.raises(ConnectionError):
         await topics(broker)
     await broker.stop()
 

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from tests.support.waiting import until
-from tests.unit.node.api.grpc.cluster import Cluster
+from tests.unit.node.api.grpc.cluster import ThreeNodes
 
 from odradek.client.admin import Admin
 from odradek.client.cli.exits import CommandError
@@ -20,7 +20,7 @@ OPTIONS = Namespace(throttle=1024, output="table")
 
 @pytest.fixture
 async def cluster():
-    async with Cluster() as cluster, Admin(cluster.brokers[0].grpc_address) as cluster.admin:
+    async with ThreeNodes() as cluster, Admin(cluster.servers[1].grpc_address) as cluster.admin:
         yield cluster
 
 
@@ -72,7 +72,7 @@ async def test_the_result_is_looked_at(cluster, monkeypatch):
 
     absent = 3 if cluster.clients[1].node.controller.active_controller_id != 3 else 2
     topic, task = await planned(cluster, 1, absent)
-    await cluster.brokers.pop(absent - 1).stop()
+    await cluster.stop(absent)
     monkeypatch.setattr(moves, "_sizes", AsyncMock(return_value={}))  # it would wait for the stopped node
     moving = asyncio.create_task(moves.carry_out(OPTIONS, admin, task))
     await until(lambda: replicas(cluster, topic) == (1, absent))

@@ -1,7 +1,6 @@
 """Three real nodes in this process, with their data in memory, and a gRPC client of each."""
 
 import asyncio
-from dataclasses import replace
 from importlib import import_module
 from itertools import count
 from operator import attrgetter
@@ -9,16 +8,11 @@ from unittest.mock import patch
 
 import pytest
 from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
-from tests.support.processes.servers import quiet_ports
-from tests.support.waiting import until
+from tests.support.in_process.cluster import BOTH, LONG_TIMEOUTS, Cluster
 
-from odradek.node.config import NodeConfig
-from odradek.node.ports import system_ports
 from odradek.node.requests.api import settled
-from odradek.node.server.server import Server
 from odradek.proto.kafka.record_batch import build_batch
 from odradek.proto.kafka.records import Record
-from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
 
 RPCS = {
     rpc.name: (module, service.name)
@@ -27,20 +21,9 @@ RPCS = {
     for service in module.DESCRIPTOR.services_by_name.values()
     for rpc in service.methods
 }
-SETTINGS = {
-    "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}",
-    "process.roles": "broker,controller",
-    "node.id": "{node}",
-    "broker.rack": "rack-{node}",
-    "controller.quorum.voters": "{voters}",
-    "controller.listener.names": "CONTROLLER",
-    "log.dirs": ROOT,
+SETTINGS = LONG_TIMEOUTS | {
     "log.retention.ms": "-1",
     "auto.leader.rebalance.enable": "false",
-    "controlled.shutdown.enable": "false",
-    # The nodes share a loop, and a pause of the process must not change leaders.
-    "controller.quorum.fetch.timeout.ms": "5000",
-    "broker.session.timeout.ms": "30000",
     "group.initial.rebalance.delay.ms": "0",
     "group.streams.initial.rebalance.delay.ms": "0",
     "group.consumer.assignment.interval.ms": "0",
@@ -95,25 +78,13 @@ class Client:
         return found
 
 
-class Cluster:
+class ThreeNodes(Cluster):
     def __init__(self, settings=None):
-        self._settings = SETTINGS | (settings or {})
+        super().__init__(BOTH, BOTH, BOTH, settings=SETTINGS | (settings or {}))
 
     async def __aenter__(self):
-        ports = dict(enumerate(quiet_ports(3), 1))
-        voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in ports.items())
-        transport = system_ports(asyncio.get_running_loop()).raft_transport
-        self.brokers = [
-            Server(
-                NodeConfig(
-                    {k: v.format(node=node, port=port, voters=voters) for k, v in self._settings.items()}
-                ),
-                replace(memory_ports(VolatileDisk()), raft_transport=transport, is_threaded=False),
-            )
-            for node, port in ports.items()
-        ]
-        await asyncio.gather(*(broker.start() for broker in self.brokers))
-        self.clients = dict(enumerate(map(Client, self.brokers), 1))
+        await asyncio.gather(*(self.launch(node, {"broker.rack": f"rack-{node}"}) for node in self.roles))
+        self.clients = {node: Client(server) for node, server in self.servers.items()}
         await self.everywhere(lambda node: len(node.controller.image.live_brokers) == 3)
         # A call that meets the move of a shard to its preferred leader has no known outcome.
         await self.everywhere(
@@ -124,10 +95,7 @@ class Cluster:
     async def __aexit__(self, *_):
         for client in self.clients.values():
             await client.carrier.close()
-        await asyncio.gather(*(broker.stop() for broker in self.brokers))
-
-    async def everywhere(self, condition):
-        await until(lambda: all(condition(client.node) for client in self.clients.values()))
+        await super().__aexit__()
 
     async def topic(self, *replicas, records=0, configs=None):
         """A new topic with a partition for each list of replicas, and so many records in each."""

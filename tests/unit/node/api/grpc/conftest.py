@@ -1,11 +1,11 @@
 import pytest
 import pytest_asyncio
-from tests.unit.node.api.grpc.cluster import Cluster, Staged
+from tests.unit.node.api.grpc.cluster import Staged, ThreeNodes
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def cluster():
-    async with Cluster() as cluster:
+    async with ThreeNodes() as cluster:
         yield cluster
 
 

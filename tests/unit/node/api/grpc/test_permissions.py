@@ -24,7 +24,7 @@ from tests.support.security.grpc_permissions import (
 )
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.support.waiting import until
-from tests.unit.node.api.grpc import cluster
+from tests.unit.node.api.grpc.cluster import ThreeNodes
 
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.testing import Broker
@@ -142,9 +142,8 @@ async def test_a_receive_stream_ends_when_it_loses_a_permission(node):
         assert (await ended).reason == "TOPIC_AUTHORIZATION_FAILED"
 
 
-async def test_the_node_that_carries_a_request_out_decides_for_the_client_of_another(monkeypatch):
-    monkeypatch.setattr(cluster, "SETTINGS", cluster.SETTINGS | AUTHORIZER)
-    async with cluster.Cluster() as three:
+async def test_the_node_that_carries_a_request_out_decides_for_the_client_of_another():
+    async with ThreeNodes(AUTHORIZER) as three:
         nodes = [client.node for client in three.clients.values()]
         await call(nodes[0], {}, "CreateTopic", {"name": "t", "replication_factor": 3})
         active = next(node for node in nodes if node.controller.is_active)

@@ -373,7 +373,9 @@ async def test_a_cancelled_fetch_leaves_nothing_waiting(cluster, client):
 async def test_metadata_has_grpc_addresses_and_creates_topics_on_request(cluster, client):
     name = await cluster.topic([2, 1])
     answer = await client.ask("Metadata", topics=["absent", name, "!"])
-    assert [f"{one.host}:{one.port}" for one in answer.nodes] == [one.grpc_address for one in cluster.brokers]
+    assert [f"{one.host}:{one.port}" for one in answer.nodes] == [
+        one.grpc_address for one in cluster.servers.values()
+    ]
     assert answer.nodes[0].rack == "rack-1" and "topic name '!'" in answer.topics[2].error.message
     assert fields(answer.topics[1].partitions, "leader_id replicas offline_replicas") == [(2, [2, 1], [])]
     await client.ask("Metadata", topics=["wanted"], create_topics=True)

@@ -20,7 +20,7 @@ from tests.support.security.logins import (
     basic,
     every_mechanism,
 )
-from tests.support.security.sasl_client import SHA256, Client, deletion, frame, plain, upsertion
+from tests.support.security.sasl_client import SHA256, Client, deletion, plain, upsertion
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka import login
@@ -165,8 +165,8 @@ async def test_a_failure_is_delayed(start):
 async def test_requests_sent_with_the_login_wait_for_its_outcome(node, user):
     client = await node.connect()
     requests = SaslHandshakeRequest(mechanism="PLAIN"), SaslAuthenticateRequest(auth_bytes=plain(user))
-    client.writer.write(b"".join(frame(request, 1) for request in (*requests, METADATA, METADATA)))
-    responses = [await client.response(request) for request in (*requests, METADATA, METADATA)]
+    headers = client.write([*requests, METADATA, METADATA])
+    responses = [await client.response(header) for header in headers]
     assert [response is not None for response in responses] == [True, True, *[user == "alice"] * 2]
 
 

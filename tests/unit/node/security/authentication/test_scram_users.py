@@ -2,7 +2,6 @@
 
 import asyncio
 import shutil
-from contextlib import aclosing
 from unittest.mock import Mock
 
 import pytest
@@ -30,26 +29,26 @@ from odradek.raft.group import RaftGroup
 
 @pytest.fixture
 async def cluster(tmp_path):
-    async with aclosing(ScramControllers(tmp_path)) as controllers:
+    async with ScramControllers(tmp_path) as controllers:
         yield controllers
 
 
 async def test_a_controller_without_a_quorum_refuses_the_passwords_that_it_has_seen_replaced(cluster):
-    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await asyncio.gather(*cluster.boot(1, 2, voters=(1, 2)))
     await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     for number in 1, 2:
         if number == 2:
             await cluster.stop(1)
-        (second,) = cluster.start(number, voters=(1, 2), password="new")
-        await until(lambda number=number: cluster.nodes[number]._quorum.groups)
-        await until(cluster.nodes[number]._quorum.has_applied_log)
+        (second,) = cluster.boot(number, voters=(1, 2), password="new")
+        await until(lambda number=number: cluster.servers[number]._quorum.groups)
+        await until(cluster.servers[number]._quorum.has_applied_log)
         tried = ("admin", "first"), ("gone", "first"), ("node", "first"), ("admin", "new"), ("node", "new")
         assert [(await cluster.login(number, *one))[0] for one in tried] == [
             *[E.NETWORK_EXCEPTION] * 3,
             *[E.NONE] * 2,
         ]
-    await asyncio.gather(second, *cluster.start(1, voters=(1, 2), password="new"))
+    await asyncio.gather(second, *cluster.boot(1, voters=(1, 2), password="new"))
     assert (await cluster.login(2, "admin", "first"))[0] == E.SASL_AUTHENTICATION_FAILED
 
 
@@ -61,34 +60,34 @@ async def test_no_password_counts_before_the_controller_has_read_its_log(cluster
         await asyncio.Event().wait()
 
     monkeypatch.setattr(LocalQuorum, "start", read_for_ever)
-    cluster.start(1)
+    cluster.boot(1)
     await is_reading.wait()
     assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
 
 
 async def test_no_password_counts_before_the_controller_has_applied_its_log(cluster, monkeypatch):
-    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await asyncio.gather(*cluster.boot(1, 2, voters=(1, 2)))
     await cluster.alter(upsertions=[upsertion("admin")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     monkeypatch.setattr(RaftGroup, "load", lambda *_, **__: None)
-    cluster.start(1, voters=(1, 2))
-    await until(lambda: cluster.nodes[1]._quorum.groups)
+    cluster.boot(1, voters=(1, 2))
+    await until(lambda: cluster.servers[1]._quorum.groups)
     assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
 
 
 @pytest.mark.parametrize("disk", ["outdated", "empty"])
 async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_quorum(cluster, disk):
-    await asyncio.gather(*cluster.start(1, 2, 3))
-    await until(lambda: cluster.nodes[3]._node.image.scram)
+    await asyncio.gather(*cluster.boot(1, 2, 3))
+    await until(lambda: cluster.servers[3]._node.image.scram)
     await cluster.stop(3)
     await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     if disk == "empty":
         shutil.rmtree(cluster.folder / "metadata3")
         shutil.rmtree(cluster.folder / "3", ignore_errors=True)
-    (third,) = cluster.start(3, password="new")
-    await until(lambda: cluster.nodes[3]._quorum.groups)
-    await until(cluster.nodes[3]._quorum.has_applied_log)
+    (third,) = cluster.boot(3, password="new")
+    await until(lambda: cluster.servers[3]._quorum.groups)
+    await until(cluster.servers[3]._quorum.has_applied_log)
     sessions = [await cluster.login(3, user, "first") for user in ("admin", "gone", "same")]
     assert {error for error, _ in sessions} == {E.NONE}
     changed, deleted, same = (client for _, client in sessions)
@@ -102,48 +101,48 @@ async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_
         for request in requests:
             version = int(isinstance(request, DescribeDelegationTokenRequest))
             assert await (await cluster.login(3, *login))[1].ask(request, version) is None, request
-    await asyncio.gather(third, *cluster.start(1, 2, password="new"))
+    await asyncio.gather(third, *cluster.boot(1, 2, password="new"))
     assert [await client.read() for client in (changed, deleted)] == [None] * 2
     assert (await same.ask(ApiVersionsRequest())).error_code == E.NONE
 
 
 async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_with_the_quorum(cluster):
-    (first,) = cluster.start(1, voters=(1, 2), password="outdated")
-    await until(lambda: cluster.nodes[1]._quorum.groups)
+    (first,) = cluster.boot(1, voters=(1, 2), password="outdated")
+    await until(lambda: cluster.servers[1]._quorum.groups)
     _, raft = await cluster.login(1, "node", "outdated")
     assert (await raft.ask(OpenRaftStreamRequest(), 0)).error_code == E.NONE
-    cluster.start(2, voters=(1, 2), password="outdated")
-    await until(lambda: first.done() or cluster.nodes[1]._node.authenticator.users.are_known)
+    cluster.boot(2, voters=(1, 2), password="outdated")
+    await until(lambda: first.done() or cluster.servers[1]._node.authenticator.users.are_known)
     async with asyncio.timeout(5):  # a silent connection of Raft would be closed after 10 s anyway
         assert await raft.read() is None
 
 
 async def test_a_controller_learns_the_users_that_the_others_got_while_it_was_down(cluster):
     before, after = {1: "admin", 2: "gone"}, {1: "admin", 2: "created"}
-    await asyncio.gather(*cluster.start(3), *(cluster.start(one, user=before[one])[0] for one in before))
-    await until(lambda: cluster.nodes[3]._node.image.scram)
+    await asyncio.gather(*cluster.boot(3), *(cluster.boot(one, user=before[one])[0] for one in before))
+    await until(lambda: cluster.servers[3]._node.image.scram)
     await cluster.stop(3)
     await cluster.alter(upsertions=[upsertion(user) for user in after.values()])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     async with asyncio.timeout(30):
-        await asyncio.gather(*(cluster.start(one, user=after[one], password="new")[0] for one in after))
-        await asyncio.gather(*cluster.start(3))
-        await until(lambda: all(len(node._quorum.peers.reachable) == 3 for node in cluster.nodes.values()))
+        await asyncio.gather(*(cluster.boot(one, user=after[one], password="new")[0] for one in after))
+        await asyncio.gather(*cluster.boot(3))
+        await until(lambda: all(len(node._quorum.peers.reachable) == 3 for node in cluster.servers.values()))
 
 
 async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other(cluster):
-    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await asyncio.gather(*cluster.boot(1, 2, voters=(1, 2)))
     await cluster.alter(deletions=[deletion("node")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     recovery = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=node,password=first]"}
     audit = cluster.folder / "audit.log"
     await asyncio.gather(
-        *cluster.start(1, 2, voters=(1, 2), more=recovery | {"odradek.audit.log": str(audit)})
+        *cluster.boot(1, 2, voters=(1, 2), more=recovery | {"odradek.audit.log": str(audit)})
     )
     await until(lambda: '"upsertions": {"name": "node"' in audit.read_text())
-    assert all("node" in node._node.image.scram for node in cluster.nodes.values())
+    assert all("node" in node._node.image.scram for node in cluster.servers.values())
     await cluster.alter(upsertions=[upsertion("node")])
-    await until(lambda: len({node._node.image.applied_index for node in cluster.nodes.values()}) == 1)
+    await until(lambda: len({node._node.image.applied_index for node in cluster.servers.values()}) == 1)
     for number in 1, 2:
         assert (await cluster.login(number, "node", "new"))[0] == E.NONE
 
@@ -160,4 +159,4 @@ async def test_recovery_needs_the_password_itself(cluster):
         "odradek.scram.recovery.users": "SCRAM-SHA-256=[name=a,salt=c2FsdA==,saltedpassword=c2FsdA==]"
     }
     with pytest.raises(ConfigError, match=r"recovery\.users: expected password"):
-        cluster.start(1, more=recovery)
+        cluster.boot(1, more=recovery)

@@ -15,7 +15,7 @@ from odradek.node.config import NodeConfig
 from odradek.node.security.tls import transport
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.server.server import Server
-from odradek.proto.kafka.api import ApiKey, request_class, response_class
+from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
 
 API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000001 ffff")
@@ -60,7 +60,7 @@ async def alter(broker, settings, operation):
     request = build(
         request_class(key), {"resources": [{"resource_type": 4, "resource_name": "1", "configs": configs}]}
     )
-    (answer,) = (await ask(broker, key, 1, request, response_class(key))).responses
+    (answer,) = (await ask(broker, request, 1)).responses
     assert not answer.error_code, answer
 
 

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 from tests.support.waiting import until
-from tests.unit.node.api.grpc.cluster import Cluster
+from tests.unit.node.api.grpc.cluster import ThreeNodes
 
 from odradek.client.admin import Admin
 from odradek.client.descriptions import ConfigChange, ConfigResource
@@ -16,24 +16,24 @@ from odradek.node.requests import router
 
 
 async def test_the_voters_are_asked(monkeypatch):
-    async with Cluster({"controller.quorum.fetch.timeout.ms": "1000"}) as cluster, asyncio.timeout(60):
+    async with ThreeNodes({"controller.quorum.fetch.timeout.ms": "1000"}) as cluster, asyncio.timeout(60):
         quorum = partial(cluster.clients[1].ask, "GetQuorum", ask_voters=True)
 
         def shards_have(*voters):
             return lambda answer: [tuple(one.current_voters) for one in answer.shards] == [voters] * 3
 
         assert not (await until(quorum, shards_have(1, 2, 3))).unreachable_voters
-        await cluster.brokers.pop().stop()
+        await cluster.stop(3)
         answer = await until(quorum, shards_have(1, 2))
         assert answer.unreachable_voters == [3] and answer.shards[0].voters == [1, 2, 3]
         monkeypatch.setattr(cluster_service, "_ELECTION_S", 0.1)
-        await cluster.brokers.pop().stop()
+        await cluster.stop(2)
         answer = await until(quorum, lambda answer: answer.leader_id < 0)
         assert answer.unreachable_voters == [2, 3]
 
 
 async def test_only_a_cordoned_node_without_a_vote_and_replicas_retires(monkeypatch):
-    async with Cluster() as cluster, asyncio.timeout(60):
+    async with ThreeNodes() as cluster, asyncio.timeout(60):
         ask, refusal = cluster.clients[1].ask, cluster.clients[1].refusal
         node_id = 3 if cluster.clients[1].node.controller.active_controller_id != 3 else 2
         topic = await cluster.topic([node_id])
@@ -49,7 +49,7 @@ async def test_only_a_cordoned_node_without_a_vote_and_replicas_retires(monkeypa
         await refusal("RetireNode", "has replicas", node_id=node_id)
         await ask("DeleteTopic", name=topic)
         await refusal("RetireNode", "is not cordoned", node_id=node_id)
-        async with Admin(cluster.brokers[0].grpc_address) as admin:
+        async with Admin(cluster.servers[1].grpc_address) as admin:
             await admin.update_configs(ConfigResource.node(node_id), [ConfigChange("cordoned.log.dirs", "*")])
         with monkeypatch.context() as patch:
             patch.setattr(cluster.clients[node_id].node.router, "_catch_up", asyncio.Event().wait)
@@ -57,4 +57,4 @@ async def test_only_a_cordoned_node_without_a_vote_and_replicas_retires(monkeypa
             await refusal("RetireNode", "cannot get the current metadata", node_id=node_id)
         await ask("RetireNode", node_id=node_id)
         with pytest.raises(ConfigError, match="decommissioned"):
-            cluster.brokers[node_id - 1]._claim_directories()
+            cluster.servers[node_id]._claim_directories()

@@ -4,7 +4,7 @@ import pytest
 import pytest_asyncio
 from tests.support.security.pki import Authority
 from tests.support.security.secured import login, secured
-from tests.unit.node.api.grpc.cluster import SETTINGS, Cluster
+from tests.unit.node.api.grpc.cluster import ThreeNodes
 
 from odradek.client import Admin, AuthenticationError, Consumer, OdradekError, Producer
 from odradek.client.descriptions import Acl, Quota, QuotaEntity, User
@@ -21,9 +21,7 @@ def ca(tmp_path_factory):
 async def cluster(ca):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("odradek.client.admin.PAGE_SIZE", 2)
-        for name, value in secured(ca).items():
-            patch.setitem(SETTINGS, name, value)
-        async with Cluster() as cluster:
+        async with ThreeNodes(secured(ca)) as cluster:
             yield cluster
 
 

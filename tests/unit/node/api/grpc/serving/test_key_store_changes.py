@@ -2,7 +2,7 @@
 
 from tests.support.security.pki import Authority
 from tests.support.waiting import until
-from tests.unit.node.api.grpc.cluster import SETTINGS, Cluster
+from tests.unit.node.api.grpc.cluster import ThreeNodes
 
 KEY_STORE, TRUST_STORE = (f"listener.name.ssl.ssl.{kind}store.location" for kind in ("key", "trust"))
 
@@ -17,11 +17,10 @@ def change(node, name, value, operation="SET"):
 async def test_stores_that_are_changed_through_another_node(tmp_path):
     ca, foreign = Authority(tmp_path), Authority(tmp_path, "CN=Other")
     settings = ca.node_properties() | {
-        "listeners": SETTINGS["listeners"].replace("PLAINTEXT", "SSL"),
         "inter.broker.listener.name": "SSL",
         "listener.security.protocol.map": "SSL:SSL,CONTROLLER:PLAINTEXT,GRPC:PLAINTEXT",
     }
-    async with Cluster(settings) as cluster:
+    async with ThreeNodes(settings) as cluster:
         asked, other, active = sorted(cluster.clients.values(), key=lambda one: one.node.controller.is_active)
         for target in other, active:
             for name, value, operation, cause in [

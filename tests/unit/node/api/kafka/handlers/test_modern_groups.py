@@ -1,21 +1,18 @@
-import asyncio
 from contextlib import closing
 from dataclasses import replace
 
 import pytest
 from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.kafka_messages import build
+from tests.support.clients.kafka_stream import KafkaStream
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.requests.context import Stamp
-from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.consumer_group import (
     ConsumerGroupHeartbeatRequest,
-    ConsumerGroupHeartbeatResponse,
 )
 from odradek.testing.clock import AdvancedServer
 from odradek.testing.kafka_faults import KafkaFaults
@@ -294,18 +291,15 @@ async def test_the_fast_path_answers_as_the_handler_and_leaves_all_news_to_it(st
     monkeypatch.setattr(GroupShard, "consumer_heartbeat", lambda *all_: handled.append(1) or handle(*all_))
     kafka = await start(AUTHORIZER | {"super.users": "", "group.consumer.assignment.interval.ms": "0"})
     await grant(kafka.node, "ANONYMOUS", "READ GROUP c", "READ TOPIC *")
-    reader, writer = await asyncio.open_connection(*kafka.broker.bootstrap_servers.split(":"))
+    stream = await KafkaStream.open(kafka.broker.bootstrap_servers)
 
     async def ask(request):
         """Returns whether the fast path has answered, and the response."""
         handled.clear()
-        message = build(ConsumerGroupHeartbeatRequest, request[1])
-        writer.writelines(encode_request_frame(RequestHeader(68, 1, 7, "client"), message))
-        frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-        assert frame[:5] == b"\0\0\0\7\0"
-        return not handled, decode_exactly(ConsumerGroupHeartbeatResponse, 1, frame[5:])
+        response = await stream.ask(build(ConsumerGroupHeartbeatRequest, request[1]))
+        return not handled, response
 
-    with closing(writer):
+    with closing(stream):
         await ask(join(CONSUMER, member_id="m"))
         is_fast, plain = await ask(beat(CONSUMER, 2, subscribed_topic_names=["t"]))
         assert not is_fast and await ask(beat(CONSUMER, 2)) == (True, plain)

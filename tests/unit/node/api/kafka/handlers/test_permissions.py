@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 from tests.support.clients.kafka_errors import errors_in
+from tests.support.clients.kafka_stream import KafkaStream
 from tests.support.in_process.handlers import CONTEXT
 from tests.support.security.kafka_permissions import (
     AUTHORIZER,
@@ -32,7 +33,6 @@ from odradek.node.security.authorization.rules import authorize
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.schema import parse_versions, resolve
 from odradek.testing.kafka_faults import KafkaFaults
 
@@ -337,14 +337,12 @@ async def test_a_fast_path_follows_the_acls(start, row, monkeypatch):
     kafka = await start(AUTHORIZER | {"super.users": ""})
     key, version = ApiKey[row.api], APIS[row.api].max_version
     request = in_version(request_class(key), row.fields, version, await kafka.create("t"))
-    reader, writer = await asyncio.open_connection(*kafka.broker.bootstrap_servers.split(":"))
+    stream = await KafkaStream.open(kafka.broker.bootstrap_servers)
 
     async def denials():
-        writer.writelines(encode_request_frame(RequestHeader(key, version, 1, "client"), request))
-        frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-        return denials_in(decode(response_class(key), version, bytearray(frame), 5))
+        return denials_in(await stream.ask(request, version))
 
-    with closing(writer):
+    with closing(stream):
         await grant(kafka.node, "ANONYMOUS", *row.needs.split(", "))
         assert not any([await denials() for _ in range(3)])  # the first two open the log and the shortcut
         await revoke(kafka.node, "ANONYMOUS")

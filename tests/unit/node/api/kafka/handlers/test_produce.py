@@ -2,6 +2,7 @@ import asyncio
 import itertools
 
 import pytest
+from tests.support.clients.kafka_stream import KafkaStream
 from tests.support.in_process.data_path import NOW_MS, Place, World, batch, produce_request
 from tests.unit.node.api.kafka.sides import Side
 
@@ -162,15 +163,10 @@ async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
     requests = [[("t", index, batch(1)) for index in range(40)], [("t", 39, batch(2))]]
     requests += [[("t", 39, batch(3, bytes(500_000)))], [("t", 39, batch(4))]]
     log = kafka.node.replicas.find("t", 39).log
-    reader, writer = await asyncio.open_connection(*kafka.broker._server.addresses[0].split(":"))
-    for number, batches in enumerate(requests):
-        writer.writelines(
-            encode_request_frame(RequestHeader(0, 9, number, "a"), produce_request(batches, -1, 9000))
-        )
-    for number in range(len(requests)):
-        response = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
-        assert int.from_bytes(response[:4]) == number
-    writer.close()
+    stream = await KafkaStream.open(kafka.broker._server.addresses[0])
+    for sent in stream.write([produce_request(batches, -1, 9000) for batches in requests], 9):
+        assert await stream.response(sent)
+    stream.close()
     assert [header.record_count for _, header in iter_headers(log.read(0, 1 << 30, log.high_watermark))] == [
         1,
         2,
