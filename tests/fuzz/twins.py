@@ -150,7 +150,9 @@ def _usage_meter():
         gc.collect()  # also empties the free lists
         counts[0] = allocated()
         for index, shared in enumerate(_shared_objects, 1):
-            counts[index] = sys.getrefcount(shared)
+            counts[index] = min(
+                sys.getrefcount(shared), 2**30
+            )  # above that it is immortal, as None from 3.12
 
     return measure
 

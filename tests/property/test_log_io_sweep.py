@@ -94,7 +94,7 @@ def _check(scenario: Scenario, rng: Random | None) -> None:
     end = log.log_end_offset
     assert not scenario.storage.dirs.dirs[0].error
     assert end >= scenario.acknowledged, f"acknowledged {scenario.acknowledged}, found {end}"
-    assert log.log_start_offset <= max(scenario.start, log.log_start_offset)
+    assert log.log_start_offset <= scenario.start, "records went that nobody had deleted"
     assert _offsets(log) == list(range(log.log_start_offset, end))
     result = log.append_as_leader(batch(1), 0, NOW_MS)
     assert (result.error, result.base_offset) == (ErrorCode.NONE, end)

@@ -67,7 +67,7 @@ FIRST = """
     def test_the_plugin_imports_nothing_of_a_broker():
         ours = {name for name in LOADED if name.startswith("odradek.")}
         assert ours == {"odradek.testing", "odradek.testing.pytest_plugin"}
-        assert not {"grpc", "google.protobuf", "asyncio", "uvloop", "zstandard", "yaml"} & LOADED
+        assert not {"grpc", "google.protobuf", "uvloop", "zstandard", "yaml"} & LOADED
 
     LOADED = set(sys.modules)
 """

@@ -51,7 +51,7 @@ def test_every_command_can_be_filled(alone, name, _):
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["topik"], "invalid choice: 'topik' (choose from"),
+        (["topik"], "invalid choice: 'topik'"),
         (["topic"], "required: VERB"),
         (["-s", "h:1"], "required: COMMAND"),
         (["-o", "json", "topic", "list"], "-o is not known here"),

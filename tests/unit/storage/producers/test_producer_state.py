@@ -1,12 +1,10 @@
 """Duplicates, gaps and fencing; transactions open, completed, unreplicated; truncation, expiry, snapshots."""
 
-import os
-import shutil
 import struct
-import subprocess
 
 import google_crc32c
 import pytest
+from tests.support.clients.toolchains import kafka_tool
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import CONTROL, MAX_SEQUENCE, TRANSACTIONAL, BatchHeader, EndTxnMarker
@@ -227,15 +225,11 @@ def test_a_damaged_snapshot_leaves_nothing_behind():
     assert len(state) == 0
 
 
+@pytest.mark.ci
 def test_kafka_reads_our_snapshots(tmp_path):
-    libs = os.environ.get("ODRADEK_KAFKA_LIBS")
-    java = shutil.which("java")
-    if not libs or not java:
-        pytest.skip("NOT RUN: set ODRADEK_KAFKA_LIBS to a folder with the jars of Kafka 4.4 and install Java")
     path = tmp_path / "00000000000000000013.snapshot"
     path.write_bytes(_busy_state().snapshot())
-    tool = [java, "-cp", f"{libs}/*", "org.apache.kafka.tools.DumpLogSegments", "--files", str(path)]
-    output = subprocess.run(tool, capture_output=True, text=True, check=True).stdout
+    output = kafka_tool("org.apache.kafka.tools.DumpLogSegments", "--files", str(path))
     lines = {line.split()[1]: line for line in output.splitlines() if line.startswith("producerId:")}
     assert set(lines) == {"7", "9", "11", "12"}
     for fact in (
