@@ -94,14 +94,14 @@ LEVELS = {
         [Part("computing", [*QUICK, *BY_TEST, PATIENT, *COMPUTING], first_slice=9, niceness=10)],
     ],
     # The faults of jepsen-lite need root, which only the last level demands.
-    "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=["-m", "ci or not long", "-rfEs"]),
+    "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=["-m", "ci or not long"]),
     "test-all": thorough_lanes([], of_jepsen=["--no-skips"]),
 }
 
 
 def run_part(part: Part, arguments: Sequence[str]) -> Outcome:
     """Print each line of pytest behind the name of the part."""
-    command = ["nice", "-n", str(part.niceness), sys.executable, "-m", "pytest", "-q"]
+    command = ["nice", "-n", str(part.niceness), sys.executable, "-m", "pytest", "-q", "-rfEs"]
     command += [*part.arguments, *arguments]
     environment = os.environ | part.environment | {"TESTS_FIRST_PORT_SLICE": str(part.first_slice)}
     began, failures = time.monotonic(), []
@@ -142,7 +142,7 @@ def main(level: str, arguments: Sequence[str]) -> int:
     cpu_s = os.times().children_user + os.times().children_system
     sys.stdout.write(f"\ntogether: {time.monotonic() - began:.0f} s, with {cpu_s:.0f} s of CPU time\n")
     codes = [outcome.code for outcome in outcomes]
-    failed = [code for code in codes if code not in (0, NO_TESTS)]
+    failed = [code for code in codes if code and not (arguments and code == NO_TESTS)]
     return failed[0] if failed else min(codes)
 
 

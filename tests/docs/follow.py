@@ -173,11 +173,13 @@ def follow(page: str, reader: Reader) -> None:
 def main(page: str) -> None:
     # Else the page's own `make start` would install the copy, which is deleted afterwards.
     subprocess.run(["make", "--silent", ".venv/.installed"], cwd=ROOT, check=True)
-    if sys.platform == "linux":
-        try:
-            own_network()
-        except OSError as error:
-            sys.stderr.write(f"{error}: ports 9092 and 50051 have to be free\n")
+    # A child tries first: Ubuntu lets a user enter a namespace, but not bring its interface up.
+    trial = [sys.executable, "-c", "from tests.docs.follow import own_network; own_network()"]
+    if subprocess.run(trial, cwd=ROOT, capture_output=True).returncode:
+        sys.stderr.write("no network namespace: ports 9092 and 50051 have to be free
+")
+    else:
+        own_network()
     with tempfile.TemporaryDirectory() as folder:
         reader = Reader(Path(folder) / "odradek")
         try:

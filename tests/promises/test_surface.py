@@ -4,10 +4,12 @@ import pytest
 from tests.promises import surface
 from tests.promises.python_surface import describe
 
+from odradek.common.version import VERSION
+
 
 def test_the_surface_of_every_release_is_still_there(tmp_path):
     recorded = surface.read(surface.FOLDER.glob("*.txt"))
-    assert recorded
+    assert (surface.FOLDER / f"{VERSION}.txt").exists(), "run: python -m tests.promises.record"
     if broken := list(surface.breaks(recorded, surface.current(tmp_path))):
         heading = "These promises are broken (tests/promises/surface.py explains the words):"
         pytest.fail("\n".join([heading, *broken]), pytrace=False)

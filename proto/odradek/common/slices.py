@@ -165,11 +165,13 @@ class Limiter:
             asyncio.get_running_loop().call_later(_REST_S, self._begin_turn)
             return
         self._passed = min(len(self._waiting), self._count)
-        for _ in range(self._passed):
-            self._waiting.popleft()()
-        self._is_scheduled = False
-        if self._passed:
-            self._schedule()  # behind the coroutines that were just woken, so that their time counts
+        try:
+            for _ in range(self._passed):
+                self._waiting.popleft()()
+        finally:
+            self._is_scheduled = False
+            if self._passed:
+                self._schedule()  # behind the coroutines that were just woken, so that their time counts
 
 
 def as_long_as(condition: Callable[[], bool], steps: Steps[T]) -> Steps[T | None]:

@@ -126,3 +126,9 @@ async def test_shared_work_that_waits_takes_no_slice_and_outlives_a_caller(drive
     wait.end()
     await asyncio.gather(*others)
     assert seen == [True]
+
+
+async def test_a_limiter_goes_on_after_an_action_that_raises():
+    limiter = slices.Limiter(2)
+    limiter.call_soon(lambda: 1 / 0)
+    await asyncio.wait_for(limiter.later_turn(), 10)

@@ -16,6 +16,7 @@ from time import perf_counter, perf_counter_ns
 from typing import Any, Protocol, cast
 
 from odradek.common import slices
+from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Limiter
 from odradek.node.net.inbox import Inbox
@@ -612,7 +613,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
             self.write((self._listener.signpost(),))
         kind = re.sub(r"\d+", "", failure)
         self._listener.refusals.warn(
-            kind, "closing connection of %s:%d: %s", self.peer_host, self.peer_port, failure
+            kind, "closing connection of %s: %s", format_address(self.peer_host, self.peer_port), failure
         )
         self.close()
 
@@ -624,7 +625,9 @@ class KafkaConnection(asyncio.BufferedProtocol):
         is_waiting = self._pauses.busy or self._pauses.muted or (self._handler and self._handler.unanswered())
         if not self.is_active and not is_waiting and not (self._in.inbox and self._in.inbox.is_waiting):
             log.debug(
-                "closing connection of %s:%d: idle for %d ms", self.peer_host, self.peer_port, idle_ms_max
+                "closing connection of %s: idle for %d ms",
+                format_address(self.peer_host, self.peer_port),
+                idle_ms_max,
             )
             self.close()
             return

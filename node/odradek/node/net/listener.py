@@ -171,8 +171,8 @@ class SocketListener(ConnectionOwner):
         oldest = list(islice(self._node.of_clients, _CANDIDATES))
         if oldest:
             closed = min(oldest, key=lambda candidate: candidate.is_active)
-            text = "closing connection of %s:%d: max.connections is reached, and the inter-broker listener needs one"
-            self.refusals.warn(text, text, closed.peer_host, closed.peer_port)
+            text = "closing connection of %s: max.connections is reached, and the inter-broker listener needs one"
+            self.refusals.warn(text, text, format_address(closed.peer_host, closed.peer_port))
             del self._node.of_clients[closed]
             closed.close()
 

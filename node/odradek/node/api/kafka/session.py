@@ -19,6 +19,7 @@ from struct import Struct
 from time import perf_counter_ns
 from typing import Any
 
+from odradek.common.addresses import format_address
 from odradek.common.durations import SUM
 from odradek.common.slices import Limiter, Steps, is_busy
 from odradek.common.work_time import accounted
@@ -339,7 +340,11 @@ class KafkaSession:
         if not isinstance(error, (DecodeError, PeerError)):
             log.error("bug: %s failed", request, exc_info=error)
         elif connection is not None:
-            log.warning("closing connection of %s:%d: %s", connection.peer_host, connection.peer_port, error)
+            log.warning(
+                "closing connection of %s: %s",
+                format_address(connection.peer_host, connection.peer_port),
+                error,
+            )
         if connection is not None:
             connection.close()
 

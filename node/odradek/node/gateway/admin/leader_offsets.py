@@ -47,8 +47,9 @@ async def list_offsets(
         ]
         if not partitions:
             return found
-        if call.now_s() + RETRY_S >= give_up_s:
-            (topic, index), error = partitions[0], ErrorCode(found[partitions[0]].error_code)
+        topic, index = partitions[0]
+        error = ErrorCode(found[topic, index].error_code)
+        if not error.retriable or call.now_s() + RETRY_S >= give_up_s:
             message = f"no leader tells the offsets of {topic}/{index}: {error.name}"
-            raise CallError(ErrorCode.LEADER_NOT_AVAILABLE, message)
+            raise CallError(ErrorCode.LEADER_NOT_AVAILABLE if error.retriable else error, message)
         await asyncio.sleep(RETRY_S)
