@@ -64,7 +64,9 @@ def write(release, surface):
     earlier = read(set(FOLDER.glob("*.txt")) - {file})
     with file.open("w") as out:
         for name, words in sorted(surface.items()):
-            added = words - earlier.get(name, set())
+            before = earlier.get(name, set())
+            waived = {f"no-longer-{word}" for word in before - words if word.startswith("needs:")}
+            added = (words | waived) - before
             if added or name not in earlier:
                 print(f"{name}:", *sorted(added), file=out)
 
@@ -75,9 +77,10 @@ def breaks(recorded, surface):
         if name not in surface:
             yield f"{name} is gone"
             continue
-        if lost := [word for word in words - surface[name] if not word.startswith("needs:")]:
+        if lost := [word for word in words - surface[name] if not word.startswith(("needs:", "no-longer-"))]:
             yield f"{name} has lost {' '.join(sorted(lost))}"
-        if needed := [word for word in surface[name] - words if word.startswith("needs:")]:
+        allowed = {word for word in words if f"no-longer-{word}" not in words}
+        if needed := [word for word in surface[name] - allowed if word.startswith("needs:")]:
             yield f"{name} now {' '.join(sorted(needed))}"
 
 
@@ -134,7 +137,7 @@ def commands(path, parser):
             yield path, [f"{label}={choice}" for choice in action.choices or ()]
         forms = {0: [""], "?": ["", "="], "+": ["=", "=..."], "*": ["", "=", "=..."]}.get(action.nargs, ["="])
         yield path, [f"{label}{form}" for form in forms]
-        if action.required and action.nargs != "*":  # Pythons differ on whether "*" is required
+        if action.required and action.nargs not in ("*", argparse.REMAINDER):  # Pythons differ on these
             yield path, [f"needs:{action.option_strings[0] if action.option_strings else label}"]
 
 

@@ -17,6 +17,7 @@ format N. Each has the content of the one before, and:
 
 import asyncio
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -38,10 +39,13 @@ from tests.support.waiting import wait_until
 from odradek.common.slices import finish
 from odradek.node.cli import main
 from odradek.node.controller.features import DATA_VERSION
+from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.groups.shard import GroupShard
 from odradek.node.requests.router import after
 from odradek.node.security.authorization import acls
+from odradek.node.server.joining import _refuse_id_of_another_host
 from odradek.proto.kafka.api import ApiKey, request_class
+from odradek.proto.kafka.config_types import ConfigError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
@@ -68,6 +72,8 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
         if form == "backup":
             assert main(["backup", "verify", str(tmp_path / form)]) == 0
             assert main(["backup", "restore", str(tmp_path / form), "-s", broker.grpc_servers]) == 0
+        if form == "stopped":  # without its snapshots, the node would just replay the Raft log
+            assert all(group.snapshot_index for group in broker.broker._server._node.quorum.groups)
         sample_data.check(broker)
         assert broker.run(topics_seen_by(broker.broker, "alice", "alice-secret")) == "orders"
 
@@ -199,9 +205,7 @@ def test_groups_of_an_earlier_release_get_the_consumer_protocol_with_the_upgrade
 
 async def test_groups_of_format_8_open_with_their_members_settings_and_rebalances(tmp_path):
     unpack("format-8", tmp_path / "data")
-    async with Broker(
-        settings=KEEPING | {"odradek.coordinator.shards": 8}, data=tmp_path / "data", grpc=False
-    ) as broker:
+    async with Broker(settings=KEEPING, data=tmp_path / "data", grpc=False) as broker:
         kafka = Kafka(broker, None)
 
         async def described(api, group_id):
@@ -236,9 +240,7 @@ async def test_a_share_group_of_format_9_opens_with_its_member_and_the_states_of
     tmp_path,
 ):
     unpack("format-9", tmp_path / "data")
-    async with Broker(
-        settings=KEEPING | {"odradek.coordinator.shards": 8}, data=tmp_path / "data", grpc=False
-    ) as broker:
+    async with Broker(settings=KEEPING, data=tmp_path / "data", grpc=False) as broker:
         kafka = Kafka(broker, None)
         asked = request_class(ApiKey.SHARE_GROUP_DESCRIBE)(group_ids=["q"])
         (member,) = (await kafka.node.router.send(CONTEXT, asked, after(10))).groups[0].members
@@ -304,6 +306,36 @@ def test_a_log_that_an_earlier_release_has_compacted_counts_as_purged(tmp_path):
         node.start()
         put(node, "table", [(b"new", b"1")])
     assert read_purge_point(OsDisk(), f"{tmp_path}/data/table-0").offset == 100
+
+
+def test_a_stored_purge_point_is_read(tmp_path):
+    unpack("format-5", tmp_path)
+    assert read_purge_point(OsDisk(), f"{tmp_path}/table-0").offset == 101
+
+
+async def test_format_2_needs_no_checksum_of_its_clean_stop_and_no_stored_number_of_shards(tmp_path):
+    unpack("format-2", tmp_path)
+    (tmp_path / "raft/coordinator-shards").unlink()  # format 1 lacks it
+    async with Broker(settings={"offsets.topic.num.partitions": 3}, data=tmp_path, grpc=False) as broker:
+        node = broker._server._node
+        assert "orders-0" in node.log_dirs.dirs[0].last_stop.clean_names
+        assert node.coordinators.shard_count == 8
+
+
+def test_a_stored_topic_with_the_name_of_an_internal_one_stays_an_ordinary_topic():
+    image = Mock(topic={"__consumer_offsets": Mock()}.get)
+    assert InternalTopics(coordinators=Mock(), image=lambda: image, view=Mock()).names() == [
+        "__transaction_state"
+    ]
+
+
+def test_a_process_that_was_registered_without_its_host_is_known_by_its_directory():
+    node = Mock(
+        node_id=1001, config=Mock(host_id=1), broker=lambda _: Mock(host_id=1001, directories=[b"own"])
+    )
+    _refuse_id_of_another_host(node, Mock(directory_ids={"data": b"own"}))
+    with pytest.raises(ConfigError, match="another broker"):
+        _refuse_id_of_another_host(node, Mock(directory_ids={"data": b"other"}))
 
 
 def check(node):
