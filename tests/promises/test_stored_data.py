@@ -30,6 +30,7 @@ from tests.support.clients.kafka_messages import ask
 from tests.support.clients.large_requests import Request
 from tests.support.in_process.handlers import CONTEXT, Kafka
 from tests.support.in_process.share_members import ShareMember, counts, manage, peek
+from tests.support.in_process.storage_kit import Storage, append
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant, revoke
 from tests.support.security.logins import SCRAM
@@ -313,13 +314,18 @@ def test_a_stored_purge_point_is_read(tmp_path):
     assert read_purge_point(OsDisk(), f"{tmp_path}/table-0").offset == 101
 
 
-async def test_format_2_needs_no_checksum_of_its_clean_stop_and_no_stored_number_of_shards(tmp_path):
-    unpack("format-2", tmp_path)
-    (tmp_path / "raft/coordinator-shards").unlink()  # format 1 lacks it
+def test_the_mark_of_a_clean_stop_needs_no_checksum():
+    storage = Storage()
+    append(storage.open())
+    storage.dirs.close()
+    storage.disk.open("data/.kafka_cleanshutdown").truncate(0)  # as before format 10
+    assert storage._start().dirs[0].last_stop.clean_names == {"t-0"}
+
+
+async def test_data_without_a_stored_number_of_shards_has_eight(tmp_path):
+    unpack("format-1", tmp_path)
     async with Broker(settings={"offsets.topic.num.partitions": 3}, data=tmp_path, grpc=False) as broker:
-        node = broker._server._node
-        assert "orders-0" in node.log_dirs.dirs[0].last_stop.clean_names
-        assert node.coordinators.shard_count == 8
+        assert broker._server._node.coordinators.shard_count == 8
 
 
 def test_a_stored_topic_with_the_name_of_an_internal_one_stays_an_ordinary_topic():
