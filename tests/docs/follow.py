@@ -176,8 +176,7 @@ def main(page: str) -> None:
     # A child tries first: Ubuntu lets a user enter a namespace, but not bring its interface up.
     trial = [sys.executable, "-c", "from tests.docs.follow import own_network; own_network()"]
     if subprocess.run(trial, cwd=ROOT, capture_output=True).returncode:
-        sys.stderr.write("no network namespace: ports 9092 and 50051 have to be free
-")
+        sys.stderr.write("no network namespace: ports 9092 and 50051 have to be free\n")
     else:
         own_network()
     with tempfile.TemporaryDirectory() as folder:
