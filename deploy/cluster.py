@@ -36,7 +36,7 @@ def show(
     nodes: Mapping[str, Sequence[str]], serving: Mapping[str, Listening], pids: Mapping[str, int]
 ) -> None:
     """Print the addresses, and commands to try."""
-    servers = ",".join(serving[name].addresses[0] for name in nodes)
+    servers = shlex.quote(",".join(serving[name].addresses[0] for name in nodes))
     say(f"\n{len(nodes)} nodes are one cluster:")
     for name in nodes:
         say(f"  {name}  {serving[name].addresses[0]}  pid {pids[name]}")
@@ -53,7 +53,7 @@ def show(
         f"  {again[0]} cluster partitions  # leaders, replicas, in-sync replicas\n"
         f"  echo hello | kcat -P -b {servers} -t greetings; kcat -C -e -b {servers} -t greetings\n"
         f"  kill -9 {pids[victim]}  # the others take over\n"
-        f"  {' '.join(again)}  # starts it again\n"
+        f"  {shlex.join(again)}  # starts it again\n"
         "Ctrl-C stops all nodes.\n"
     )
 

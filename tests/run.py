@@ -118,6 +118,7 @@ def main(level: str, arguments: Sequence[str]) -> int:
     """The exit code of pytest: that of the first part that failed."""
     # Hundreds of processes import the same modules: they share the bytecode.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    os.environ.pop("PYTHONUNBUFFERED", None)  # it would hide a missing flush
     # The tests of the docs run `make start`, which would inherit the arguments of `make test ARGS=-x`.
     for name in ("ARGS", "MAKEFLAGS"):
         os.environ.pop(name, None)

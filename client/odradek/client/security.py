@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from odradek.client.errors import AuthenticationError
 from odradek.client.wrong_port import other_listener
 from odradek.common import text_files
-from odradek.common.addresses import split_address
+from odradek.common.addresses import canonical_host, format_address, split_address
 
 if TYPE_CHECKING:
     import grpc
@@ -94,6 +94,9 @@ class Security:
             return grpc.aio.insecure_channel(address, options=options)
         if self.tls_server_name:
             options += (("grpc.ssl_target_name_override", self.tls_server_name),)
+        if address.startswith("["):  # gRPC compares the host with those of the certificate as text
+            host, port = split_address(address)
+            address = format_address(canonical_host(host), port)
         trusted, key, chain = self._pems
         credentials = grpc.ssl_channel_credentials(authority.encode() if authority else trusted, key, chain)
         return grpc.aio.secure_channel(address, credentials, options=options)

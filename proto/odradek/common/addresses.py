@@ -15,6 +15,14 @@ def split_address(address: str) -> tuple[str, int]:
     return host.strip("[]"), int(port)
 
 
+def canonical_host(host: str) -> str:
+    """Returns the short form of an IP address, such as ::1 for Java's 0:0:0:0:0:0:0:1, and a name as it is."""
+    try:
+        return str(ip_address(host.strip("[]")))
+    except ValueError:
+        return host
+
+
 def is_loopback(host: str) -> bool:
     """Whether only this machine can reach a listener at `host`."""
     try:

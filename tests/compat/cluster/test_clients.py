@@ -138,6 +138,9 @@ def test_the_commands_that_dial_other_nodes(tmp_path) -> None:
         odradek("produce t", "a\n")
         assert f"PLAINTEXT://{cluster.nodes[2].bootstrap}" in odradek("cluster brokers")
         assert "::1" not in odradek("doctor", codes=(0, 1))  # it also judges this machine's disk
+        odradek("quota set --ip 0:0:0:0:0:0:0:2 connection_creation_rate=1")
+        odradek("quota delete --ip ::2 connection_creation_rate")
+        assert "connection_creation_rate" not in odradek("quota list")
         odradek("backup create backups")
         odradek("cluster decommission 1 --yes")
         cluster.grpc[1] = cluster.grpc[2]

@@ -109,7 +109,7 @@ def test_data_is_in_the_volume_that_was_mounted_for_it(tmp_path: Path, mounted: 
 
 
 def test_a_command_of_a_compose_file_may_call_the_start_script(tmp_path: Path) -> None:
-    script = f"export KAFKA_NODE_ID=3; exec sh {ROOT}/deploy/entrypoint.sh"
+    script = f"export KAFKA_NODE_ID=3; exec sh '{ROOT}/deploy/entrypoint.sh'"
     lines = told(tmp_path, "sh", "-c", script)
     assert lines[0] == "arguments start" and "KAFKA_NODE_ID=3" in lines
 

@@ -5,6 +5,7 @@ import os
 import sys
 
 import pytest
+from tests.support.processes.servers import Odradek, Server, free_port
 from tests.support.security.pki import Authority, renewed, weak
 from tests.support.security.secured import login, secured, token
 from tests.support.waiting import until
@@ -215,3 +216,15 @@ async def test_a_queue_that_exists_needs_only_the_rights_to_write_and_to_read(ca
         async with running(worker), Producer(servers, security=alice) as producer:
             await producer.publish("jobs", b"a", priority=7)
             await until(lambda: worker.counts.done)
+
+
+@pytest.mark.ci
+def test_a_certificate_matches_the_long_form_of_an_ipv6_address(ca, tmp_path):
+    port = free_port()
+    settings = ca.node_properties(ca.issue(hosts=["::1"])) | {
+        "odradek.grpc.listener": f"[::1]:{port}",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,GRPC:SSL",
+    }
+    with Server(Odradek(), tmp_path / "node", settings) as node:
+        node.start()
+        assert asyncio.run(write(f"[0:0:0:0:0:0:0:1]:{port}", Security(tls_ca=ca.file))).offset == 0

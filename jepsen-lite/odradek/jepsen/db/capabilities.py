@@ -304,7 +304,7 @@ def _said(argv: Sequence[str], stdin: str = "", environment: Mapping[str, str] |
             timeout=_PROBE_TIMEOUT_S,
             env={**os.environ, **(environment or {})},
         )
-    except FileNotFoundError as error:
+    except (FileNotFoundError, PermissionError) as error:
         raise Missing(f"{error.filename} is not on the PATH") from None
     if done.returncode != 0:
         program = argv[3] if argv[0] == "nsenter" else argv[0]

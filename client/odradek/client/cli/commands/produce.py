@@ -7,6 +7,7 @@ import os
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -346,7 +347,9 @@ class _Written:
             self.count += 1
             if self._verbose:
                 where = future.result()
-                sys.stdout.write(f"{where.topic}/{where.partition}@{where.offset}\n")
+                with suppress(BrokenPipeError):  # the records are still to be written
+                    sys.stdout.write(f"{where.topic}/{where.partition}@{where.offset}\n")
+                    sys.stdout.flush()
 
 
 async def _send_all(

@@ -11,6 +11,7 @@ from odradek.client.cli.arguments import name_checks
 from odradek.client.cli.arguments.name_checks import NameProblem
 from odradek.client.cli.arguments.setting_values import without_unit
 from odradek.client.cli.main import CommandParser, Verbs, argument, open_admin, say, show_rows
+from odradek.common.addresses import canonical_host
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import QuotaEntity
@@ -91,6 +92,10 @@ async def _delete(options: argparse.Namespace) -> int:
             entity = _meant(entity)
             name_checks.refuse_or_warn(_problems(entity))
         await admin.update_quotas(entity, values)
+        if entity.ip and ":" in entity.ip:  # the node applies a quota to every spelling of an IPv6 address
+            for other in [quota.entity async for quota in admin.list_quotas()]:
+                if other.ip and canonical_host(other.ip) == canonical_host(entity.ip):
+                    await admin.update_quotas(other, values)
     say(f"{', '.join(values)}: deleted")
     return exits.OK
 

@@ -1,6 +1,7 @@
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -76,11 +77,7 @@ def test_scripts_are_understood_by_their_shells(alone, shell, tmp_path):
 def test_bash_completes(alone, tmp_path):
     if shutil.which("bash") is None:
         pytest.skip("there is no bash here")
-    command = tmp_path / "odradek"
-    command.write_text(
-        f"#!{sys.executable}\nimport sys\nfrom odradek.node.cli import main\nsys.exit(main())\n"
-    )
-    command.chmod(0o755)
+    (tmp_path / "odradek").symlink_to(Path(sys.executable).with_name("odradek"))
     script = f"""
     PATH={tmp_path}:$PATH
     {alone("completion", "bash").out}

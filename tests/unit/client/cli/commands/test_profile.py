@@ -37,7 +37,7 @@ def test_json_is_utf_8_in_every_locale(alone):
 
 def test_edit_takes_only_what_can_be_read(alone, tmp_path, monkeypatch):
     editor = tmp_path / "editor.py"
-    monkeypatch.setenv("VISUAL", f"{sys.executable} {editor}")
+    monkeypatch.setenv("VISUAL", f"'{sys.executable}' {editor}")
     (tmp_path / "profiles.toml").write_text("[")  # a broken file can be mended
     editor.write_text("import sys; open(sys.argv[1], 'w').write('[profiles.x]\\nservers = [\"h:1\"]\\n')")
     assert alone("profile", "edit").code == exits.OK
