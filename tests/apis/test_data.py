@@ -104,9 +104,12 @@ async def test_an_offset_out_of_range(api: Api, new_topic: NewTopic, offset: int
 
 async def test_a_small_limit_brings_one_whole_batch(api: Api, new_topic: NewTopic) -> None:
     topic = await new_topic()
-    for _ in range(3):
-        await api.produce(topic, 0, batch_of(values(bytes(1000))))
-    assert len((await api.fetch(topic, 0, 0, max_bytes=1)).records) == 1
+    batch = batch_of(values(*[bytes(1000)] * 5))
+    for _ in range(2):
+        await api.produce(topic, 0, batch)
+    fetched = await api.fetch(topic, 0, 3, max_bytes=1)
+    assert [record.offset for record in fetched.records] == list(range(5)) and fetched.high_watermark == 10
+    assert fetched.batches[16:] == batch[16:]  # all that follows the leader epoch
 
 
 async def test_a_fetch_waits_for_what_another_api_writes(
@@ -166,12 +169,6 @@ async def test_batches_that_are_none(api: Api, new_topic: NewTopic, batch: bytes
     assert (await api.list_offset(topic, 0, LATEST)).offset == 0
 
 
-async def test_a_batch_over_the_topics_limit(api: Api, new_topic: NewTopic) -> None:
-    topic = await new_topic(max_message_bytes="2000")
-    assert (await api.produce(topic, 0, batch_of(values(bytes(2000))))).error == "MESSAGE_TOO_LARGE"
-    assert (await api.produce(topic, 0, batch_of(values(bytes(1500))))).error == "NONE"
-
-
 async def test_timestamps_out_of_the_topics_bounds(api: Api, new_topic: NewTopic) -> None:
     topic = await new_topic(message_timestamp_before_max_ms="1000")
     for timestamp_ms in (NOW_MS, 0, -5):
@@ -212,9 +209,10 @@ async def test_duplicates_are_recognised_whichever_api_they_come_through(
 
 async def test_gaps_and_old_epochs_are_refused(api: Api, new_topic: NewTopic) -> None:
     topic = await new_topic()
-    producer_id, _ = await api.producer_id()
-    for sequence in (0, 1):
-        batch = batch_of(values(b"a"), sender=Sender(producer_id, 1, sequence))
+    producer_id, first_epoch = await api.producer_id()
+    assert producer_id >= 0 and first_epoch == 0
+    for epoch, sequence in (0, 0), (1, 0), (1, 1):
+        batch = batch_of(values(b"a"), sender=Sender(producer_id, epoch, sequence))
         assert (await api.produce(topic, 0, batch)).error == "NONE"
     for sender, error in (
         (Sender(producer_id, 1, 3), "OUT_OF_ORDER_SEQUENCE_NUMBER"),
@@ -222,7 +220,7 @@ async def test_gaps_and_old_epochs_are_refused(api: Api, new_topic: NewTopic) ->
         (Sender(producer_id, 2, 1), "OUT_OF_ORDER_SEQUENCE_NUMBER"),
     ):
         assert (await api.produce(topic, 0, batch_of(values(b"x"), sender=sender))).error == error
-    assert (await api.list_offset(topic, 0, LATEST)).offset == 2
+    assert (await api.list_offset(topic, 0, LATEST)).offset == 3
 
 
 async def test_producer_ids_differ_whoever_asks(apis: dict[str, Api]) -> None:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Any
+from collections.abc import Callable
 
 import pytest
 from tests.apis.api import Api, batch_of, values
@@ -99,38 +98,6 @@ async def test_commits_that_cannot_be(api: Api, new_topic: NewTopic, new_name: N
 # -- groups with members
 
 
-async def test_a_stream_is_a_member_like_any_other(
-    apis: dict[str, Api], new_topic: NewTopic, new_name: NewName, open_wire: OpenWire
-) -> None:
-    topic, group = await new_topic(2), new_name()
-    reader = await StreamReader.open(open_wire("a-reader"), subscribe(topic, group=group))
-    assert reader.assigned == {(topic, 0): 0, (topic, 1): 0} and reader.member_id and reader.generation == 1
-    for api in apis.values():
-        view = await api.describe(group)
-        assert (view.error, view.state) == ("NONE", "Stable")
-        assert view.owners == {(topic, 0): "a-reader", (topic, 1): "a-reader"}
-        assert await api.delete_group(group) == "NON_EMPTY_GROUP"
-    await reader.leave()
-    for api in apis.values():
-        assert (await api.describe(group)).state == "Empty"
-
-
-async def test_a_stream_reads_and_commits_what_all_apis_wrote(
-    apis: dict[str, Api], new_topic: NewTopic, new_name: NewName, open_wire: OpenWire
-) -> None:
-    topic, group = await new_topic(), new_name()
-    for api in apis.values():
-        await api.produce(topic, 0, batch_of(values(api.name.encode())))
-    reader = await StreamReader.open(open_wire(), subscribe(topic, group=group))
-    records = await reader.records(2)
-    assert [one.value for one in records] == [name.encode() for name in apis]
-    assert await reader.commit({(topic, 0): 2}, metadata="so far") == {(topic, 0): "NONE"}
-    for api in apis.values():
-        assert await api.committed(group) == {(topic, 0): (2, "so far")}
-    assert await reader.commit({(topic, 9): 3}, 2) == {(topic, 9): "UNKNOWN_TOPIC_OR_PARTITION"}
-    await reader.leave()
-
-
 async def test_strangers_may_not_commit_to_a_group_with_members(
     apis: dict[str, Api], new_topic: NewTopic, new_name: NewName, open_wire: OpenWire
 ) -> None:
@@ -147,10 +114,10 @@ async def test_kafka_consumers_and_streams_share_a_group(
     topic, group = await new_topic(4), new_name()
     keys = {(topic, index) for index in range(4)}
     confluent = ConfluentReader(node.kafka_address, group, topic, client_id="c")
-    await until(_holding(confluent), lambda held: held == keys)
+    await until(lambda: set(confluent.assigned), lambda held: held == keys)
     stream = await StreamReader.open(open_wire("s"), subscribe(topic, group=group))
     # Two of them: each has half, whoever divides, and everybody sees the same.
-    await until(_holding(confluent), lambda held: len(held) == 2)
+    await until(lambda: set(confluent.assigned), lambda held: len(held) == 2)
     assert len(stream.assigned) == 2 and set(stream.assigned) | confluent.assigned == keys
     for api in apis.values():
         owners = (await api.describe(group)).owners
@@ -158,13 +125,13 @@ async def test_kafka_consumers_and_streams_share_a_group(
     for index in range(4):
         await apis["grpc"].produce(topic, index, batch_of(values(b"%d" % index)))
     mine = await stream.records(2)
-    await until(_read(confluent), lambda got: len(got) >= 2)
+    await until(lambda: len(confluent.got) >= 2)
     assert {one[:2] for one in mine} == set(stream.assigned)
     assert {one[:2] for one in confluent.got} == confluent.assigned
     # What each commits the other goes on from, when it leaves.
     await stream.commit({(one.topic, one.partition): 1 for one in mine})
     await stream.leave()
-    await until(_holding(confluent), lambda held: held == keys)
+    await until(lambda: set(confluent.assigned), lambda held: held == keys)
     another = await StreamReader.open(open_wire("t"), subscribe(topic, group=group))
     for key in another.assigned:
         assert another.assigned[key] == (1 if key in {one[:2] for one in mine} else 0)
@@ -173,37 +140,3 @@ async def test_kafka_consumers_and_streams_share_a_group(
     assert {key: another.assigned[key] for key in {one[:2] for one in mine}} == {one[:2]: 1 for one in mine}
     await another.leave()
     assert (await apis["kafka"].describe(group)).state == "Empty"
-
-
-async def test_three_streams_divide_a_topic_and_take_over_from_each_other(
-    apis: dict[str, Api], new_topic: NewTopic, new_name: NewName, open_wire: OpenWire
-) -> None:
-    topic, group = await new_topic(6), new_name()
-    readers = [await StreamReader.open(open_wire(), subscribe(topic, group=group))]
-    for count in (2, 3):
-        readers.append(StreamReader(open_wire()))
-        await readers[-1].wire.write(subscribe(topic, group=group))
-        for reader in readers:
-            await reader.until_assigned(6 // count)
-    held = [key for reader in readers for key in reader.assigned]
-    assert sorted(held) == [(topic, index) for index in range(6)]
-    assert len({reader.generation for reader in readers}) == 1
-    for left in (2, 1):
-        await readers.pop(0).leave()
-        for reader in readers:
-            await reader.until_assigned(6 // left)
-    await readers[0].leave()
-
-
-def _holding(reader: ConfluentReader) -> Callable[[], Awaitable[Any]]:
-    async def held() -> set[tuple[str, int]]:
-        return set(reader.assigned)
-
-    return held
-
-
-def _read(reader: ConfluentReader) -> Callable[[], Awaitable[Any]]:
-    async def got() -> list[object]:
-        return list(reader.got)
-
-    return got

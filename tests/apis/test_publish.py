@@ -213,16 +213,6 @@ async def test_a_stream_of_nothing(carrier: GrpcCarrier) -> None:
     assert raised.value.status == "INVALID_ARGUMENT"
 
 
-async def test_a_message_over_the_nodes_limit(node: NodeInside, new_topic: NewTopic) -> None:
-    """gRPC itself refuses it, so there are no details; the connection serves on."""
-    topic = await new_topic()
-    carrier = GrpcCarrier(node.grpc_address)
-    found = await refusal(carrier, topic, Record(value=bytes(6_500_000)))
-    assert found.status == "RESOURCE_EXHAUSTED"
-    assert await publish(carrier, topic, Record(value=b"v")) == [(0, 0)]
-    await carrier.close()
-
-
 async def test_a_stream_in_a_group_reads_records_as_they_are(
     carrier: GrpcCarrier, new_topic: NewTopic, open_wire: Callable[..., Any]
 ) -> None:

@@ -173,9 +173,9 @@ async def test_commits_that_cannot_be_are_told_and_do_no_harm(
     too_long = await reader.commit({(topic, 0): 1}, 2, metadata="x" * 5000)
     assert too_long == {(topic, 0): "OFFSET_METADATA_TOO_LARGE"}
     assert await reader.commit({}, 3) == {}
-    assert await reader.commit({(topic, 0): INT64_MAX}, 4) == {(topic, 0): "NONE"}
+    assert await reader.commit({(topic, 0): INT64_MAX}, 4, metadata="note") == {(topic, 0): "NONE"}
     await reader.leave()
-    assert await kafka.committed(group) == {(topic, 0): (INT64_MAX, "")}
+    assert await kafka.committed(group) == {(topic, 0): (INT64_MAX, "note")}
 
 
 async def test_a_message_over_the_limit_ends_the_stream(

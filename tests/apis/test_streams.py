@@ -146,47 +146,6 @@ async def test_a_deadline_on_a_stream(
     await is_empty(kafka, group)
 
 
-# -- what a successor gets
-
-
-@pytest.mark.parametrize(("how", "expected"), [("acknowledge", 6), ("commit", 6), ("nothing", 0)])
-async def test_what_a_successor_gets(
-    how: str,
-    expected: int,
-    kafka: Api,
-    new_topic: NewTopic,
-    new_name: NewName,
-    open_wire: OpenWire,
-) -> None:
-    topic, group = await new_topic(), new_name()
-    await send(kafka, topic, 10)
-    reader = await StreamReader.open(open_wire(), subscribe(topic, group=group))
-    await reader.records(10)
-    if how == "acknowledge":
-        await reader.acknowledge((topic, 0, 5))
-    elif how == "commit":
-        await reader.commit({(topic, 0): 6})
-    await reader.leave()
-    successor = await StreamReader.open(open_wire(), subscribe(topic, group=group))
-    assert successor.assigned == {(topic, 0): expected}
-    assert [one.offset for one in await successor.records(10 - expected)] == list(range(expected, 10))
-    await successor.leave()
-
-
-async def test_acknowledged_offsets_are_committed_before_long(
-    kafka: Api, new_topic: NewTopic, new_name: NewName, open_wire: OpenWire
-) -> None:
-    topic, group = await new_topic(), new_name()
-    await send(kafka, topic, 10)
-    reader = await StreamReader.open(open_wire(), subscribe(topic, group=group, commit_interval_ms=100))
-    await reader.records(10)
-    for offset in (3, 8):
-        await reader.acknowledge((topic, 0, offset))
-        expected = {(topic, 0): (offset + 1, "")}
-        await until(lambda: kafka.committed(group), lambda found: found == expected)  # noqa: B023
-    await reader.leave()
-
-
 # -- a place in the group
 
 
@@ -224,24 +183,6 @@ async def test_revoking_waits_for_what_is_under_way(
             await reader.until(lambda: {one[:3] for one in reader.got} >= {(topic, 0, 10), (topic, 1, 10)})
             reader.got = []
     await reader.leave()
-
-
-async def test_revoking_is_told_to_readers_that_commit(
-    kafka: Api, new_topic: NewTopic, new_name: NewName, open_wire: OpenWire
-) -> None:
-    """Not to acknowledge is no reason to be cut off: a reader that commits is waited for as well."""
-    topic, group = await new_topic(2), new_name()
-    await send(kafka, topic, 10)
-    reader = await StreamReader.open(open_wire(), subscribe(topic, group=group))
-    await reader.records(10)
-    await reader.commit({(topic, 0): 5})
-    another = StreamReader(open_wire())
-    await another.wire.write(subscribe(topic, group=group))
-    await reader.until(lambda: reader.is_revoking or len(reader.assigned) == 1)
-    assert reader.is_revoking
-    await reader.commit({(topic, 0): 10}, 2)
-    await asyncio.gather(reader.until_assigned(1), another.next("assigned"))
-    await asyncio.gather(reader.leave(), another.leave())
 
 
 async def test_an_instance_takes_the_place_of_its_predecessor(

@@ -50,19 +50,6 @@ async def take(client: Any, count: int, timeout_s: float = 20.0) -> list[Any]:
     return records
 
 
-@pytest.mark.parametrize("codec", [None, "gzip", "snappy", "lz4", "zstd"])
-async def test_every_codec(node: Server, topic: CreateTopic, codec: str | None) -> None:
-    name = topic()
-    values = [f"{number} ".encode() * 30 for number in range(300)]
-    sent = await send(node, name, values, compression_type=codec)
-    assert [found.offset for found in sent] == list(range(300))
-    client = await consumer(node)
-    client.assign([TopicPartition(name, 0)])
-    records = await take(client, 300)
-    await client.stop()
-    assert [record.value for record in records] == values
-
-
 @pytest.mark.parametrize("acks", [0, 1, "all"])
 async def test_acks(node: Server, topic: CreateTopic, acks: object) -> None:
     name = topic()

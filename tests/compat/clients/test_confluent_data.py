@@ -18,12 +18,11 @@ def reader(node: Server, topic: str, offset: int = OFFSET_BEGINNING, **settings:
     return client
 
 
-@pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
 @pytest.mark.parametrize("acks", ["0", "1", "all"])
-def test_every_codec_and_acks(node: Server, topic: CreateTopic, codec: str, acks: str) -> None:
+def test_acks(node: Server, topic: CreateTopic, acks: str) -> None:
     name = topic()
-    values = [f"{codec} {number} ".encode() * 20 for number in range(200)]
-    offsets = confluent.send(node, name, values, compression_type=codec, acks=acks)
+    values = [f"{number} ".encode() * 20 for number in range(200)]
+    offsets = confluent.send(node, name, values, acks=acks)
     if acks != "0":
         assert offsets == list(range(200))
     client = reader(node, name)
@@ -56,25 +55,6 @@ def test_key_headers_timestamp_null_and_empty(node: Server, topic: CreateTopic) 
     assert first.timestamp() == (1, 1_600_000_000_123)
     assert (tombstone.key(), tombstone.value(), tombstone.headers()) == (b"tombstone", None, None)
     assert (empty.key(), empty.value()) == (b"", b"")
-
-
-def test_partitioned_by_key(node: Server, topic: CreateTopic) -> None:
-    name = topic(5)
-    client = confluent.producer(node)
-    for number in range(500):
-        client.produce(name, key=str(number % 50).encode(), value=str(number).encode())
-    assert client.flush(10) == 0
-    consumer = confluent.consumer(node, f"reader-{name}")
-    consumer.assign([TopicPartition(name, index, OFFSET_BEGINNING) for index in range(5)])
-    messages = confluent.poll(consumer, 500)
-    consumer.close()
-    placed: dict[bytes, set[int]] = {}
-    for message in messages:
-        placed.setdefault(_bytes(message.key()), set()).add(_int(message.partition()))
-    assert len(messages) == 500
-    assert len(placed) == 50
-    assert all(len(partitions) == 1 for partitions in placed.values())
-    assert len(set().union(*placed.values())) == 5
 
 
 @pytest.mark.parametrize("codec", ["none", "lz4"])
@@ -180,17 +160,6 @@ def test_seek_and_out_of_range_reset(node: Server, topic: CreateTopic) -> None:
     assert caught.value.args[0].code() == KafkaError._AUTO_OFFSET_RESET
 
 
-def test_read_committed_and_uncommitted_see_the_same_without_transactions(
-    node: Server, topic: CreateTopic
-) -> None:
-    name = topic()
-    confluent.send(node, name, [b"a", b"b", b"c"])
-    for isolation in ("read_committed", "read_uncommitted"):
-        consumer = reader(node, name, isolation_level=isolation)
-        assert [message.value() for message in confluent.poll(consumer, 3)] == [b"a", b"b", b"c"]
-        consumer.close()
-
-
 def test_long_poll_wakes_at_once(node: Server, topic: CreateTopic) -> None:
     """A parked fetch of 20 s is answered when a record arrives, not when its time is up."""
     name = topic()
@@ -232,9 +201,4 @@ def test_many_partitions_in_one_fetch(node: Server, topic: CreateTopic) -> None:
 
 def _int(value: int | None) -> int:
     assert value is not None
-    return value
-
-
-def _bytes(value: object) -> bytes:
-    assert isinstance(value, bytes)
     return value

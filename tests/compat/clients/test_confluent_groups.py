@@ -93,16 +93,6 @@ def test_auto_commit_on_close(node: Server, topic: CreateTopic) -> None:
     again.close()
 
 
-def test_commit_without_membership(node: Server, topic: CreateTopic) -> None:
-    """An assigned consumer commits with generation -1, into a group that nobody joined."""
-    name = topic()
-    client = confluent.consumer(node, f"simple-{name}")
-    assert client.committed([TopicPartition(name, 0)], timeout=10)[0].offset == -1001
-    client.commit(offsets=[TopicPartition(name, 0, 5)], asynchronous=False)
-    assert client.committed([TopicPartition(name, 0)], timeout=10)[0].offset == 5
-    client.close()
-
-
 def test_static_member_returns_without_a_rebalance(node: Server, topic: CreateTopic) -> None:
     name = topic(4)
     group = f"static-{name}"

@@ -33,6 +33,7 @@ def read_confluent(node: Server, topic: str) -> list[Row]:
     client.assign([LibrdkafkaPartition(topic, 0, OFFSET_BEGINNING)])
     messages = confluent.poll(client, len(ROWS))
     client.close()
+    assert [message.offset() for message in messages] == list(range(len(ROWS)))
     return [(bytes(message.key() or b""), bytes(message.value() or b"")) for message in messages]
 
 
@@ -40,9 +41,8 @@ def write_kafka_python(node: Server, topic: str, codec: str) -> None:
     client = kafka.KafkaProducer(
         bootstrap_servers=node.bootstrap, compression_type=None if codec == "none" else codec, linger_ms=5
     )
-    for key, value in ROWS:
-        client.send(topic, value, key, partition=0)
-    client.flush(10)
+    pending = [client.send(topic, value, key, partition=0) for key, value in ROWS]
+    assert [future.get(20).offset for future in pending] == list(range(len(ROWS)))
     client.close()
 
 
@@ -63,7 +63,7 @@ def write_aiokafka(node: Server, topic: str, codec: str) -> None:
         )
         await client.start()
         pending = [await client.send(topic, value, key, partition=0) for key, value in ROWS]
-        await asyncio.gather(*pending)
+        assert [sent.offset for sent in await asyncio.gather(*pending)] == list(range(len(ROWS)))
         await client.stop()
 
     asyncio.run(run())

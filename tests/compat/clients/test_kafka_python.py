@@ -20,8 +20,6 @@ from kafka.structs import OffsetAndMetadata
 from tests.support.processes.presets import CreateTopic
 from tests.support.processes.servers import Server
 
-CODECS = [None, "gzip", "snappy", "lz4", "zstd"]
-
 
 @pytest.fixture
 def admin(node: Server) -> Iterator[Any]:
@@ -82,19 +80,6 @@ def assigned(node: Server, topic: str, offset: int | None = None, **settings: ob
     if offset is not None:
         client.seek(TopicPartition(topic, 0), offset)
     return client
-
-
-@pytest.mark.parametrize("codec", CODECS)
-def test_every_codec(node: Server, topic: CreateTopic, codec: str | None) -> None:
-    name = topic()
-    values = [f"{number} ".encode() * 30 for number in range(300)]
-    sent = send(node, name, values, compression_type=codec)
-    assert [found.offset for found in sent] == list(range(300))
-    client = assigned(node, name)
-    records = poll(client, 300)
-    client.close()
-    assert [record.value for record in records] == values
-    assert [record.offset for record in records] == list(range(300))
 
 
 @pytest.mark.parametrize("acks", [0, 1, "all"])

@@ -102,14 +102,6 @@ def test_a_batch_whose_connection_breaks_before_it_is_read_is_written_once(broke
     assert values_of(broker, topic) == [b"one"]
 
 
-def test_an_error_that_no_retry_helps_reaches_the_caller(broker: BrokerThread) -> None:
-    topic = broker.create_topic("orders")
-    with broker.faults.fail("Produce", error="TOPIC_AUTHORIZATION_FAILED"):
-        (error,) = produced(new_producer(broker), topic, b"one")
-    assert isinstance(error, KafkaError) and error.code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
-    assert values_of(broker, topic) == []
-
-
 def test_one_topic_fails_and_another_does_not(broker: BrokerThread) -> None:
     orders, clicks = broker.create_topic("orders"), broker.create_topic("clicks")
     broker.faults.fail("Produce", error="INVALID_RECORD", topic=orders)

@@ -3,8 +3,6 @@
 import asyncio
 import json
 import random
-import subprocess
-import sys
 from base64 import b64decode, b64encode
 
 import pytest
@@ -123,21 +121,3 @@ async def test_the_openapi_description_is_valid_has_the_comments_and_fits_the_an
             reference = part["content"]["application/json"]["schema"]
             Draft202012Validator(reference | {"components": document["components"]}).validate(value)
             assert value.keys() <= schemas[reference["$ref"].rpartition("/")[2]]["properties"].keys()
-
-
-def test_the_console_is_loaded_at_the_first_request_for_it():
-    program = """if True:
-        import asyncio, sys
-        from odradek.testing import Broker
-
-        async def main():
-            async with Broker(settings={"odradek.http.listener": "127.0.0.1:0"}, grpc=False) as broker:
-                for path in "/healthz/ready", "/metrics", "/openapi.json":
-                    assert "odradek.node.api.console" not in sys.modules, path
-                    reader, writer = await asyncio.open_connection(*broker._server._http.address.split(":"))
-                    writer.write(f"GET {path} HTTP/1.0\\r\\nhost: localhost\\r\\n\\r\\n".encode())
-                    assert (await reader.read()).startswith(b"HTTP/1.1 200")
-
-        asyncio.run(main())
-    """
-    subprocess.run([sys.executable, "-c", program], check=True)

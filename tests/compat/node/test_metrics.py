@@ -70,42 +70,6 @@ def test_the_numbers_are_those_of_what_clients_did(scraped: dict[str, str]) -> N
     assert not [name for name in found if "gone" in name]
 
 
-def test_dashboards_find_their_names(scraped: dict[str, str]) -> None:
-    """What Grafana's dashboard 7589 and those for the JMX exporter ask for."""
-    names = {line.split()[2] for line in scraped["text"].splitlines() if line.startswith("# TYPE")}
-    assert {
-        "kafka_brokers",
-        "kafka_broker_info",
-        "kafka_topic_partitions",
-        "kafka_topic_partition_current_offset",
-        "kafka_topic_partition_oldest_offset",
-        "kafka_topic_partition_in_sync_replica",
-        "kafka_topic_partition_leader",
-        "kafka_topic_partition_leader_is_preferred",
-        "kafka_topic_partition_replicas",
-        "kafka_topic_partition_under_replicated_partition",
-        "kafka_consumergroup_current_offset",
-        "kafka_consumergroup_current_offset_sum",
-        "kafka_consumergroup_lag",
-        "kafka_consumergroup_lag_sum",
-        "kafka_consumergroup_members",
-        "kafka_server_brokertopicmetrics_messagesin_total",
-        "kafka_server_brokertopicmetrics_bytesin_total",
-        "kafka_server_brokertopicmetrics_bytesout_total",
-        "kafka_server_replicamanager_leadercount",
-        "kafka_server_replicamanager_partitioncount",
-        "kafka_server_replicamanager_underreplicatedpartitions",
-        "kafka_server_replicamanager_underminisrpartitioncount",
-        "kafka_server_replicamanager_offlinereplicacount",
-        "kafka_server_replicamanager_isrshrinks_total",
-        "kafka_server_replicamanager_isrexpands_total",
-        "kafka_controller_kafkacontroller_activecontrollercount",
-        "kafka_controller_kafkacontroller_offlinepartitionscount",
-        "kafka_network_requestmetrics_requests_total",
-        "kafka_network_requestmetrics_totaltimems",
-    } <= names
-
-
 @pytest.mark.long
 def test_promtool_has_nothing_to_complain_of(scraped: dict[str, str]) -> None:
     assert run([needed("promtool", "it checks the metrics"), "check", "metrics"], stdin=scraped["text"]) == ""

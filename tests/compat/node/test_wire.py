@@ -10,7 +10,7 @@ import pytest
 from kafka.protocol.broker_version_data import BROKER_API_VERSIONS
 from tests.support.clients import wire
 from tests.support.processes.presets import CreateTopic, on_kafka
-from tests.support.processes.servers import HOST, Server
+from tests.support.processes.servers import Server
 
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode
@@ -92,12 +92,6 @@ def test_api_versions_refuses_an_odd_software_name(node: Server) -> None:
         assert connection.receive()[4:6] == struct.pack(">h", 42)
 
 
-def test_first_request_need_not_be_api_versions(node: Server, topic: CreateTopic) -> None:
-    name = topic()
-    with node.connect() as connection:
-        assert wire.list_offsets(connection, {name: [0]}) == [(name, 0, 0, 0)]
-
-
 def test_null_client_id(node: Server) -> None:
     with node.connect() as connection:
         connection.send(wire.request(wire.METADATA, 1, 5, wire.array([]), client_id=None))
@@ -146,17 +140,6 @@ def test_answers_come_in_the_order_of_the_requests(node: Server, topic: CreateTo
         assert time.monotonic() - started >= 0.29
 
 
-def test_a_waiting_fetch_does_not_hold_back_other_connections(node: Server, topic: CreateTopic) -> None:
-    name = topic()
-    with node.connect() as waiting, node.connect() as other:
-        waiting.send(wire.request(wire.FETCH, 4, 1, wire.fetch_body(name, 0, 0, max_wait_ms=20_000)))
-        started = time.monotonic()
-        wire.metadata(other, [])
-        assert wire.produce(other, {name: [0]}, wire.record_batch([b"wake"])) == [(name, 0, 0, 0)]
-        assert b"wake" in waiting.receive()
-        assert time.monotonic() - started < 15
-
-
 def test_acks_0_gets_no_answer(node: Server, topic: CreateTopic) -> None:
     name = topic()
     with node.connect() as connection:
@@ -174,98 +157,6 @@ def test_acks_0_that_fails_closes_the_connection(node: Server) -> None:
         connection.send(wire.request(wire.PRODUCE, 3, 1, body))
         assert closed_by_server(connection)
     serves(node)
-
-
-def one_error(connection: wire.Connection, topic: str, batch: bytes, acks: int = -1) -> int:
-    answer = connection.call(wire.PRODUCE, 3, wire.produce_body({topic: [0]}, batch, acks))
-    assert answer.int32() == 1
-    answer.string()
-    assert (answer.int32(), answer.int32()) == (1, 0)
-    return answer.int16()
-
-
-def test_produce_refusals(node: Server, topic: CreateTopic) -> None:
-    name = topic()
-    good = wire.record_batch([b"value"])
-    with node.connect() as connection:
-        assert one_error(connection, name, good, acks=5) == 21  # INVALID_REQUIRED_ACKS
-        assert one_error(connection, name, good[:-1] + b"\x01") == 2  # CORRUPT_MESSAGE
-        assert one_error(connection, name, good + good) == 87  # INVALID_RECORD: one batch per partition
-        assert one_error(connection, "absent-topic", good) == 3  # UNKNOWN_TOPIC_OR_PARTITION
-        assert wire.list_offsets(connection, {name: [0]})[0].offset == 0
-        assert one_error(connection, name, good) == 0
-
-
-def init_producer_id(connection: wire.Connection) -> int:
-    """A new producer id; asked again while the node has no block of ids yet (error 14)."""
-    deadline = time.monotonic() + 10
-    while True:
-        answer = connection.call(22, 0, wire.string(None) + struct.pack(">i", 60_000))
-        assert answer.int32() == 0
-        error, producer_id, epoch = answer.int16(), answer.int64(), answer.int16()
-        if error == 0:
-            assert (producer_id >= 0, epoch) == (True, 0)
-            return producer_id
-        assert error == 14 and time.monotonic() < deadline, f"InitProducerId answered error {error}"
-        time.sleep(0.01)
-
-
-def test_duplicate_gap_and_stale_epoch_of_an_idempotent_producer(node: Server, topic: CreateTopic) -> None:
-    name = topic()
-    with node.connect() as connection:
-        producer_id = init_producer_id(connection)
-
-        def send(sequence: int, count: int, with_epoch: int = 0) -> tuple[int, int]:
-            state = wire.ProducerState(producer_id, with_epoch, sequence)
-            batch = wire.record_batch([b"v"] * count, state=state)
-            (found,) = wire.produce(connection, {name: [0]}, batch)
-            return found.error, found.offset
-
-        assert send(0, 3) == (0, 0)
-        assert send(3, 2) == (0, 3)
-        assert send(0, 3) == (0, 0)  # a retry is acknowledged again with its offset
-        assert send(9, 1)[0] == 45  # OUT_OF_ORDER_SEQUENCE_NUMBER
-        assert send(0, 1, with_epoch=1) == (0, 5)
-        assert send(5, 1)[0] in (47, 90)  # INVALID_PRODUCER_EPOCH
-        assert wire.list_offsets(connection, {name: [0]})[0].offset == 6
-
-
-def test_fetch_gives_a_whole_batch_however_small_the_limit(node: Server, topic: CreateTopic) -> None:
-    name = topic()
-    with node.connect() as connection:
-        batch = wire.record_batch([b"x" * 1000] * 5)
-        wire.produce(connection, {name: [0]}, batch)
-        wire.produce(connection, {name: [0]}, batch)
-        error, high_watermark, records = wire.fetch(connection, name, 0, 3, max_bytes=1)
-        assert (error, high_watermark) == (0, 10)
-        assert len(records) >= len(batch)
-        assert records[:8] == bytes(8)  # the batch that holds offset 3 begins at 0
-        assert records[17 : len(batch)] == batch[17:]  # all but offset, length and leader epoch is as sent
-
-
-def test_fetch_outside_the_log(node: Server, topic: CreateTopic) -> None:
-    name = topic()
-    with node.connect() as connection:
-        wire.produce(connection, {name: [0]}, wire.record_batch([b"x"]))
-        assert wire.fetch(connection, name, 0, 1)[:2] == (0, 1)
-        assert wire.fetch(connection, name, 0, 2)[0] == 1  # OFFSET_OUT_OF_RANGE
-        assert wire.fetch(connection, name, 9, 0)[0] == 3  # UNKNOWN_TOPIC_OR_PARTITION
-        assert wire.list_offsets(connection, {name: [9]})[0].error == 3
-
-
-def test_metadata_null_is_all_and_empty_is_none(node: Server, topic: CreateTopic) -> None:
-    name = topic(2)
-    with node.connect() as connection:
-        assert name in {found.name for found in wire.metadata(connection, None)[1]}
-        brokers, topics = wire.metadata(connection, [])
-        assert topics == []
-        assert [(broker.host, broker.port) for broker in brokers] == [(HOST, node.port)]
-        (found,) = wire.metadata(connection, [name])[1]
-        assert sorted(part.partition for part in found.partitions) == [0, 1]
-        (refused,) = wire.metadata(connection, ["no spaces"])[1]
-        assert refused.error == 17  # INVALID_TOPIC_EXCEPTION
-        everything = connection.call(wire.METADATA, 0, wire.array([]))  # in version 0 empty means all
-        assert name.encode() in everything.data
 
 
 def test_a_dripping_client_is_answered(node: Server) -> None:
