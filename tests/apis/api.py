@@ -1,4 +1,4 @@
-"""What every api of a node can do, in one interface, so that a behaviour is written once and tested at each.
+"""What the clients of both APIs take and return, so that a behaviour is written once and tested at each.
 
 Errors are Kafka's names everywhere, "NONE" where there is none. Record batches are made by kafka-python where it can,
 so that a fault of the product's own codec does not hide.
@@ -6,8 +6,8 @@ so that a fault of the product's own codec does not hide.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple, Protocol
+from collections.abc import Sequence
+from typing import Any, NamedTuple
 
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
@@ -65,50 +65,6 @@ class GroupView(NamedTuple):
     def owners(self) -> dict[TopicPartition, str]:
         """Client ids by partition."""
         return {key: member.client_id for member in self.members for key in member.partitions}
-
-
-class Api(Protocol):
-    """One way into a node. Partition errors and refused calls look alike: Kafka's name."""
-
-    name: str
-
-    async def produce(self, topic: str, partition: int, batch: bytes, acks: int = -1) -> Written: ...
-    async def fetch(
-        self,
-        topic: str,
-        partition: int,
-        offset: int,
-        *,
-        leader_epoch: int = -1,
-        max_bytes: int = 1 << 20,
-        max_wait_ms: int = 0,
-    ) -> Fetched: ...
-    async def list_offset(
-        self, topic: str, partition: int, at: str | int, leader_epoch: int = -1
-    ) -> Listed: ...
-    async def partition_count(self, topic: str) -> int | str:
-        """Or the error."""
-        ...
-
-    async def producer_id(self) -> tuple[int, int]: ...
-    async def create_topic(
-        self, topic: str, count: int = 1, configs: Mapping[str, str] | None = None
-    ) -> str: ...
-    async def delete_topic(self, topic: str) -> str: ...
-    async def grow_topic(self, topic: str, count: int) -> str: ...
-    async def delete_records(self, topic: str, partition: int, before: int) -> str: ...
-    async def configs(self, topic: str) -> dict[str, str | None]: ...
-    async def set_config(self, topic: str, name: str, value: str) -> str: ...
-    async def commit(
-        self, group: str, offsets: Mapping[TopicPartition, int], metadata: str = ""
-    ) -> dict[TopicPartition, str]:
-        """As somebody who is no member."""
-        ...
-
-    async def committed(self, group: str) -> dict[TopicPartition, tuple[int, str]]: ...
-    async def describe(self, group: str) -> GroupView: ...
-    async def delete_group(self, group: str) -> str: ...
-    async def close(self) -> None: ...
 
 
 def batch_of(records: Sequence[Record], codec: str = "none", sender: Sender | None = None) -> bytes:

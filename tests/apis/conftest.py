@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from tests.apis.api import Api
-from tests.apis.inside import NewTopic, NodeInside, nothing_is_left
+from tests.apis.inside import Api, NewTopic, NodeInside, nothing_is_left
 from tests.apis.streams import GrpcWire
 from tests.support.clients.grpc_carrier import GrpcCarrier
 from tests.support.in_process.heartbeats import frequent_heartbeats  # noqa: F401

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from tests.apis.api import Api
 from tests.apis.grpc_api import GrpcApi
 from tests.apis.kafka_api import KafkaApi
 from tests.support.clients.grpc_carrier import GrpcCarrier
@@ -27,6 +26,9 @@ SETTINGS = (
     "odradek.grpc.listener=127.0.0.1:0",
     "socket.request.max.bytes=6000000",
 )
+#: Both have the same methods.
+Api = KafkaApi | GrpcApi
+NewName = Callable[[], str]
 NewTopic = Callable[..., Any]
 
 

@@ -11,7 +11,8 @@ from typing import Any, NamedTuple
 
 import grpc
 import grpc.aio
-from tests.apis.api import Api, TopicPartition, batch_of, values
+from tests.apis.api import TopicPartition, batch_of, values
+from tests.apis.inside import Api
 from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 from tests.support.in_process.heartbeats import SESSION_MS
 from tests.support.waiting import until
@@ -69,6 +70,9 @@ class GrpcWire:
 
     def cancel(self) -> None:
         self.call.cancel()
+
+
+OpenWire = Callable[..., GrpcWire]
 
 
 def subscribe(*topics: str, group: str = "", credit: int = CREDIT, **more: Any) -> pb.ConsumeRequest:

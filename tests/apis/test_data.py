@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 import pytest
-from tests.apis.api import CODECS, EARLIEST, LATEST, NOW_MS, Api, Sender, batch_of, values
-from tests.apis.inside import NewTopic
+from tests.apis.api import CODECS, EARLIEST, LATEST, NOW_MS, Sender, batch_of, values
+from tests.apis.inside import Api, NewTopic
 
 from odradek.proto.kafka.record_batch import Record
 

@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
-from tests.apis.api import Api, batch_of, values
+from tests.apis.api import batch_of, values
 from tests.apis.confluent_reader import ConfluentReader
-from tests.apis.inside import NewTopic, NodeInside
-from tests.apis.streams import GrpcWire, StreamReader, subscribe
+from tests.apis.inside import Api, NewName, NewTopic, NodeInside
+from tests.apis.streams import OpenWire, StreamReader, subscribe
 from tests.support.waiting import until
-
-OpenWire = Callable[..., GrpcWire]
-NewName = Callable[[], str]
-
 
 # -- topics and configs
 

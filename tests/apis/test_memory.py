@@ -6,8 +6,8 @@ import asyncio
 import os
 from collections.abc import Callable
 
-from tests.apis.api import Api, batch_of, values
-from tests.apis.inside import NewTopic, NodeInside
+from tests.apis.api import batch_of, values
+from tests.apis.inside import Api, NewTopic, NodeInside
 from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset
 from tests.support.garbage import left_in_cycles
 from tests.support.waiting import until

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from tests.apis.api import NOW_MS, Api
+from tests.apis.api import NOW_MS
 from tests.apis.grpc_api import publish_stream
-from tests.apis.inside import NewTopic, NodeInside
+from tests.apis.inside import Api, NewTopic, NodeInside
 from tests.apis.streams import subscribe
 from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 

@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from functools import partial
 from random import Random
 
 import pytest
-from tests.apis.api import NOW_MS, Api, batch_of, values
-from tests.apis.inside import NewTopic
-from tests.apis.streams import Got, GrpcWire, StreamReader, assign, at_offset, subscribe
+from tests.apis.api import NOW_MS, batch_of, values
+from tests.apis.inside import Api, NewName, NewTopic
+from tests.apis.streams import Got, OpenWire, StreamReader, assign, at_offset, subscribe
 from tests.support.clients.grpc_carrier import Refused
 from tests.support.waiting import until
 
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 
-OpenWire = Callable[..., GrpcWire]
-NewName = Callable[[], str]
 EARLIEST = record_pb2.Position(edge=record_pb2.EDGE_EARLIEST)
 LATEST = record_pb2.Position(edge=record_pb2.EDGE_LATEST)
 

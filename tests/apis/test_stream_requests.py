@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 
 import grpc.aio
 import pytest
-from tests.apis.api import Api
-from tests.apis.inside import NewTopic
-from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset, is_empty, send, subscribe
+from tests.apis.inside import Api, NewName, NewTopic
+from tests.apis.streams import OpenWire, StreamReader, assign, at_offset, is_empty, send, subscribe
 from tests.support.clients.grpc_carrier import Refused
 
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
-
-OpenWire = Callable[..., GrpcWire]
-NewName = Callable[[], str]
 
 # -- requests that cannot be right
 

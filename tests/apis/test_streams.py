@@ -5,21 +5,16 @@ from __future__ import annotations
 import asyncio
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
 import pytest
-from tests.apis.api import Api
-from tests.apis.inside import NewTopic, NodeInside
-from tests.apis.streams import GrpcWire, StreamReader, assign, is_empty, send, subscribe
+from tests.apis.inside import Api, NewName, NewTopic, NodeInside
+from tests.apis.streams import OpenWire, StreamReader, assign, is_empty, send, subscribe
 from tests.support.places import ROOT
 from tests.support.waiting import until
 
 from odradek.node.gateway.consume import service
 from odradek.v1 import record_service_pb2 as pb
-
-OpenWire = Callable[..., GrpcWire]
-NewName = Callable[[], str]
-
 
 # -- ends that the reader chooses
 

@@ -32,14 +32,20 @@ class Listeners:
         return broker_id not in self.refusing
 
 
-class MemoryLog:
-    """Commits one turn of the loop after the proposal."""
+class SteppedLog:
+    """A metadata log that keeps what was proposed until `commit`, or commits at once."""
 
-    def __init__(self, machine):
+    def __init__(self, machine, *, at_once=True):
         self.machine = machine
+        self.at_once = at_once
         self.is_leader = True
         self.leader_id = 1
-        self.index = 0
+        self.entries = []
+        self.waiting = []
+        self.snapshots = []
+
+    def take_snapshot(self):
+        self.snapshots.append(self.machine.snapshot())
 
     def read_index(self, applied=True):
         future = asyncio.get_running_loop().create_future()
@@ -48,13 +54,19 @@ class MemoryLog:
 
     def propose(self, data):
         future = asyncio.get_running_loop().create_future()
-        asyncio.get_running_loop().call_soon(self._commit, data, future)
+        self.waiting.append((data, future))
+        if self.at_once:
+            asyncio.get_running_loop().call_soon(self.commit)
         return future
 
-    def _commit(self, data, future):
-        self.index += 1
-        finish(self.machine.apply(self.index, data))
-        future.set_result(self.index)
+    def commit(self):
+        data, future = self.waiting.pop(0)
+        self.entries.append(data)
+        finish(self.machine.apply(len(self.entries), data))
+        future.set_result(len(self.entries))
+
+    def fail(self, error):
+        self.waiting.pop(0)[1].set_exception(error)
 
 
 class ActiveWorld:
@@ -72,7 +84,7 @@ class ActiveWorld:
             replace(ControllerSettings.of(NodeConfig()), is_alone=False, session_timeout_ms=2_000),
             self.listeners,
         )
-        self.log = MemoryLog(self.controller.machine)
+        self.log = SteppedLog(self.controller.machine)
         self.controller.attach(self.log)
 
     @property

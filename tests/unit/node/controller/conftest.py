@@ -5,6 +5,7 @@ import itertools
 from random import Random
 
 import pytest
+from tests.unit.node.controller.active_world import SteppedLog
 
 from odradek.common import slices
 from odradek.common.slices import finish
@@ -16,43 +17,6 @@ from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import EMPTY_IMAGE, BrokerImage, ListenerEndpoint
 from odradek.node.metadata.records import ClusterRecord, RegisterBrokerRecord
 from odradek.node.runtime.deadline_timer import DeadlineTimer
-
-
-class SteppedLog:
-    """A metadata log that keeps what was proposed until `commit`, or commits at once."""
-
-    def __init__(self, machine, *, at_once=True):
-        self.machine = machine
-        self.at_once = at_once
-        self.is_leader = True
-        self.leader_id = 1
-        self.entries = []
-        self.waiting = []
-        self.snapshots = []
-
-    def take_snapshot(self):
-        self.snapshots.append(self.machine.snapshot())
-
-    def read_index(self, applied=True):
-        future = asyncio.get_running_loop().create_future()
-        future.set_result(0)
-        return future
-
-    def propose(self, data):
-        future = asyncio.get_running_loop().create_future()
-        self.waiting.append((data, future))
-        if self.at_once:
-            asyncio.get_running_loop().call_soon(self.commit)
-        return future
-
-    def commit(self):
-        data, future = self.waiting.pop(0)
-        self.entries.append(data)
-        finish(self.machine.apply(len(self.entries), data))
-        future.set_result(len(self.entries))
-
-    def fail(self, error):
-        self.waiting.pop(0)[1].set_exception(error)
 
 
 def new_timer(on_due):
@@ -114,11 +78,6 @@ def effective():
 @pytest.fixture
 def make_timer():
     return new_timer
-
-
-@pytest.fixture
-def stepped():
-    return SteppedLog
 
 
 @pytest.fixture

@@ -3,7 +3,7 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
-from tests.unit.node.controller.active_world import ActiveWorld
+from tests.unit.node.controller.active_world import ActiveWorld, SteppedLog
 
 from odradek.common.slices import finish
 from odradek.node.config import NodeConfig
@@ -18,14 +18,14 @@ def log_of(controller):
     return controller._operations._log
 
 
-async def test_listeners_hear_nothing_of_the_past(effective, stepped, make_broker, make_timer, controller):
+async def test_listeners_hear_nothing_of_the_past(effective, make_broker, make_timer, controller):
     await controller.create_topics([NewTopic("t")])
     await controller.delete_topics(["t"], [])
     await controller.create_topics([NewTopic("t")])
     again = Controller(1, effective, Random(8), make_timer, ControllerSettings.of(NodeConfig()))
     heard = []
     again.subscribe(lambda delta, image: heard.append(len(delta.deleted_topics)))
-    again.attach(stepped(again.machine))
+    again.attach(SteppedLog(again.machine))
     for index, entry in enumerate(log_of(controller).entries, start=1):
         finish(again.machine.apply(index, entry))
         log_of(again).entries.append(entry)
@@ -45,10 +45,10 @@ async def test_a_config_that_changes_the_rules_changes_partitions_with_it():
     await world.create((1, 2))
     await world.propose(1)
     assert world.show() == "1 leads 1 2, isr 1, elr 2 (epoch 0)"
-    entries = world.log.index
+    entries = len(world.log.entries)
     await world.controller.incremental_alter_configs([settled("min.insync.replicas", "1")])
     assert world.show() == "1 leads 1 2, isr 1 (epoch 0)"
-    assert world.log.index == entries + 1
+    assert len(world.log.entries) == entries + 1
 
 
 async def test_what_nobody_leads_is_led_when_an_unclean_election_is_allowed():
@@ -76,9 +76,9 @@ async def test_leaders_go_back_to_the_preferred_replicas_after_an_interval():
     assert world.show() == "2 leads 1 2 3, isr 2 3 1 (epoch 1)"
     await world.run_ms(500, 1, 2, 3)
     assert world.show() == "1 leads 1 2 3, isr 2 3 1 (epoch 2)"
-    entries = world.log.index
+    entries = len(world.log.entries)
     await world.run_ms(301_500, 1, 2, 3, step_ms=1_500)
-    assert world.log.index == entries
+    assert len(world.log.entries) == entries
 
 
 async def test_a_controller_that_is_none_any_more_balances_nothing():
@@ -89,10 +89,10 @@ async def test_a_controller_that_is_none_any_more_balances_nothing():
     await world.propose(2, 3, number=0)
     world.controller.on_leadership(False, 1)
     world.log.is_leader = False
-    entries = world.log.index
+    entries = len(world.log.entries)
     world.clock.advance(600_000)
     await world.settle()
-    assert world.log.index == entries
+    assert len(world.log.entries) == entries
 
 
 async def test_where_the_active_controller_is():

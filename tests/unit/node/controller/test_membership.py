@@ -133,9 +133,9 @@ async def test_an_isr_is_made_right_when_the_first_of_it_is_heard_of(world):
     await world.settle()
     assert world.show(2) == "1 leads 3 1 2, isr 1 2 (epoch 1)"
     await world.beat(2)
-    entries = world.log.index
+    entries = len(world.log.entries)
     await world.run_ms(1_000, 1, 2)
-    assert world.log.index == entries
+    assert len(world.log.entries) == entries
 
 
 @pytest.mark.parametrize("pause_ms", [1_990, 2_100, 3_600_000])
@@ -185,9 +185,9 @@ async def test_who_is_taken_out_is_not_watched(world):
     assert (await world.controller.unregister_broker(3)).error is ErrorCode.NONE
     missing = await world.controller.unregister_broker(3)
     assert missing.error is ErrorCode.BROKER_ID_NOT_REGISTERED
-    entries = world.log.index
+    entries = len(world.log.entries)
     await world.run_ms(3_000, 1, 2)
-    assert world.log.index == entries
+    assert len(world.log.entries) == entries
     assert (await world.register(3)).error is ErrorCode.NONE
     assert world.fenced() == [3]
 
@@ -251,12 +251,11 @@ async def test_a_full_broker_hands_over_once_a_writer_is_heard_of(world):
 
 def hold_entries(world):
     """Entries stay in flight until the returned function is called."""
-    held = []
-    world.log._commit = lambda *entry: held.append(entry)
+    world.log.at_once = False
 
     def commit():
-        del world.log._commit
-        world.log._commit(*held.pop())
+        world.log.at_once = True
+        world.log.commit()
 
     return commit
 
