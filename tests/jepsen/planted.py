@@ -129,14 +129,14 @@ def stale_leader_acknowledges(patch: Patches) -> None:
 
 def high_watermark_does_not_wait_for_the_next_leader(patch: Patches) -> None:
     """What counts is everybody in sync but the first follower, who is the first to be elected."""
-    count = Replica._count
+    count = Replica._recompute_in_sync
 
     def without_one(self: Replica) -> None:
         count(self)
         if self._counted:
             del self._counted[0]
 
-    patch.setattr(Replica, "_count", without_one)
+    patch.setattr(Replica, "_recompute_in_sync", without_one)
 
 
 def refused_after_it_was_written(patch: Patches) -> None:

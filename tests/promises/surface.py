@@ -68,7 +68,7 @@ def write(release, surface):
             waived = {f"no-longer-{word}" for word in before - words if word.startswith("needs:")}
             added = (words | waived) - before
             if added or name not in earlier:
-                print(f"{name}:", *sorted(added), file=out)
+                out.write(" ".join([f"{name}:", *sorted(added)]) + "\n")
 
 
 def breaks(recorded, surface):

@@ -75,7 +75,7 @@ def _shrunk_before_the_controller_agrees(patch: pytest.MonkeyPatch) -> None:
         proposal = shrink(self, *arguments)
         if proposal is not None:
             self.isr = proposal.isr
-            self._count()
+            self._recompute_in_sync()
         return proposal
 
     patch.setattr(Replica, "propose_shrink", eager)

@@ -8,9 +8,10 @@ from __future__ import annotations
 from random import Random
 
 from tests.sim.disk import SimDisk
+from tests.support.in_process.storage_kit import read_offsets
 
 from odradek.raft.store.wal_format import decode_frame
-from odradek.storage.log.checkpoints import RECOVERY_POINTS, read_offsets
+from odradek.storage.log.checkpoints import RECOVERY_POINTS
 
 
 def lose_of_raft(disk: SimDisk, random: Random) -> str | None:

@@ -91,28 +91,28 @@ def high_watermark_over_the_isr_instead_of_the_maximal_isr(patch: Patches) -> No
         wanted = min(self.min_insync_replicas, len(self.followers) + 1)
         self.has_enough_replicas = len(self.isr) >= wanted
 
-    patch.setattr(Replica, "_count", count)
+    patch.setattr(Replica, "_recompute_in_sync", count)
 
 
 def high_watermark_does_not_wait_for_one_follower(patch: Patches) -> None:
-    original = Replica._count
+    original = Replica._recompute_in_sync
 
     def count(self: Replica) -> None:
         original(self)
         if len(self._counted) > 1:
             self._counted.pop()
 
-    patch.setattr(Replica, "_count", count)
+    patch.setattr(Replica, "_recompute_in_sync", count)
 
 
 def min_insync_replicas_ignored(patch: Patches) -> None:
-    original = Replica._count
+    original = Replica._recompute_in_sync
 
     def count(self: Replica) -> None:
         original(self)
         self.has_enough_replicas = True
 
-    patch.setattr(Replica, "_count", count)
+    patch.setattr(Replica, "_recompute_in_sync", count)
 
 
 def lease_ignored(patch: Patches) -> None:

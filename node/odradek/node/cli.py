@@ -210,7 +210,7 @@ def _run_processes(configs: Sequence[NodeConfig], options: argparse.Namespace) -
         return run_node(config, open_node, parent=parent)
 
     def announce(serving: Sequence[Listening]) -> None:
-        ports = [one.addresses[0].rpartition(":")[2] for one in serving]
+        ports = [str(split_address(node.addresses[0])[1]) for node in serving]
         _announce(configs[0], serving[0], options.parent, ports)
 
     return EXIT_CLEAN if HostProcesses(configs, run, announce).run() else EXIT_FAILED

@@ -4,9 +4,15 @@ import asyncio
 from contextlib import suppress
 
 from odradek.common.addresses import split_address
+from odradek.common.slices import finish
 from odradek.proto.kafka.api import response_class
 from odradek.proto.kafka.codec import decode_exactly
-from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
+from odradek.proto.kafka.headers import (
+    RequestHeader,
+    decode_response_header,
+    encode_request_frame,
+    response_frame_steps,
+)
 
 
 class KafkaStream:
@@ -50,3 +56,7 @@ class KafkaStream:
         with suppress(asyncio.IncompleteReadError, ConnectionResetError):
             async with asyncio.timeout(20):
                 return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4)))
+
+
+def encode_response_frame(correlation_id, key, version, message):
+    return finish(response_frame_steps(correlation_id, key, version, message))

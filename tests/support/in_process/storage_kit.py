@@ -6,6 +6,7 @@ from odradek.proto.kafka.record_batch import TRANSACTIONAL, EndTxnMarker, Record
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.limits import StorageLimits
+from odradek.storage.log.checkpoints import _offset_in, _read_lines
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 
@@ -161,3 +162,9 @@ def end_txn(log, producer_id, *, commit, version=1, leader_epoch=0, timestamp=NO
     result = log.append_marker(producer_id, epoch, EndTxnMarker(commit, 0), version, leader_epoch, timestamp)
     assert result.error == 0, result
     return result.base_offset
+
+
+def read_offsets(disk, path):
+    """The offsets of a checkpoint file; None if it is missing or damaged."""
+    lines = _read_lines(disk, path)
+    return None if lines is None else {name: _offset_in(line) for name, line in lines.items()}

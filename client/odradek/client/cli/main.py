@@ -134,7 +134,7 @@ class CommandParser(argparse.ArgumentParser):
         try:
             sys.stdout.flush()
         except BrokenPipeError:
-            _drop_stdout()
+            drop_stdout()
         super().exit(status, message)
 
     def error(self, message: str) -> NoReturn:
@@ -292,13 +292,13 @@ def guarded(run: Run, options: argparse.Namespace) -> int:
     except KeyboardInterrupt:
         return exits.INTERRUPTED
     except BrokenPipeError:
-        _drop_stdout()
+        drop_stdout()
         return exits.OK
     except Exception as error:
         return report(error)
 
 
-def _drop_stdout() -> None:
+def drop_stdout() -> None:
     """Redirect stdout to /dev/null after its reader closed the pipe, or Python's last flush would print an error."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 

@@ -73,7 +73,7 @@ class Replica:
         offsets: PartitionOffsets,
         high_watermark: int = 0,
         min_insync_replicas: int = 1,
-        host_of: Callable[[int], int] = int,
+        host_of: Callable[[int], int] = lambda broker_id: broker_id,
     ) -> None:
         """Create a replica that is neither leader nor follower yet, at the checkpointed `high_watermark`. `host_of`
         maps a broker to its host; by default each has its own."""
@@ -290,7 +290,7 @@ class Replica:
         joining = eligible and caught_up and follower.keeps_up
         if joining != follower.is_joining:
             follower.is_joining = joining
-            self._count()
+            self._recompute_in_sync()
         end = follower.log_end_offset
         if not eligible or self.proposal is not None or not (is_asking or caught_up):
             return None
@@ -311,7 +311,7 @@ class Replica:
         }
         for broker_id in late:
             self.followers[broker_id].is_joining = False
-        self._count()
+        self._recompute_in_sync()
         kept = tuple(broker_id for broker_id in self.isr if broker_id not in late)
         if not self.is_leader or self.proposal is not None or kept == self.isr:
             return None
@@ -324,12 +324,13 @@ class Replica:
         outcome = outcome_of(answer.error)
         if outcome is IsrOutcome.REFUSED:
             self.proposal = None
-            self._count()
+            self._recompute_in_sync()
         elif outcome is IsrOutcome.APPLIED:
             if answer.leader_epoch != self.leader_epoch or answer.partition_epoch < self.partition_epoch:
                 return IsrOutcome.OUTDATED
             self.proposal = None
-            self._awaits_image = self._awaits_image or not set(self.isr) <= set(answer.isr)
+            has_shrunk = not set(self.isr) <= set(answer.isr)
+            self._awaits_image = self._awaits_image or has_shrunk
             self._set_isr(answer.isr, answer.partition_epoch)
         return outcome
 
@@ -346,7 +347,7 @@ class Replica:
         self.min_insync_replicas = number
         if not self.is_leader:
             return False
-        self._count()
+        self._recompute_in_sync()
         return self.advance()
 
     # -- the ISR
@@ -359,15 +360,15 @@ class Replica:
             epoch = ANY_BROKER_EPOCH if follower is None else follower.broker_epoch
             members.append(IsrMember(broker_id, own_broker_epoch if broker_id == self.node_id else epoch))
         self.proposal = IsrProposal(self.leader_epoch, self.partition_epoch, tuple(members))
-        self._count()
+        self._recompute_in_sync()
         return self.proposal
 
     def _set_isr(self, isr: tuple[int, ...], partition_epoch: int) -> None:
         self.isr = isr
         self.partition_epoch = partition_epoch
-        self._count()
+        self._recompute_in_sync()
 
-    def _count(self) -> None:
+    def _recompute_in_sync(self) -> None:
         """Recompute which followers the high watermark waits for, and whether `min.insync.replicas` is met."""
         for broker_id, follower in self.followers.items():
             if self.is_maximal_member(broker_id):
@@ -379,9 +380,10 @@ class Replica:
         ]
         wanted = 1 if self._led is None else self._led.needed_in_sync(self.min_insync_replicas)
         # Count hosts too, because a replica that moves between two processes of a host is in the ISR twice for a while.
-        wanted_hosts = min(wanted, len({*map(self.host_of, (self.node_id, *self.followers))}))
+        hosts = {self.host_of(broker_id) for broker_id in (self.node_id, *self.followers)}
+        hosts_in_sync = {self.host_of(broker_id) for broker_id in self.isr}
         self.has_enough_replicas = (
             len(self.isr) >= wanted
-            and len({*map(self.host_of, self.isr)}) >= wanted_hosts
+            and len(hosts_in_sync) >= min(wanted, len(hosts))
             and not self._has_eligible_others
         )

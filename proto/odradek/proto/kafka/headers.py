@@ -80,10 +80,6 @@ def request_frame_steps(header: RequestHeader, message: Message) -> Steps[list[B
     return buffers
 
 
-def encode_response_frame(correlation_id: int, key: int, version: int, message: Message) -> list[Buffer]:
-    return finish(response_frame_steps(correlation_id, key, version, message))
-
-
 def response_frame_steps(
     correlation_id: int, key: int, version: int, message: Message
 ) -> Steps[list[Buffer]]:

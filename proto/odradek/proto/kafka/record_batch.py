@@ -58,7 +58,7 @@ CONTROL_COMMIT: Final = 1
 DEFAULT_DECOMPRESSION_LIMIT: Final = 64 * 1024 * 1024
 """The limit in bytes for the records of one batch after decompression."""
 
-_HEADER: Final = struct.Struct(">qiibIhiqqqhii")
+_HEADER: Final = struct.Struct(">qiibIhiqqqhii")  # the fields of `BatchHeader`, in their order
 _OFFSET_OF_LEADER_EPOCH: Final = 12
 _OFFSET_OF_CRC: Final = 17
 OFFSET_OF_ATTRIBUTES: Final = 21

@@ -131,7 +131,7 @@ class Flusher(ABC):
     def _count(self, ended: SyncRound, elapsed_ns: int) -> None:
         self.rounds += 1
         self.synced_targets += len(ended.targets)
-        self.durations[elapsed_ns.bit_length()] += 1
+        self.durations[elapsed_ns.bit_length()] += 1  # a histogram by powers of two
         self.durations[SUM] += elapsed_ns
 
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 import base64
 import binascii
 import re
-from collections.abc import Iterator, Mapping, MutableMapping
+from collections.abc import Iterator, MutableMapping
 from contextlib import suppress
 from typing import Final
 
@@ -67,12 +67,6 @@ def decode_partition_metadata(data: bytes) -> bytes | None:
     except (binascii.Error, ValueError):
         return None
     return topic_id if len(topic_id) == 16 and fields.get("version") == "0" else None
-
-
-def read_offsets(disk: Disk, path: str) -> Mapping[str, int] | None:
-    """Offsets of a checkpoint file; None if it is missing or damaged. Raises DiskError."""
-    lines = _read_lines(disk, path)
-    return None if lines is None else {name: _offset_in(line) for name, line in lines.items()}
 
 
 def _read_lines(disk: Disk, path: str) -> dict[str, str] | None:

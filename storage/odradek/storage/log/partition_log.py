@@ -62,6 +62,7 @@ _STORAGE_ERROR: Final = ErrorCode.KAFKA_STORAGE_ERROR
 QUICK_BYTES: Final = 128 * 1024
 """Recovery scans this many bytes so quickly that no file is written to spare it the work."""
 _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
+_NEWEST_PRODUCE: Final = 13
 
 
 @dataclass(slots=True)
@@ -375,7 +376,8 @@ class PartitionLog:
         """Wait for the load and the syncs that must come before the next append."""
         try:
             while not self.is_ready and not self.is_offline:
-                if (local := (yield from self.load_steps())) is None:
+                local = yield from self.load_steps()
+                if local is None:
                     return _STORAGE_ERROR
                 yield from local.settle()
                 if not local.has_directory:
@@ -392,7 +394,7 @@ class PartitionLog:
         records: Produced,
         leader_epoch: int,
         now_ms: int,
-        produce_version: int = 13,
+        produce_version: int = _NEWEST_PRODUCE,
         gaps: SequenceGapPolicy | None = None,
         bulk: Hashable = None,
         checked: Validated | Rejected | None = None,
@@ -411,7 +413,7 @@ class PartitionLog:
         position = local.active.size
         batches = records if isinstance(records, list) else [records or bytearray()]
 
-        # Most batches are plain, and one call checks them all. Any other gets the full validation.
+        # One call checks all batches of the usual kind (see `plain_batches`). Any other gets the full validation.
         joined = None
         if checked is None:
             joined = join_plain(batches, base_offset, position, leader_epoch, now_ms, self._plain_limits)
@@ -421,7 +423,7 @@ class PartitionLog:
             if (config.queue_enable and may_have_queue_headers(data)) or not producers.are_next(headers):
                 joined = None
         if joined is None:
-            if batches is records:
+            if isinstance(records, list):
                 return _NOT_PLAIN
             valid = self._check(batches[0], leader_epoch, now_ms, produce_version, gaps, checked)
             if isinstance(valid, AppendResult):
@@ -455,7 +457,13 @@ class PartitionLog:
             self.update_first_unstable()
         self._after_append(local, size, now_ms, bulk)
         return AppendResult(
-            _NONE, base_offset, end_offset - 1, append_ms, self.offsets.log_start, size, later_offsets
+            _NONE,
+            base_offset,
+            last_offset=end_offset - 1,
+            log_append_time_ms=append_ms,
+            log_start_offset=self.offsets.log_start,
+            size=size,
+            later_offsets=later_offsets,
         )
 
     def _check(
@@ -549,12 +557,13 @@ class PartitionLog:
         self.producers.take_in(records, found.headers, now_ms)
         self.update_first_unstable()
         self._after_append(local, found.size, now_ms, bulk)
-        return AppendResult(_NONE, first.base_offset, last_offset, NO_TIMESTAMP, self.offsets.log_start)
+        return AppendResult(_NONE, first.base_offset, last_offset, log_start_offset=self.offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> Steps[ErrorCode]:
         """Durably adopt the leader's purge point, the offset up to which compaction removed tombstones."""
         # Earlier truncations must be durable, or a crash could bring segments back under this purge point.
-        if (yield from self.prepare_append()) or (local := self.load()) is None:
+        error = yield from self.prepare_append()
+        if error or (local := self.load()) is None:
             return _STORAGE_ERROR
         try:
             local.write_purge_point(point)
@@ -631,7 +640,7 @@ class PartitionLog:
     def durable_start_offset(self) -> int:
         """The offset below which no crash brings records back."""
         start = self.log_start_offset
-        return start and min(start, self.log_dir.log_start_offsets.saved(self.name))
+        return min(start, self.log_dir.log_start_offsets.saved(self.name)) if start else 0
 
     def save_start_offset(self) -> Steps[ErrorCode]:
         """Make the log start offset durable without waiting for the next maintenance."""
@@ -678,5 +687,10 @@ def _not_appended(verdict: Duplicate | ErrorCode, config: LogConfig, log_start_o
         return AppendResult(verdict)
     stamp_ms = verdict.timestamp if config.message_timestamp_type == "LogAppendTime" else -1
     return AppendResult(
-        ErrorCode.NONE, verdict.base_offset, verdict.last_offset, stamp_ms, log_start_offset, duplicate=True
+        ErrorCode.NONE,
+        verdict.base_offset,
+        verdict.last_offset,
+        log_append_time_ms=stamp_ms,
+        log_start_offset=log_start_offset,
+        duplicate=True,
     )

@@ -209,7 +209,8 @@ class Segment:
         """Read both indexes, or rebuild them from the batches if they are missing or invalid. Raises DiskError."""
         self.open()
         offsets, times = self._read_indexes(self.size)
-        if offsets is None or times is None or not self._matches_data(offsets) or (self.size and not times):
+        lacks_times = self.size > 0 and not times
+        if offsets is None or times is None or not self._matches_data(offsets) or lacks_times:
             self.rebuild()
         else:
             self._offsets, self._times = offsets, times
@@ -281,7 +282,7 @@ class Segment:
         assert entry is not None, f"{self.path}: no index entry at {position}"
         indexed_offset, _ = entry
         times.truncate_offsets(indexed_offset + 1)
-        self._max_timestamp, self.max_timestamp_offset = times.last_entry or (-1, self.base_offset)
+        self._max_timestamp, self.max_timestamp_offset = times.last_entry or (NO_TIMESTAMP, self.base_offset)
         self._offsets, self._times = offsets, times
         self._since_entry = 0
         return position
@@ -324,7 +325,8 @@ class Segment:
         data, headers, end_offset, newest_ms, newest_offset, later_offsets, later_positions = joined
         self.next_offset = end_offset
         if newest_ms > self._max_timestamp:
-            self._max_timestamp, self.max_timestamp_offset = newest_ms, newest_offset
+            self._max_timestamp = newest_ms
+            self.max_timestamp_offset = newest_offset
         self._since_entry += len(data) - headers[0].size
         self._tail.extend(later_offsets, later_positions)
 
@@ -386,11 +388,15 @@ class Segment:
         headers = list(self.scan(start))
         self.next_offset = max((header.last_offset + 1 for _, header in headers), default=self.base_offset)
         self.times.truncate_offsets(self.next_offset)
-        self._max_timestamp, self.max_timestamp_offset = self.times.last_entry or (-1, self.base_offset)
+        self._max_timestamp, self.max_timestamp_offset = self.times.last_entry or (
+            NO_TIMESTAMP,
+            self.base_offset,
+        )
         self._since_entry = self.size - start
         for position, header in headers:
             if header.max_timestamp > self.max_timestamp and header.record_count:
-                self._max_timestamp, self.max_timestamp_offset = header.max_timestamp, header.last_offset
+                self._max_timestamp = header.max_timestamp
+                self.max_timestamp_offset = header.last_offset
             self._tail.add(header.base_offset, position)
         if not self._size:
             self.first_timestamp = None
@@ -406,7 +412,8 @@ class Segment:
 
     def scan_chunks(self, position: int) -> Iterator[tuple[int, list[BatchHeader]]]:
         """Like `scan`, but yield the headers of each read together, after the position of the first."""
-        wanted = few = min(WALK_BYTES, _CHUNK_BYTES)  # at first, and after a large batch
+        few = min(WALK_BYTES, _CHUNK_BYTES)  # the bytes to read at first, and after a large batch
+        wanted = few
         lowest = self.base_offset  # the range in which the next batch must begin
         highest = self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
         while (left := self.size - position) >= HEADER_SIZE:  # the segment may grow while the caller pauses
@@ -419,7 +426,9 @@ class Segment:
                 offset = header.base_offset
                 size = header.batch_length + LOG_OVERHEAD
                 delta = header.last_offset_delta
-                if not (HEADER_SIZE <= size <= left - at and delta >= 0 and lowest <= offset <= highest):
+                is_whole = HEADER_SIZE <= size <= left - at
+                is_in_order = delta >= 0 and lowest <= offset <= highest
+                if not (is_whole and is_in_order):
                     break
                 lowest = highest = offset + delta + 1  # also in a compacted log: see `gaps`
                 headers.append(header)
@@ -460,7 +469,8 @@ class Segment:
         """Read whole batches below `end_offset`, from the one that holds `offset` on, in at most `max_bytes`.
 
         With `min_one_batch` the first batch is returned even if it is larger. Above `copied_max` bytes, only the
-        unchecked byte range is returned. Raises DiskError, and without `may_block` NotCachedError on a cache miss.
+        unchecked byte range is returned. `skips_empty` leaves out batches that compaction has emptied.
+        Raises DiskError, and without `may_block` NotCachedError on a cache miss.
         """
         file = self.open()
         pread: Read = file.pread if may_block else file.pread_cached
@@ -489,8 +499,10 @@ class Segment:
                     pread = batch_positions.read_ahead(pread, position, min(stop + PREFIX_SIZE, size))
                 stop = self._end_of_last(pread, offset, position, stop, end_offset)
             else:
-                pread = file.pread if size - position <= _FRESH_BYTES else pread
-                stop = (tail.cut(stop) or 0) if stop < end else stop
+                if size - position <= _FRESH_BYTES:  # just written, so it is in the page cache
+                    pread = file.pread
+                if stop < end:
+                    stop = tail.cut(stop) or 0
             if stop <= position and min_one_batch:
                 stop = self._end_of_first(pread, offset, position, end_offset)
             if stop <= position:
@@ -517,7 +529,8 @@ class Segment:
         self._measure_first(pread, offset, position)
         index = self.offsets
         offsets = range(self.base_offset, self.next_offset)
-        entry = max(position, min(index.lookup(end_offset - 1), index.position_before(stop)))
+        last_indexed = min(index.lookup(end_offset - 1), index.position_before(stop))
+        entry = max(position, last_indexed)
         at, last = batch_positions.follow(pread, entry, stop, offsets, end_offset)
         if at < 0:  # bytes were inserted or lost on the way to the entry
             at, last = batch_positions.follow(pread, position, stop, offsets, end_offset)

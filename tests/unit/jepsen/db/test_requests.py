@@ -6,10 +6,10 @@ import struct
 import threading
 
 import pytest
+from tests.support.clients.kafka_stream import encode_response_frame
 
 from odradek.jepsen.db import requests
 from odradek.jepsen.db.requests import Seen
-from odradek.proto.kafka.headers import encode_response_frame
 from odradek.proto.kafka.messages.metadata import MetadataResponse
 from odradek.proto.kafka.messages.raft import DescribeQuorumResponse
 

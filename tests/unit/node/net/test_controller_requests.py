@@ -3,11 +3,12 @@
 import asyncio
 
 import pytest
+from tests.support.clients.kafka_stream import encode_response_frame
 from tests.support.descriptors import no_descriptors
 
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError
-from odradek.proto.kafka.headers import decode_request_header, encode_response_frame
+from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from odradek.raft.ports import CannotBeAskedError, NotAskedError
 

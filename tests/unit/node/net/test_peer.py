@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from unittest.mock import Mock
 
 import pytest
+from tests.support.clients.kafka_stream import encode_response_frame
 from tests.support.waiting import until
 
 from odradek.node.config import NodeConfig
@@ -18,7 +19,7 @@ from odradek.node.net.peer import (
 )
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.node.security.dialer import Dialer
-from odradek.proto.kafka.headers import decode_request_header, encode_response_frame
+from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 
 

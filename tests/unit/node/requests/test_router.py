@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from tests.support.clients.kafka_errors import errors_in
 from tests.support.clients.kafka_messages import build
+from tests.support.clients.kafka_stream import encode_response_frame
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.handlers.envelope import answer_node
@@ -28,7 +29,6 @@ from odradek.node.security.authorization.rules import authorize
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode as E
-from odradek.proto.kafka.headers import encode_response_frame
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest, HeartbeatRequest
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, EnvelopeRequest, EnvelopeResponse
 from odradek.proto.kafka.messages.produce import ProduceRequest

@@ -1,4 +1,5 @@
 import pytest
+from tests.support.clients.kafka_stream import encode_response_frame
 
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import DecodeError, EncodeError, decode_exactly, encode_to_bytes
@@ -7,7 +8,6 @@ from odradek.proto.kafka.headers import (
     decode_request_header,
     decode_response_header,
     encode_request_frame,
-    encode_response_frame,
 )
 from odradek.proto.kafka.messages import header as derived
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse

@@ -7,7 +7,6 @@ import os
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +18,7 @@ from odradek.client.cli.main import (
     argument,
     complain,
     completes,
+    drop_stdout,
     leaf,
     period_ms,
     report,
@@ -347,9 +347,11 @@ class _Written:
             self.count += 1
             if self._verbose:
                 where = future.result()
-                with suppress(BrokenPipeError):  # the records are still to be written
+                try:
                     sys.stdout.write(f"{where.topic}/{where.partition}@{where.offset}\n")
                     sys.stdout.flush()
+                except BrokenPipeError:
+                    drop_stdout()  # the other records are still written, and the exit code is theirs
 
 
 async def _send_all(

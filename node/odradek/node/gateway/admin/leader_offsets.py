@@ -49,7 +49,8 @@ async def list_offsets(
             return found
         topic, index = partitions[0]
         error = ErrorCode(found[topic, index].error_code)
-        if not error.retriable or call.now_s() + RETRY_S >= give_up_s:
+        may_pass = error.retriable or error is ErrorCode.BROKER_NOT_AVAILABLE  # while a leader loads its ACLs
+        if not may_pass or call.now_s() + RETRY_S >= give_up_s:
             message = f"no leader tells the offsets of {topic}/{index}: {error.name}"
-            raise CallError(ErrorCode.LEADER_NOT_AVAILABLE if error.retriable else error, message)
+            raise CallError(ErrorCode.LEADER_NOT_AVAILABLE if may_pass else error, message)
         await asyncio.sleep(RETRY_S)

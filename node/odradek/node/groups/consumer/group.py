@@ -80,7 +80,8 @@ def _matching(text: str, image: MetadataImage, ports: GroupPorts) -> Steps[list[
         message = f"SubscribedTopicRegex `{text:.200}` is not a valid regular expression: {error!s:.200}."
         raise GroupError(ErrorCode.INVALID_REGULAR_EXPRESSION, message) from None
     # An application that subscribes to `.*` cannot parse the records of internal topics.
-    internal = map(ports.internal_topic, INTERNAL_TOPIC_IDS) if "__" in text else ()
+    asks_for_them = any(choice.lstrip("(^").startswith("__") for choice in text.split("|"))
+    internal = map(ports.internal_topic, INTERNAL_TOPIC_IDS) if asks_for_them else ()
     found = []
     for topic in chain(image.topics_by_name.values(), internal):
         if topic and pattern.fullmatch(topic.name):

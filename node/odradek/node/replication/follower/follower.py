@@ -247,11 +247,9 @@ class ReplicaFetcher:
                 wait_ms_max = self._source.wait_ms_max
                 if self._unsaved_starts:
                     self._report_saved_starts()
-                if (
-                    self._aside
-                    or self._unsaved_starts
-                    or (self._kind is FetcherKind.MAIN and any(self._source.by_kind[1:]))
-                ):
+                # The fetchers behind the main one are true while they have partitions, which may come back to it.
+                may_get_more = self._kind is FetcherKind.MAIN and any(self._source.by_kind[1:])
+                if self._aside or self._unsaved_starts or may_get_more:
                     wait_ms_max = wait_ms_max or HAND_OVER_MS
                 broker_epoch = self._ports.broker_epoch()
                 if broker_epoch != self._sent_broker_epoch:
@@ -333,7 +331,8 @@ class ReplicaFetcher:
                     continue  # the response is for an earlier position or leader epoch
                 partition = self._partitions[followed]
                 is_new_log = bool(answer.records) and partition.log.is_blank
-                new_logs += is_new_log
+                if is_new_log:
+                    new_logs += 1
                 if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
                     out_of_range.append(followed)
                 elif answer.error_code:
@@ -347,7 +346,8 @@ class ReplicaFetcher:
                     followed.kind = FetcherKind.NEW_LOGS  # which fetches these records again
                     self._report_when_durable(partition, followed)
                 else:
-                    written += bool(answer.records)
+                    if answer.records:
+                        written += 1
                     is_bulk = written > _BULK_FROM or self._kind is not FetcherKind.MAIN
                     yield from self._apply_records(partition, followed, answer, is_bulk)
         return out_of_range

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from tests.support.clients.kafka_stream import encode_response_frame
 from tests.support.in_process.data_path import CONTEXT, Place, at, batch, fetch_request, produce_request
 from tests.support.in_process.metered import INCARNATION, Node, row
 
@@ -10,7 +11,7 @@ from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.api import EncodedResponse, answer_of
 from odradek.node.requests.context import handshake_id_of
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
-from odradek.proto.kafka.headers import RequestHeader, encode_request_frame, encode_response_frame
+from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.record_batch import iter_headers
 
 ANYBODY = {"user": None}

@@ -203,6 +203,8 @@ async def test_version_0_gets_a_member_id_and_an_internal_topic_is_subscribed_on
     assert not by_pattern.assignment.topic_partitions
     by_prefix = await send(kafka, join(CONSUMER, group_id="monitor", subscribed_topic_regex="__c.*"))
     assert by_prefix.assignment == by_name.assignment
+    by_chance = await send(kafka, join(CONSUMER, group_id="tenants", subscribed_topic_regex=".*__.*"))
+    assert not by_chance.assignment.topic_partitions
 
 
 @pytest.mark.parametrize(("api", "feature"), [(CONSUMER, "group.version"), (STREAMS, "streams.version")])
