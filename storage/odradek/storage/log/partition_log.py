@@ -456,15 +456,9 @@ class PartitionLog:
         if first.attributes & TRANSACTIONAL:
             self.update_first_unstable()
         self._after_append(local, size, now_ms, bulk)
-        return AppendResult(
-            _NONE,
-            base_offset,
-            last_offset=end_offset - 1,
-            log_append_time_ms=append_ms,
-            log_start_offset=self.offsets.log_start,
-            size=size,
-            later_offsets=later_offsets,
-        )
+        last_offset = end_offset - 1
+        log_start = self.offsets.log_start
+        return AppendResult(_NONE, base_offset, last_offset, append_ms, log_start, size, later_offsets)
 
     def _check(
         self,
