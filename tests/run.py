@@ -26,7 +26,7 @@ CLUSTERS = ["tests/compat/cluster"]
 REAL_PROCESSES = ["tests/compat", "tests/promises", "tests/docs", "tests/languages"]
 #: The longest tests first: the end of this part is then made of short ones.
 COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios"]
-JEPSEN = ["tests/jepsen"]
+JEPSEN = ["tests/unit/jepsen", "tests/jepsen"]
 #: tests/unit/proto/test_transcoding.py runs in both modes by itself.
 WITH_TWINS = [
     "tests/unit/proto/kafka/test_records.py",
@@ -76,7 +76,6 @@ def thorough_lanes(chosen: list[str], of_jepsen: list[str]) -> list[list[Part]]:
         [
             Part("real processes", [*chosen, *OTHER_PROCESSES], first_slice=1),
             Part("in process", [*chosen, *ALL_OTHERS], first_slice=1),
-            # In one lane with its unit tests, because both remove what killed runs left on the machine.
             Part("jepsen", [*of_jepsen, *JEPSEN], first_slice=1),
             Part("browser", ["--no-skips", "tests/browser"], first_slice=1),
         ],

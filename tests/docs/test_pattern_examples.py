@@ -66,6 +66,7 @@ def test_every_program_is_listed() -> None:
     assert [name for name in PROGRAMS if f"| [{name}.py]({name}.py) |" not in readme] == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_does_what_it_says(server: str, name: str) -> None:
     done = subprocess.run(

@@ -6,10 +6,13 @@ import re
 import textwrap
 from pathlib import Path
 
+import pytest
 from tests.support.places import ROOT
 from tests.support.processes.pytest_runs import run_pytest
 
 import odradek.testing
+
+pytestmark = pytest.mark.ci
 
 PAGE = ROOT / "docs" / "use" / "testing.md"
 SERVICE = """

@@ -31,6 +31,7 @@ def fuzz(folder, *arguments, before="pass"):
     return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("target", TARGETS)
 def test_seeds_and_their_mutations_find_nothing(tmp_path, target):
     every, runs = SHORT[target]

@@ -12,6 +12,8 @@ from tests.support.clients import confluent, wire
 from tests.support.processes.presets import PROPERTIES
 from tests.support.processes.servers import HOST, Odradek, Server, quiet_ports
 
+pytestmark = pytest.mark.ci
+
 COUNT = 250
 NOBODY = f"{HOST}:1"
 """An address at which nobody answers: the programs have to go on to the next."""

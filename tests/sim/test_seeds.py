@@ -124,7 +124,11 @@ def test_a_seed_is_the_same_run_every_time(seed: str) -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
-    ("days", "more"), [("10", ()), pytest.param("31", ("counts that level off",), marks=pytest.mark.long)]
+    ("days", "more"),
+    [
+        pytest.param("10", (), marks=pytest.mark.ci),
+        pytest.param("31", ("counts that level off",), marks=pytest.mark.long),
+    ],
 )
 def test_a_cluster_lives_for_longer_than_its_retention(days, more):
     told = simulate("--seeds", "1", "--month", days)
