@@ -556,8 +556,8 @@ class PartitionLog:
     def set_purge_point(self, point: PurgePoint) -> Steps[ErrorCode]:
         """Durably adopt the leader's purge point, the offset up to which compaction removed tombstones."""
         # Earlier truncations must be durable, or a crash could bring segments back under this purge point.
-        error = yield from self.prepare_append()
-        if error or (local := self.load()) is None:
+        error_code = yield from self.prepare_append()
+        if error_code or (local := self.load()) is None:
             return _STORAGE_ERROR
         try:
             local.write_purge_point(point)
