@@ -188,6 +188,13 @@ def test_a_reader_that_was_never_there_is_no_error(server, arguments):
     assert (child.returncode, child.stderr) == (exits.OK, b"")
 
 
+def test_a_closed_pipe_does_not_hide_that_records_were_refused(server):
+    with _child(server, "produce", "unread", "-v", "-f", "%k:%s\\n") as child:
+        child.stdout.close()
+        _, errors = child.communicate(b"a:1\nb:2\nno key\n", timeout=30)
+    assert child.returncode == exits.PARTLY and b"records written: 2" in errors
+
+
 def test_a_period_that_may_be_meant_in_seconds(capsys):
     periods = [commands.period_ms(text) for text in ("0", "1000", "30s", "30ms", "30")]
     assert periods == [0, 1000, 30_000, 30, 30]

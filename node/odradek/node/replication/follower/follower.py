@@ -247,7 +247,7 @@ class ReplicaFetcher:
                 wait_ms_max = self._source.wait_ms_max
                 if self._unsaved_starts:
                     self._report_saved_starts()
-                # The fetchers behind the main one are true while they have partitions, which may come back to it.
+                # While another fetcher of this leader has partitions, it may hand one over to the main fetcher.
                 may_get_more = self._kind is FetcherKind.MAIN and any(self._source.by_kind[1:])
                 if self._aside or self._unsaved_starts or may_get_more:
                     wait_ms_max = wait_ms_max or HAND_OVER_MS
