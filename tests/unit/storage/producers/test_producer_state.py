@@ -87,6 +87,16 @@ def test_the_producer_silent_longest_is_forgotten_first_unless_in_a_transaction(
 # ---- transactions
 
 
+def test_a_batch_is_a_duplicate_only_within_its_transaction():
+    state = state_of(batch(0, 0, txn=True))
+    assert state.check(batch(9, 0, txn=True)) == Duplicate(0, 0, TIME)
+    state.update(marker(1), ABORT)
+    assert state.check(batch(9, 0, txn=True)) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    state.update(batch(2, 1, txn=True))
+    assert state.check(batch(9, 0, txn=True)) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    assert state.check(batch(9, 1, txn=True)) == Duplicate(2, 2, TIME)
+
+
 def test_a_decided_transaction_holds_back_until_its_marker_is_replicated():
     state = state_of(batch(10, 0, txn=True))
     state.update(marker(11), COMMIT)
