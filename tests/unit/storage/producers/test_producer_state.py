@@ -97,6 +97,18 @@ def test_a_batch_is_a_duplicate_only_within_its_transaction():
     assert state.check(batch(9, 1, txn=True)) == Duplicate(2, 2, TIME)
 
 
+def test_a_restart_and_a_trim_keep_the_duplicates_of_the_open_transaction_alone():
+    log = [batch(0, 0, txn=True), marker(1), batch(2, 1, txn=True), batch(3, 2, txn=True)]
+    before, state = ProducerState(), ProducerState()
+    for header in log:
+        before.update(header, ABORT if header.is_control else None)
+    state.load_snapshot(before.snapshot())
+    state.refill(log)
+    state.advance_log_start_offset(3)
+    verdicts = [state.check(batch(9, sequence, txn=True)) for sequence in range(3)]
+    assert verdicts == [ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, Duplicate(2, 2, TIME), Duplicate(3, 3, TIME)]
+
+
 def test_a_decided_transaction_holds_back_until_its_marker_is_replicated():
     state = state_of(batch(10, 0, txn=True))
     state.update(marker(11), COMMIT)
