@@ -114,7 +114,7 @@ class Operator:
         partitions = self.get("cluster partitions")
         assert {(one["topic"], len(one["replicas"])) for one in partitions} == set(factors.items())
         assert {node for one in partitions for node in one["replicas"]} <= set(brokers)
-        assert THROTTLE not in self.run("config list cluster")
+        assert "throttle" not in self.run("config list cluster")
         return partitions
 
     def fill(self, topic, partitions, replicas):
@@ -282,6 +282,8 @@ def test_a_topic_takes_writes_while_it_gets_more_replicas(operator):
         assert operator.get("cluster reassign")
         operator.run(f"config set cluster {THROTTLE}=100000000")
         operator.finish(slow)
+        assert THROTTLE in operator.run("config list cluster")
+        operator.run(f"config delete cluster {THROTTLE}")
         operator.run("topic set-replicas single 3 --yes")
         operator.check([1, 2, 3], {"orders": 3, "single": 3, "bulk": 3})
         assert "room for 3" in operator.run("topic set-replicas single 4 --yes", exits.FAILED)

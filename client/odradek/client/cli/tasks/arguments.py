@@ -64,8 +64,10 @@ def _add_nodes(parser: CommandParser) -> None:
 def _add_move_options(parser: CommandParser) -> None:
     parser.add_argument(
         "--throttle", metavar="RATE", type=argument(_parse_rate),
-        help="bytes a second that each node sends or fetches for the moves, such as 200MiB, or off; default: 50MiB",
+        help="bytes a second that each node sends or fetches for the moves, such as 200MiB, or off; default: the"
+        " setting odradek.reassignment.throttled.rate, or 50MiB",
     )  # fmt: skip
+    parser.add_argument("--ignore-space", action="store_true", help="go ahead even if a disk seems too small")
     _add_confirmation(parser)
 
 

@@ -23,9 +23,10 @@ from odradek.client.cli.output.confirming import confirm, is_shown
 from odradek.client.cli.output.progress import TransferProgress
 from odradek.client.cli.output.rendering import Table
 from odradek.client.cli.tasks.planner import BrokerState, Placement, Plan, Replicas
+from odradek.client.cli.tasks.space import Sizes, replica_sizes, shortages
+from odradek.client.cli.tasks.throttle import reset_throttle, set_throttle, usual_rate
 from odradek.client.descriptions import (
-    ConfigChange,
-    ConfigResource,
+    LogDir,
     NodeStatus,
     Partition,
     PartitionOutcome,
@@ -37,9 +38,7 @@ from odradek.client.quantities import format_duration_ms, format_size
 from odradek.client.records import TopicPartition
 from odradek.client.wording import counted, few
 
-THROTTLE: Final = "odradek.reassignment.throttled.rate"
 KRAFT_VERSION: Final = "kraft.version"
-DEFAULT_RATE: Final = 50 * 2**20
 PASSING: Final = (NodeUnavailableError, CallTimeoutError)
 """The errors of a call while a node stops or a controller is elected."""
 PATIENCE_S: Final = 60.0
@@ -47,7 +46,6 @@ _POLL_S: Final = 1.0
 _SHOWN_MOVES: Final = 20
 
 T = TypeVar("T")
-Sizes = dict[tuple[str, int], int]
 
 
 class Survey(NamedTuple):
@@ -152,15 +150,16 @@ async def _still_valid(admin: Admin, survey: Survey, plan: Plan) -> Plan:
 
 
 async def _sizes(admin: Admin, nodes: Collection[int]) -> dict[int, Sizes]:
-    """Ask brokers for the sizes of their replicas. One that does not answer is left out."""
-    found: dict[int, Sizes] = {}
+    return {node: replica_sizes(found) for node, found in (await _log_dirs(admin, nodes)).items()}
+
+
+async def _log_dirs(admin: Admin, nodes: Collection[int]) -> dict[int, list[LogDir]]:
+    """Ask brokers for their log directories. One that does not answer is left out."""
+    found: dict[int, list[LogDir]] = {}
 
     async def ask(node: int) -> None:
         with suppress(*PASSING):
-            directories = [one async for one in admin.list_log_dirs(node)]
-            found[node] = {
-                (one.topic, one.partition): one.size_bytes for of in directories for one in of.partitions
-            }
+            found[node] = [one async for one in admin.list_log_dirs(node)]
 
     await asyncio.gather(*map(ask, nodes))
     return found
@@ -211,8 +210,8 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
             f"{few(list(stuck))} cannot move while node {nodes} is down: start it, or if it is lost, run"
             f" `odradek cluster decommission {nodes}` first"
         )
-    if options.throttle is None:  # an interrupted command has left its rate
-        options.throttle = await _stored_rate(admin) or DEFAULT_RATE
+    if options.throttle is None:
+        options.throttle = await usual_rate(admin, alive)
     has_news = bool(task.plan or task.steps)
     if has_news and not options.dry_run:
         # This changes nothing, and fails now for a user who could set the throttle but move nothing.
@@ -223,6 +222,7 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
     sys.stdout.flush()
     for warning in (*task.warnings, *_fewer_racks(task)):
         complain(warning)
+    await _check_space(options, admin, task, alive)
     if has_news and not options.dry_run:
         if not is_shown(options):
             raise exits.usage("nothing was changed: without a terminal, confirm with --yes")
@@ -230,6 +230,21 @@ async def agree(options: argparse.Namespace, admin: Admin, task: ClusterTask) ->
             confirm(options, steps, "Go ahead?")
             await patiently(partial(_still_valid, admin, task.survey, task.moves))
     return not options.dry_run
+
+
+async def _check_space(options: argparse.Namespace, admin: Admin, task: ClusterTask, alive: set[int]) -> None:
+    """Raise CommandError if new moves would fill a disk. The moves of other commands need room too."""
+    receivers = {node for one, new in task.moves.items() for node in _added(one, new)}
+    hosts = {one.host for one in task.survey.brokers if one.node_id in receivers}
+    asked = {one.node_id for one in task.survey.brokers if one.host in hosts} & alive
+    moves = {one: one.replicas for one in task.survey.partitions if is_moving(one)} | task.plan
+    if short := "; ".join(shortages(moves, task.survey.brokers, await _log_dirs(admin, asked))):
+        if task.plan and not options.ignore_space:
+            raise exits.CommandError(
+                f"{short}. Nothing was changed: free some space, keep new replicas off such a node with"
+                " `odradek config set node:ID 'cordoned.log.dirs=*'`, or give --ignore-space"
+            )
+        complain(short)
 
 
 def _described(task: ClusterTask, rate: int, *, whole: bool) -> tuple[dict[str, Any], list[Table], Table]:
@@ -327,12 +342,12 @@ def _fewer_racks(task: ClusterTask) -> list[str]:
 
 
 async def carry_out(options: argparse.Namespace, admin: Admin, task: ClusterTask) -> None:
-    """Start the moves under the throttle, wait for them, and remove the throttle. Raises CommandError unless the
+    """Start the moves under the throttle, wait for them, and reset the throttle. Raises CommandError unless the
     partitions end up as planned."""
     moves = task.moves
     try:
         if any(_added(one, new) for one, new in moves.items()):
-            await patiently(lambda: _set_rate(admin, options.throttle))
+            await patiently(lambda: set_throttle(admin, options.throttle))
         refused = await _begin(admin, task)
         await _wait(admin, moves)
     except asyncio.CancelledError:
@@ -341,9 +356,9 @@ async def carry_out(options: argparse.Namespace, admin: Admin, task: ClusterTask
         )
         raise
     except exits.CommandError:
-        await patiently(lambda: _remove_throttle(admin))
+        await patiently(lambda: reset_throttle(admin))
         raise
-    await patiently(lambda: _remove_throttle(admin))
+    await patiently(lambda: reset_throttle(admin))
     if refused:
         raise exits.CommandError(f"{few(refused)}: run the command again for a new plan")
     if moves:
@@ -366,23 +381,6 @@ async def elect_preferred(admin: Admin, topics: Collection[str]) -> None:
     ]
     for first in range(0, len(partitions), PAGE_SIZE):
         await patiently(partial(admin.elect_leaders, partitions[first : first + PAGE_SIZE]))
-
-
-async def _stored_rate(admin: Admin) -> int:
-    return sum(
-        [int(one.value or 0) async for one in admin.list_configs(ConfigResource.cluster(), [THROTTLE])]
-    )
-
-
-async def _set_rate(admin: Admin, rate: int) -> None:
-    change = ConfigChange(THROTTLE, rate) if rate else ConfigChange(THROTTLE, operation="delete")
-    await admin.update_configs(ConfigResource.cluster(), [change])
-
-
-async def _remove_throttle(admin: Admin) -> None:
-    """Remove the throttle, unless the moves of another command still need it."""
-    if not [one async for one in admin.list_reassignments()] and await _stored_rate(admin):
-        await _set_rate(admin, 0)
 
 
 async def _begin(admin: Admin, task: ClusterTask) -> list[str]:

@@ -10,8 +10,8 @@ from tests.unit.node.api.grpc.cluster import ThreeNodes
 
 from odradek.client.admin import Admin
 from odradek.client.cli.exits import CommandError
-from odradek.client.cli.tasks import decommission, moves, spreading
-from odradek.client.descriptions import ConfigResource
+from odradek.client.cli.tasks import decommission, moves, spreading, throttle
+from odradek.client.descriptions import ConfigChange, ConfigResource, LogDir
 from odradek.client.records import TopicPartition
 from odradek.node.api.kafka.handlers import voters
 
@@ -51,7 +51,7 @@ async def test_a_stale_plan_changes_nothing(cluster, monkeypatch):
     with pytest.raises(CommandError, match="changed after the plan"):
         await moves.carry_out(OPTIONS, admin, task)
     assert not [
-        one async for one in admin.list_configs(ConfigResource.cluster(), [moves.THROTTLE]) if one.value
+        one async for one in admin.list_configs(ConfigResource.cluster(), [throttle.THROTTLE]) if one.value
     ]
 
     async def too_early(admin, survey, plan):
@@ -85,3 +85,43 @@ async def test_the_result_is_looked_at(cluster, monkeypatch):
     monkeypatch.setattr(decommission, "_REFUSAL_S", 0)
     with pytest.raises(CommandError, match=f"node 1 has got replicas of {topic}/0"):
         await decommission._stop(admin, 1, {1})
+
+
+async def test_the_throttle_of_the_operator_outlasts_tasks(cluster):
+    admin, resource = cluster.admin, ConfigResource.cluster()
+
+    async def settings():
+        return {one.name: one.value async for one in admin.list_configs(resource) if "throttle" in one.name}
+
+    assert await throttle.usual_rate(admin, [1, 2, 3]) == throttle.DEFAULT_RATE
+    await admin.update_configs(resource, [ConfigChange(throttle.THROTTLE, 5000)])
+    for rates in ([5000], [7000], [0], [7000, 0, 9000], [7000, 5000]):
+        for rate in rates:  # all but the last are interrupted
+            await throttle.set_throttle(admin, rate)
+            assert await throttle.usual_rate(admin, []) == rate
+        await throttle.reset_throttle(admin)
+        assert await settings() == {throttle.THROTTLE: "5000"}
+
+    await throttle.set_throttle(admin, 7000)
+    await admin.update_configs(resource, [ConfigChange(throttle.THROTTLE, 8000)])
+    await moves.carry_out(OPTIONS, admin, (await planned(cluster, 2))[1])
+    assert await settings() == {throttle.THROTTLE: "8000"}
+
+
+async def test_a_plan_that_does_not_fit_is_refused(cluster, monkeypatch, capsys):
+    _, task = await planned(cluster, 2)
+    large = next(iter(task.plan))._replace(size_bytes=500)
+    task = moves.ClusterTask(task.survey._replace(leaders={large: 1}), {large: (2,)}, [])
+    options = Namespace(**vars(OPTIONS), dry_run=False, yes=True, ignore_space=False)
+    monkeypatch.setattr(moves, "show", lambda *_: None)
+    assert await moves.agree(options, cluster.admin, task)
+
+    async def small(node):
+        yield LogDir("/data", 1000, 400)
+
+    monkeypatch.setattr(cluster.admin, "list_log_dirs", small)
+    with pytest.raises(CommandError, match="node 2 would get 500 B, and has room for 350 B"):
+        await moves.agree(options, cluster.admin, task)
+    options.ignore_space = True
+    assert await moves.agree(options, cluster.admin, task)
+    assert "has room for" in capsys.readouterr().err
