@@ -186,6 +186,8 @@ class ReplicaAssignments:
         if may_be_followed:
             if is_new or partition in self._misplaced:
                 self._fetchers.follow(partition)
+            elif self._node_id in partition.replica.isr:  # writes wait for it, so its throttle is over
+                self._fetchers.end_delay(partition)
             self._misplaced.discard(partition)
         elif is_new or partition.log.damaged_offset >= 0:
             self._fetchers.unfollow(partition)

@@ -70,10 +70,14 @@ class ReplicaFetchers:
 
     def _end_delays(self) -> Steps[None]:
         for partition in list(self._source_of):
-            if (source := self._source_of.get(partition)) is not None:
-                for fetcher in source.by_kind:
-                    fetcher.end_delay(partition)
+            self.end_delay(partition)
             yield
+
+    def end_delay(self, partition: LocalPartition) -> None:
+        """Fetch a delayed partition again now, unless a throttle still applies to it."""
+        if (source := self._source_of.get(partition)) is not None:
+            for fetcher in source.by_kind:
+                fetcher.end_delay(partition)
 
     def on_log_dir_failure(self, partitions: Iterable[LocalPartition]) -> None:
         """Stop following these partitions, whose disk has failed."""

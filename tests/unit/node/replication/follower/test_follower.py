@@ -199,6 +199,23 @@ async def test_a_throttle_that_is_removed_holds_nothing_back(cluster, is_rate):
     await cluster.until(lambda: 3 in cluster.partition_image().isr, ms_per_turn=1)
 
 
+async def test_a_throttle_ends_when_the_follower_joins_the_isr(cluster):
+    cluster.configure("t", LogConfig(min_insync_replicas=1, follower_replication_throttled_replicas=("*",)))
+    cluster.create(replicas=(1, 2))
+    await following(cluster, followers=1)
+    for _ in range(2):
+        await cluster.result(cluster.nodes[1].produce(batch(1, b"x" * 10_000)))
+    replication = cluster.nodes[3].replication
+    replication.throttle.set_rates(2**63 - 1, 1)
+    cluster.change(replicas=(1, 2, 3))
+    await cluster.until(lambda: len(replication.fetchers) == 1, ms_per_turn=1)
+    schedule = next(iter(replication.fetchers._sources.values())).by_kind[0].session
+    await cluster.until(lambda: (schedule.next_deadline_ms() or 0) > cluster.now_ms + 10**7)
+    cluster.change(isr=(1, 2, 3))
+    await cluster.result(cluster.nodes[1].produce(batch()))
+    assert cluster.nodes[3].partition().log.log_end_offset == 3
+
+
 async def test_deleted_records_are_deleted_on_all_live_replicas(cluster):
     cluster.create()
     await following(cluster)
