@@ -5,6 +5,7 @@
 # From the host:            localhost:29092,localhost:39092,localhost:49092
 # From another container:   broker-1:19092,broker-2:19092,broker-3:19092 (in the network odradek-roles_default)
 # gRPC, from the host:      localhost:50051,localhost:50052,localhost:50053
+# gRPC, from a container:   broker-1:50051,broker-2:50051,broker-3:50051
 # Console:                  http://localhost:19644, :29644, :39644 (also /metrics, /healthz/ready)
 
 name: odradek-roles
@@ -32,6 +33,9 @@ x-broker: &broker
   KAFKA_PROCESS_ROLES: broker
   KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9092
   KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
+  # gRPC has two listeners too: the first is published for the host, the second is for containers.
+  KAFKA_ODRADEK_GRPC_LISTENER: 0.0.0.0:50050
+  KAFKA_ODRADEK_GRPC_INTERNAL_LISTENER: 0.0.0.0:50051
   # The console may change things, as every Kafka client may here. Remove this line if others can reach port 9644.
   KAFKA_ODRADEK_HTTP_API: read-write
 
@@ -73,7 +77,7 @@ services:
     hostname: broker-1
     ports:
       - "127.0.0.1:29092:9092"
-      - "127.0.0.1:50051:50051"
+      - "127.0.0.1:50051:50050"
       - "127.0.0.1:19644:9644"
     environment:
       <<: *broker
@@ -88,7 +92,7 @@ services:
     hostname: broker-2
     ports:
       - "127.0.0.1:39092:9092"
-      - "127.0.0.1:50052:50051"
+      - "127.0.0.1:50052:50050"
       - "127.0.0.1:29644:9644"
     environment:
       <<: *broker
@@ -103,7 +107,7 @@ services:
     hostname: broker-3
     ports:
       - "127.0.0.1:49092:9092"
-      - "127.0.0.1:50053:50051"
+      - "127.0.0.1:50053:50050"
       - "127.0.0.1:39644:9644"
     environment:
       <<: *broker

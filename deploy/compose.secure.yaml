@@ -9,6 +9,7 @@
 # From the host:            localhost:29092,localhost:39092,localhost:49092 (SASL_SSL, SCRAM-SHA-512)
 # From another container:   odradek-1:19092,odradek-2:19092,odradek-3:19092 (in the network odradek-secure_default)
 # gRPC, from the host:      localhost:50051,localhost:50052,localhost:50053
+# gRPC, from a container:   odradek-1:50051,odradek-2:50051,odradek-3:50051
 # Console:                  https://localhost:19644, :29644, :39644 (log in as admin; also /metrics, /healthz/ready)
 
 name: odradek-secure
@@ -28,6 +29,9 @@ x-environment: &environment
   KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9092,REPLICATION://:9094,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:SASL_SSL,EXTERNAL:SASL_SSL,REPLICATION:SSL,CONTROLLER:SSL
   KAFKA_INTER_BROKER_LISTENER_NAME: REPLICATION
+  # gRPC has two listeners too: the first is published for the host, the second is for containers.
+  KAFKA_ODRADEK_GRPC_LISTENER: 0.0.0.0:50050
+  KAFKA_ODRADEK_GRPC_INTERNAL_LISTENER: 0.0.0.0:50051
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@odradek-1:9093,2@odradek-2:9093,3@odradek-3:9093
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
@@ -63,7 +67,7 @@ services:
     hostname: odradek-1
     ports:
       - "127.0.0.1:29092:9092"
-      - "127.0.0.1:50051:50051"
+      - "127.0.0.1:50051:50050"
       - "127.0.0.1:19644:9644"
     environment:
       <<: *environment
@@ -80,7 +84,7 @@ services:
     hostname: odradek-2
     ports:
       - "127.0.0.1:39092:9092"
-      - "127.0.0.1:50052:50051"
+      - "127.0.0.1:50052:50050"
       - "127.0.0.1:29644:9644"
     environment:
       <<: *environment
@@ -97,7 +101,7 @@ services:
     hostname: odradek-3
     ports:
       - "127.0.0.1:49092:9092"
-      - "127.0.0.1:50053:50051"
+      - "127.0.0.1:50053:50050"
       - "127.0.0.1:39644:9644"
     environment:
       <<: *environment

@@ -21,7 +21,7 @@ _ANSWER_BYTES_MAX: Final = 2048
 _OPTIONS: Final = b"OPTIONS / HTTP/1.1\r\nhost: odradek\r\nconnection: close\r\n\r\n"
 _CORRELATION_ID: Final = b"grpc"
 _API_VERSIONS: Final = struct.pack(">ihh4sh", 10, 18, 0, _CORRELATION_ID, -1)
-_HEADER: Final = re.compile(r"\r\nodradek-(listener|grpc): ([\w.:%\[\]-]+)(?=\r\n)", re.ASCII)
+_HEADER: Final = re.compile(r"\r\nodradek-(listener|grpc|internal): ([\w.:%\[\]-]+)(?=\r\n)", re.ASCII)
 
 log = logging.getLogger(__name__)
 
@@ -35,6 +35,8 @@ async def other_listener(address: str, connect: Connect) -> str | None:
         told = dict(_HEADER.findall(answer.decode("latin-1")))
         if "grpc" in told:
             advice = f"this node serves gRPC at {told['grpc']}"
+            if "internal" in told:
+                advice += f", and in the network of the nodes at {told['internal']}"
         elif "listener" in told:
             advice = "this node serves no gRPC, so use a broker that has odradek.grpc.listener"
         else:

@@ -229,7 +229,9 @@ _WHY_NOT_DIALED: Final = {
 def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
     dead = {node.node_id for node in facts.nodes if not node.alive}
     is_local = is_loopback(split_address(facts.server)[0])
-    reached = {one.node_id for one in facts.listeners if one.failure is None and one.name != "GRPC"}
+    answering = [one for one in facts.listeners if one.failure is None and one.name != "GRPC"]
+    reached = {one.node_id for one in answering}
+    reached_by_network = {one.node_id for one in answering if not is_loopback(one.host)}
     users = Counter((one.host, one.port) for one in facts.listeners if one.node_id not in dead)
     for one in facts.listeners:
         address = format_address(one.host, one.port)
@@ -253,6 +255,14 @@ def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
                 "note", "listener", subject,
                 f"Node {one.node_id} advertises {address}, a name that is unknown here. Another listener answers.",
                 "Fine if this listener is for a network of containers.",
+            )  # fmt: skip
+        elif (
+            one.failure and is_loopback(one.host) and one.node_id in reached_by_network and one.name != "GRPC"
+        ):
+            yield DoctorFinding(
+                "note", "listener", subject,
+                f"Node {one.node_id} advertises {address}, which does not answer here. Another listener does.",
+                "Fine if this is a container, and that listener is for its host.",
             )  # fmt: skip
         elif one.failure is not None and one.node_id not in dead:
             why, advice = _WHY_NOT_DIALED.get(

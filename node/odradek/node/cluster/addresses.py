@@ -12,15 +12,25 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.common.addresses import is_wildcard
-from odradek.node.config import ListenerConfig, listeners
+from odradek.common.addresses import format_address, is_wildcard
+from odradek.node.config import ListenerConfig, NodeConfig, listeners
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
 
 GRPC_LISTENER: Final = listeners.GRPC_LISTENER
 """The listener name under which a broker registers its gRPC address for clients."""
 GRPC_NODES_LISTENER: Final = "GRPC_NODES"
-"""The listener name of a broker's gRPC address for other nodes, which may be in another network than clients."""
+"""The listener name of a broker's gRPC address in the network of the nodes: its internal listener, if it has one."""
+
+
+def grpc_headers(config: NodeConfig, image: MetadataImage) -> list[tuple[str, str]]:
+    """Return the HTTP headers that name this node's gRPC addresses to a client with the wrong port."""
+    headers = {GRPC_LISTENER: "odradek-grpc"}
+    if config.grpc_internal:
+        headers[GRPC_NODES_LISTENER] = "odradek-internal"
+    broker = image.brokers.get(config.node_id)
+    endpoints = broker.endpoints.items() if broker else ()
+    return [(headers[name], format_address(one.host, one.port)) for name, one in endpoints if name in headers]
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ _ADDRESSES: Final = (
     "controller.quorum.bootstrap.servers",
     "odradek.grpc.listener",
     "odradek.grpc.advertised.listener",
+    "odradek.grpc.internal.listener",
     "odradek.http.listener",
 )
 

@@ -281,6 +281,8 @@ class NodeConfig:
         self.grpc_advertised = (
             None if grpc is None else parse_address("odradek.grpc.advertised.listener", grpc)
         )
+        grpc = self._text("odradek.grpc.internal.listener")
+        self.grpc_internal = None if grpc is None else parse_address("odradek.grpc.internal.listener", grpc)
         #: `advertised.listeners` by name, empty if it is not set. With an empty host, only the port is advertised.
         self.advertised_listeners: Mapping[str, ListenerConfig] = {
             listener.name: listener for listener in advertised

@@ -140,6 +140,7 @@ def _of_broker(config: NodeConfig, node_id: int, number: int) -> dict[str, str]:
         "metadata.log.dir": _folder(config.metadata_log_dir, node_id),
         "odradek.grpc.listener": config.grpc_listener and address(*config.grpc_listener),
         "odradek.grpc.advertised.listener": config.grpc_advertised and address(*config.grpc_advertised),
+        "odradek.grpc.internal.listener": config.grpc_internal and address(*config.grpc_internal),
     }
     http = _http_of_all(config)
     return {name: text for name, text in settings.items() if text} | {
@@ -156,7 +157,7 @@ def _check_ports(config: NodeConfig, count: int) -> Collection[int]:
     """Returns the ports that the processes need. Raises `ConfigError` if two would share one, or one is too high."""
     step = port_offset(config, 1)
     own = [one.port for one in config.client_listeners]
-    own += [address[1] for address in (config.grpc_listener, _http_of_all(config)) if address]
+    own += [one[1] for one in (config.grpc_listener, config.grpc_internal, _http_of_all(config)) if one]
     taken = {one.port: one.port for one in config.controller_listeners}
     for first in filter(None, own):
         for port in range(first, first + count * step, step):

@@ -17,7 +17,7 @@ def own_host(config: NodeConfig) -> str:
     """Return the host to advertise by default: the machine's name in a cluster, or else localhost."""
     is_only_voter = config.is_alone and config.is_controller
     has_peers = len(config.quorum_voters) > 1 or (config.quorum_bootstrap_servers and not is_only_voter)
-    return _name_of_this_machine() if has_peers else "localhost"
+    return name_of_this_machine() if has_peers else "localhost"
 
 
 def controller_addresses(config: NodeConfig) -> dict[str, tuple[str, int]]:
@@ -34,7 +34,7 @@ def controller_addresses(config: NodeConfig) -> dict[str, tuple[str, int]]:
 
 
 @cache
-def _name_of_this_machine() -> str:
+def name_of_this_machine() -> str:
     name = socket.getfqdn()
     try:
         socket.getaddrinfo(name, None)

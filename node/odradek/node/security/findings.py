@@ -48,6 +48,8 @@ def findings(
         HTTP_LISTENER: config.http_listener,
     }
     addresses |= {name: address for name, address in own.items() if address is not None}
+    if GRPC_LISTENER in addresses and config.grpc_internal and not is_loopback(config.grpc_internal[0]):
+        addresses[GRPC_LISTENER] = config.grpc_internal
     listeners = [config.security_of(name) for name in addresses]
     yield from _open([one for one in listeners if not is_loopback(addresses[one.name][0])])
     for security in listeners:

@@ -1,4 +1,4 @@
-"""Creates and binds a node's gRPC server, and computes the addresses that it advertises.
+"""Creates and binds a node's gRPC servers, and computes the addresses that they advertise.
 
 gRPC is imported only when the settings name a listener: it costs a tenth of a second and 15 MB.
 """
@@ -14,7 +14,7 @@ from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.listeners import cannot_listen
 from odradek.node.metadata.image import ListenerEndpoint
-from odradek.node.net.own_host import own_host
+from odradek.node.net.own_host import name_of_this_machine, own_host
 from odradek.node.node import Node
 
 if TYPE_CHECKING:
@@ -57,12 +57,33 @@ def bind_grpc_listener(
     return server
 
 
-def grpc_endpoints(config: NodeConfig, server: GrpcServer) -> dict[str, ListenerEndpoint]:
-    """Return the gRPC endpoints for this broker's registration, by listener name: one for clients, and one to which
-    nodes of an earlier release forward calls."""
+def bind_internal_listener(config: NodeConfig, first: GrpcServer | None) -> GrpcServer | None:
+    """Return the server of `odradek.grpc.internal.listener`, bound but not started, or None. Raises ConfigError."""
+    if config.grpc_internal is None or not config.is_broker:
+        return None
+    setting = "odradek.grpc.internal.listener"
+    if first is None:
+        raise ConfigError(
+            f"{setting} is a second gRPC listener: give odradek.grpc.listener a free address too"
+        )
+    server = first.for_internal_listener()
+    try:
+        server.bind(*config.grpc_internal)
+    except OSError as error:
+        raise cannot_listen(format_address(*config.grpc_internal), setting, error) from None
+    return server
+
+
+def grpc_endpoints(
+    config: NodeConfig, server: GrpcServer, internal: GrpcServer | None = None
+) -> dict[str, ListenerEndpoint]:
+    """Return the gRPC endpoints for this broker's registration, by listener name: one for clients, and one for the
+    network of the nodes. Clients of an internal listener get the second, and earlier releases forward calls to it."""
     # Other nodes get the voter's host, because the one in `advertised.listeners` may be only for clients.
     hosts = {voter.node_id: voter.host for voter in config.quorum_voters}
     nodes = _reachable(config, server, hosts.get(config.node_id, "")), server.port
+    if internal is not None:
+        nodes = name_of_this_machine() if is_wildcard(internal.host) else internal.host, internal.port
     protocol = config.security_of(GRPC_LISTENER).protocol
     return {
         GRPC_LISTENER: ListenerEndpoint(*_advertised(config, server), protocol),

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from odradek.common.addresses import format_address
 from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import KafkaSession
-from odradek.node.config.listeners import GRPC_LISTENER
+from odradek.node.cluster.addresses import grpc_headers
 from odradek.node.net.connection import FrameHandler, KafkaConnection
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import SocketListener
@@ -50,9 +49,7 @@ def _signpost(node: Node, listener: str) -> bytes:
     """Build the HTTP response that names the kind of a listener, and the gRPC address of this node if it has one."""
     kind = "controller" if listener in node.config.controller_listener_names else "Kafka"
     lines = ["HTTP/1.1 421 Misdirected Request", "content-length: 0", f"odradek-listener: {kind}"]
-    broker = node.image.brokers.get(node.node_id)
-    if grpc := broker and broker.endpoints.get(GRPC_LISTENER):
-        lines.append(f"odradek-grpc: {format_address(grpc.host, grpc.port)}")
+    lines += map(": ".join, grpc_headers(node.config, node.image))
     return "\r\n".join([*lines, "", ""]).encode()
 
 

@@ -42,7 +42,7 @@ from odradek.node.requests.api import Route
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.server.controller_listener import ControllerListeners
 from odradek.node.server.dynamic_quorum import DynamicQuorum
-from odradek.node.server.grpc_listener import bind_grpc_listener, grpc_endpoints
+from odradek.node.server.grpc_listener import bind_grpc_listener, bind_internal_listener, grpc_endpoints
 from odradek.node.server.joining import (
     advertised_endpoints,
     drop_former_processes,
@@ -118,6 +118,7 @@ class Server:
         self._listeners: list[SocketListener] = []
         self._timers: WeakSet[DeadlineTimer] = WeakSet()  # those of share partitions come and go
         self._grpc: GrpcServer | None = None
+        self._internal_grpc: GrpcServer | None = None
         self._http: HttpServer | None = None
         self._is_joined = False
         self._identity: NodeIdentity | None = None
@@ -261,6 +262,7 @@ class Server:
             self._listeners.append(await self._bind(listener))
         interceptor = None if self._interceptor is None else self._interceptor.servicer
         self._grpc = bind_grpc_listener(config, self._node, interceptor)
+        self._internal_grpc = bind_internal_listener(config, self._grpc)
         try:
             self._log_dirs.start(self._ports.wall_ms())
         except DiskLockedError:
@@ -294,7 +296,7 @@ class Server:
     async def _join_as_broker(self, identity: NodeIdentity) -> None:
         endpoints = advertised_endpoints(self._config, self._listeners)
         if self._grpc is not None:
-            endpoints |= grpc_endpoints(self._config, self._grpc)
+            endpoints |= grpc_endpoints(self._config, self._grpc, self._internal_grpc)
         await register_broker(self._node, self._disk, identity, endpoints, self._lost_directories)
         self._on_registered()
         await wait_for_processes(self._node)
@@ -313,8 +315,8 @@ class Server:
                 await bound.accept()
             except OSError as error:
                 raise cannot_listen(bound.address, "--listen or listeners", error) from None
-        if self._grpc is not None:
-            await self._grpc.start()
+        for server in filter(None, (self._grpc, self._internal_grpc)):
+            await server.start()
 
     async def stop(self) -> None:
         """Shut down in order: controlled shutdown, stop accepting, answer pending requests, sync, and close."""
@@ -425,8 +427,7 @@ class Server:
             self._http.stop()
 
     async def _close_grpc_listener(self) -> None:
-        if self._grpc is not None:
-            await self._grpc.stop()
+        await asyncio.gather(*(server.stop() for server in (self._grpc, self._internal_grpc) if server))
 
     def _on_image(self, *_: object) -> None:
         """Apply changed dynamic configs to the cleaner, certificates and connection limits. Open connections stay."""

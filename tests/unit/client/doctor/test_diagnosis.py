@@ -63,6 +63,15 @@ def test_a_name_of_a_container_network_beside_a_listener_for_the_host(server, se
 
 
 @pytest.mark.parametrize(
+    ("name", "other", "severity"),
+    [("OUT", "kafka", "note"), ("GRPC", "kafka", "critical"), ("OUT", "localhost", "critical")],
+)
+def test_a_port_of_the_host_seen_from_a_container(name, other, severity):
+    listeners = (DialedListener(1, name, "localhost", 1, "refused"), DialedListener(1, "IN", other, 2))
+    assert _only(_with(listeners=listeners, server="localhost:3")).severity == severity
+
+
+@pytest.mark.parametrize(
     ("host", "failure", "said"),
     [
         ("kafka", "unresolved", "cannot be resolved"),

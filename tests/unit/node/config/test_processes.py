@@ -87,7 +87,7 @@ def test_the_first_process_is_the_node_and_the_others_are_brokers_beside_it():
 
 
 def test_a_process_that_finds_its_cluster_by_bootstrap_servers_advertises_the_machine(monkeypatch):
-    monkeypatch.setattr("odradek.node.net.own_host._name_of_this_machine", lambda: "machine")
+    monkeypatch.setattr("odradek.node.net.own_host.name_of_this_machine", lambda: "machine")
     settings = OF_CLUSTER | {"controller.quorum.voters": "", "controller.quorum.bootstrap.servers": "a:9093"}
     assert own_host(process_configs(NodeConfig(settings), 2)[1]) == "machine"
 

@@ -28,8 +28,8 @@ def test_nodes_of_a_cluster_go_by_the_name_of_their_machine(monkeypatch, voters,
         if not is_known:
             raise socket.gaierror(name)
 
-    own_host._name_of_this_machine.cache_clear()
+    own_host.name_of_this_machine.cache_clear()
     monkeypatch.setattr(socket, "getfqdn", lambda: "kafka-1.network")
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
     assert own_host.own_host(NodeConfig(_ROLES | {"controller.quorum.voters": voters})) == host
-    own_host._name_of_this_machine.cache_clear()
+    own_host.name_of_this_machine.cache_clear()

@@ -1,16 +1,22 @@
 """A whole node and its gRPC door: where it is found, and that it comes and goes with the node."""
 
+import asyncio
 import socket
 
 import grpc
 import grpc.aio
 import pytest
+from tests.support.processes.servers import free_port
 
+from odradek.client.wrong_port import other_listener
+from odradek.common.addresses import split_address
 from odradek.node.api.grpc.server import GrpcServer
 from odradek.node.config import ConfigError, NodeConfig, load_config
+from odradek.node.security.findings import findings
 from odradek.node.server.grpc_listener import grpc_endpoints
 from odradek.node.server.server import Server
 from odradek.v1 import cluster_service_pb2 as pb
+from odradek.v1 import log_service_pb2 as log_pb
 
 DOOR = "odradek.grpc.listener=127.0.0.1:0"
 
@@ -82,6 +88,48 @@ async def test_the_names_of_the_door_are_no_listeners_of_kafka(tmp_path, name):
     broker = Server(load_config(data=str(tmp_path), assignments=settings).config)
     with pytest.raises(ConfigError, match=f"{name} is reserved for odradek.grpc.listener"):
         await broker.start()
+
+
+async def advertised(address):
+    """The gRPC addresses that GetCluster and Metadata name."""
+    async with grpc.aio.insecure_channel(address) as channel:
+        answer = await channel.unary_unary("/odradek.v1.LogService/Metadata")(b"", timeout=20)
+    listeners = [one for one in (await cluster(address)).nodes[0].listeners if one.name != "PLAINTEXT"]
+    return [
+        f"{one.host}:{one.port}" for one in (*listeners, *log_pb.MetadataResponse.FromString(answer).nodes)
+    ]
+
+
+@pytest.mark.parametrize(("host", "name"), [("127.0.0.1", "127.0.0.1"), ("0.0.0.0", "machine")])
+async def test_the_port_that_was_called_decides_the_advertised_address(tmp_path, monkeypatch, host, name):
+    monkeypatch.setattr("odradek.node.server.grpc_listener.name_of_this_machine", lambda: "machine")
+    port = free_port()
+    internal = f"odradek.grpc.internal.listener={host}:{port}"
+    broker = node(tmp_path, DOOR, "odradek.grpc.advertised.listener=outside:1", internal)
+    await broker.start()
+    try:
+        assert await advertised(broker.grpc_address) == ["outside:1"] * 2
+        assert await advertised(f"127.0.0.1:{port}") == [f"{name}:{port}"] * 2
+        kafka = broker.addresses[0]
+        advice = await other_listener(kafka, lambda: asyncio.open_connection(*split_address(kafka)))
+        assert advice.endswith(f"at outside:1, and in the network of the nodes at {name}:{port}")
+        assert {one.subject for one in findings(broker._config, {}, 0)} == (
+            {"GRPC"} if host != name else set()
+        )
+    finally:
+        await broker.stop()
+    with pytest.raises(ConnectionRefusedError):
+        await asyncio.open_connection("127.0.0.1", port)
+
+
+@pytest.mark.parametrize(
+    ("first", "said"), [("", "is a second gRPC listener"), ("{}", "cannot listen on .*internal")]
+)
+async def test_an_internal_listener_needs_a_first_one_at_another_port(tmp_path, first, said):
+    address = f"127.0.0.1:{free_port()}"
+    settings = f"odradek.grpc.listener={first.format(address)}", f"odradek.grpc.internal.listener={address}"
+    with pytest.raises(ConfigError, match=said):
+        await node(tmp_path, *settings).start()
 
 
 def endpoints(bound, **settings):

@@ -11,7 +11,9 @@ from enum import Enum
 from typing import Any, Final, NamedTuple, Protocol
 
 from odradek.node.api.grpc.refusal import refused
+from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
 from odradek.node.gateway.call import ClientCall
+from odradek.node.metadata.image import ListenerEndpoint
 from odradek.node.node import Node
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
@@ -33,10 +35,19 @@ class GrpcCall(ClientCall):
     `claim` accounts for the memory of the current request, and at the end for that of the response. The server releases
     it. `request_bytes` is the size of the current request.
     `is_forwarded`: the caller is a node of an earlier release, which forwards gRPC calls during a rolling upgrade.
+    `is_internal`: the call came to `odradek.grpc.internal.listener`.
     A method that streams records sets `on_throttle` to learn when its client exceeds a quota, and when that ends.
     """
 
-    __slots__ = ("claim", "is_forwarded", "is_login_over", "node", "on_throttle", "request_bytes")
+    __slots__ = (
+        "claim",
+        "is_forwarded",
+        "is_internal",
+        "is_login_over",
+        "node",
+        "on_throttle",
+        "request_bytes",
+    )
 
     def __init__(
         self,
@@ -45,14 +56,21 @@ class GrpcCall(ClientCall):
         deadline_s: float | None = None,
         *,
         is_forwarded: bool = False,
+        is_internal: bool = False,
     ) -> None:
         super().__init__(node.call_ports, context, deadline_s)
         self.node = node
         self.claim = MemoryClaim(node.memory)
         self.request_bytes = 0
         self.is_forwarded = is_forwarded
+        self.is_internal = is_internal
         self.is_login_over = False
         self.on_throttle: Callable[[bool], None] | None = None
+
+    def internal_endpoint(self, node_id: int) -> ListenerEndpoint | None:
+        """Return the gRPC address of a broker for a client of the internal listener, and None for other clients."""
+        broker = self.node.image.brokers.get(node_id)
+        return broker.endpoints.get(GRPC_NODES_LISTENER) if broker and self.is_internal else None
 
     async def handle_locally(self, request: Message) -> Any:
         """Run the handler of a request on this node, and return the response."""

@@ -44,14 +44,20 @@ log = logging.getLogger(__name__)
 
 
 class GrpcServer:
-    """The gRPC server of a node. Call `bind`, then `start` when the node can serve, then `stop`."""
+    """The server of one gRPC listener. Call `bind`, then `start` when the node can serve, then `stop`."""
 
     def __init__(
-        self, node: Node, servicers: Sequence[Servicer], own_address: Callable[[], tuple[str, int]]
+        self,
+        node: Node,
+        servicers: Sequence[Servicer],
+        own_address: Callable[[], tuple[str, int]],
+        *,
+        is_internal: bool = False,
     ) -> None:
         self._node = node
         self._servicers = servicers
         self._own_address = own_address
+        self._is_internal = is_internal
         self._server: grpc.aio.Server | None = None
         self._health = health.aio.HealthServicer()
         self._is_stopping = False
@@ -62,6 +68,10 @@ class GrpcServer:
     @property
     def address(self) -> str:
         return format_address(self.host, self.port)
+
+    def for_internal_listener(self) -> GrpcServer:
+        """Return a second server with the same services. One would not do: gRPC does not tell a call's local port."""
+        return GrpcServer(self._node, self._servicers, self._own_address, is_internal=True)
 
     def bind(self, host: str, port: int) -> None:
         """Bind the listener's port. Calls are served only after `start`. Raises OSError or ConfigError."""
@@ -181,7 +191,13 @@ class GrpcServer:
         )
         remaining_s = context.time_remaining()
         deadline_s = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
-        return GrpcCall(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata)
+        return GrpcCall(
+            self._node,
+            client,
+            deadline_s,
+            is_forwarded=FORWARDED_KEY in metadata,
+            is_internal=self._is_internal,
+        )
 
     def _options(self) -> list[tuple[str, Any]]:
         return [

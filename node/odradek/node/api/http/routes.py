@@ -17,13 +17,13 @@ from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import Response
 
-from odradek.common.addresses import format_address
 from odradek.common.slices import run
 from odradek.node.api.http.connection import plain
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.security import refusal
 from odradek.node.api.http.sources import Sources
-from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER
+from odradek.node.cluster.addresses import grpc_headers
+from odradek.node.config.listeners import HTTP_LISTENER
 from odradek.node.node import Node
 
 
@@ -70,10 +70,9 @@ def create_app(sources: Sources) -> Starlette:
 async def _no_route(node: Node, request: Request, error: Exception) -> Response:
     if request.method not in ("GET", "HEAD"):
         headers = [("allow", "GET, HEAD")]
-        broker = node.image.brokers.get(node.node_id)
-        if request.method == "OPTIONS" and (grpc := broker and broker.endpoints.get(GRPC_LISTENER)):
+        if request.method == "OPTIONS":
             # A gRPC client that was given this port asks so (`client/wrong_port`).
-            headers.append(("odradek-grpc", format_address(grpc.host, grpc.port)))
+            headers += grpc_headers(node.config, node.image)
         return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", *headers)
     paths = "/metrics, /metrics/node, /metrics/cluster, /healthz/live, /healthz/ready and /healthz/in-sync"
     paths += (

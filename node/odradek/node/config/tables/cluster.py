@@ -91,6 +91,9 @@ ROWS = (
         " exists. If not set, a node takes the number of its cluster."),
     Row("odradek.grpc.advertised.listener", "STRING", "", "", SUPPORTED,
         doc="Address that the node advertises to gRPC clients, as host:port. If not set, odradek.grpc.listener."),
+    Row("odradek.grpc.internal.listener", "STRING", "", "", SUPPORTED,
+        doc="Address of a second gRPC listener, as host:port, for clients in the network of the nodes. They are told"
+        " this address of each node, with the machine's name in place of 0.0.0.0. It is secured like the first."),
     Row("odradek.grpc.listener", "STRING", "", "", SUPPORTED,
         doc="Address of the gRPC listener, as host:port. Empty means no gRPC. A node without process.roles listens on"
         " port 50051."),

@@ -17,7 +17,7 @@ from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
-from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
+from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.config.listeners import PRIVATE_BROKER_LISTENER
 from odradek.node.controller.features import (
     BOOTSTRAP_LEVELS,
@@ -133,7 +133,10 @@ def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
         one = answer.nodes.add(node_id=node_id, alive=not broker.fenced, rack=broker.rack)
         one.leader_count, one.replica_count = leaders[node_id], replicas[node_id]
         one.same_host_ids.extend(other for other in hosts[broker.host_id] if other != node_id)
-        for name, endpoint in sorted(broker.endpoints.items()):
+        endpoints = dict(broker.endpoints)
+        if internal := call.internal_endpoint(node_id):
+            endpoints[GRPC_LISTENER] = internal
+        for name, endpoint in sorted(endpoints.items()):
             if name not in _NOT_FOR_CLIENTS and (sees_all or name == call.context.listener):
                 one.listeners.add(name=name, host=endpoint.host, port=endpoint.port)
     return answer

@@ -199,7 +199,8 @@ async def metadata(call: GrpcCall, request: pb.MetadataRequest) -> pb.MetadataRe
 def _described(call: GrpcCall, response: Any) -> Steps[pb.MetadataResponse]:
     answer = pb.MetadataResponse(cluster_id=response.cluster_id, controller_id=response.controller_id)
     for broker in response.brokers:
-        answer.nodes.add(node_id=broker.node_id, host=broker.host, port=broker.port, rack=broker.rack)
+        address = call.internal_endpoint(broker.node_id) or broker
+        answer.nodes.add(node_id=broker.node_id, host=address.host, port=address.port, rack=broker.rack)
     image = call.node.image
     alive = {broker.broker_id for broker in image.live_brokers}
     internal = call.node.internal_topics.names()
