@@ -253,6 +253,14 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "default": "-1",
         },
     ],
+    # Asks for `LeaderRunId` and `CompactionId`, which `PartitionSnapshot` in backup_service.proto explains.
+    "ListOffsetsRequest": [
+        {"name": "IncludeIds", "type": "bool", "versions": "6+", "taggedVersions": "6+", "tag": 10_000},
+    ],
+    "ListOffsetsResponse.ListOffsetsPartitionResponse": [
+        {"name": "LeaderRunId", "type": "int64", "versions": "6+", "taggedVersions": "6+", "tag": 10_000},
+        {"name": "CompactionId", "type": "int64", "versions": "6+", "taggedVersions": "6+", "tag": 10_001},
+    ],
     "FetchRequest": [
         # Asks for `AbortedTransactions` at any isolation level, and for `OpenTransactions`.
         {

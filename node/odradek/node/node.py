@@ -135,7 +135,7 @@ class Node:
         self.producer_id_allocator = ProducerIdAllocator(
             self.router, self.node_id if config.is_broker else -1, self.broker_epoch
         )
-        self._markers = MarkerSender(self.router, self.coordinators, self.current)
+        self.markers = MarkerSender(self.router, self.coordinators, self.current)
         self.data_format = DataFormatUpgrade(self.router, lambda: self.image)
         self.authenticator = Authenticator(
             lambda: self.node_config,
@@ -369,7 +369,7 @@ class Node:
         self.returning_topics.stop()
         self.coordinators.stop()
         self.offsets_view.stop()
-        self._markers.stop()
+        self.markers.stop()
         if self.lifecycle is not None:
             self.lifecycle.stop()
         self._directory_reports.stop()
@@ -450,7 +450,7 @@ class Node:
         self.router.order.on_leadership_change()
 
     def _send_markers(self, transactional_id: str, transaction: TxnMetadata) -> None:
-        self._markers.send(transactional_id, transaction)
+        self.markers.send(transactional_id, transaction)
 
     def _on_log_moved(self, log: PartitionLog) -> None:
         topic = self.image.topic(log.topic)

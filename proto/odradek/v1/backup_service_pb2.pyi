@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ClusterSnapshot(_message.Message):
-    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer", "producer_expiration_ms")
+    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer", "producer_expiration_ms", "offline_topics")
     class TopicDefaultsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +37,7 @@ class ClusterSnapshot(_message.Message):
     HOST_COUNT_FIELD_NUMBER: _ClassVar[int]
     HAS_AUTHORIZER_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_EXPIRATION_MS_FIELD_NUMBER: _ClassVar[int]
+    OFFLINE_TOPICS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     time_ms: int
     topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
@@ -51,7 +52,8 @@ class ClusterSnapshot(_message.Message):
     host_count: int
     has_authorizer: bool
     producer_expiration_ms: int
-    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ...) -> None: ...
+    offline_topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
+    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ..., offline_topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ...) -> None: ...
 
 class TopicSnapshot(_message.Message):
     __slots__ = ("name", "topic_id", "replication_factor", "configs", "partitions")
@@ -75,14 +77,18 @@ class TopicSnapshot(_message.Message):
     def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., partitions: _Optional[_Iterable[_Union[PartitionSnapshot, _Mapping]]] = ...) -> None: ...
 
 class PartitionSnapshot(_message.Message):
-    __slots__ = ("log_start_offset", "high_watermark", "leader_epoch")
+    __slots__ = ("log_start_offset", "high_watermark", "leader_epoch", "leader_run_id", "compaction_id")
     LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    LEADER_RUN_ID_FIELD_NUMBER: _ClassVar[int]
+    COMPACTION_ID_FIELD_NUMBER: _ClassVar[int]
     log_start_offset: int
     high_watermark: int
     leader_epoch: int
-    def __init__(self, log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., leader_epoch: _Optional[int] = ...) -> None: ...
+    leader_run_id: int
+    compaction_id: int
+    def __init__(self, log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., leader_run_id: _Optional[int] = ..., compaction_id: _Optional[int] = ...) -> None: ...
 
 class ResourceSettings(_message.Message):
     __slots__ = ("resource_type", "name", "values")
@@ -152,8 +158,10 @@ class ScramCredential(_message.Message):
     def __init__(self, mechanism: _Optional[str] = ..., iterations: _Optional[int] = ..., salt: _Optional[bytes] = ..., stored_key: _Optional[bytes] = ..., server_key: _Optional[bytes] = ...) -> None: ...
 
 class GetSnapshotRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("allow_offline",)
+    ALLOW_OFFLINE_FIELD_NUMBER: _ClassVar[int]
+    allow_offline: bool
+    def __init__(self, allow_offline: _Optional[bool] = ...) -> None: ...
 
 class GetSnapshotResponse(_message.Message):
     __slots__ = ("snapshot",)
@@ -242,7 +250,7 @@ class BackupManifest(_message.Message):
     def __init__(self, snapshot: _Optional[_Union[ClusterSnapshot, _Mapping]] = ..., chunks: _Optional[_Iterable[_Union[BackupChunk, _Mapping]]] = ..., added_bytes: _Optional[int] = ...) -> None: ...
 
 class BackupChunk(_message.Message):
-    __slots__ = ("topic", "partition", "first_offset", "end_offset", "leader_epoch", "size_bytes", "sha256")
+    __slots__ = ("topic", "partition", "first_offset", "end_offset", "leader_epoch", "size_bytes", "sha256", "last_batch_crc")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -250,6 +258,7 @@ class BackupChunk(_message.Message):
     LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     SHA256_FIELD_NUMBER: _ClassVar[int]
+    LAST_BATCH_CRC_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     first_offset: int
@@ -257,4 +266,5 @@ class BackupChunk(_message.Message):
     leader_epoch: int
     size_bytes: int
     sha256: str
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., sha256: _Optional[str] = ...) -> None: ...
+    last_batch_crc: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., sha256: _Optional[str] = ..., last_batch_crc: _Optional[int] = ...) -> None: ...

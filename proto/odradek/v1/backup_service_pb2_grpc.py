@@ -57,7 +57,7 @@ class BackupServiceServicer:
 
     def GetSnapshot(self, request, context):
         """Everything but the records, as of one moment. LogService's Fetch reads the records up to the offsets of the answer.
-        The call waits for the markers of transactions that have ended, and needs a leader for each partition.
+        The call waits for the markers of transactions that have ended, and by default needs a leader for each partition.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

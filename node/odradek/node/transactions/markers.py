@@ -58,6 +58,7 @@ class MarkerSender:
         self._coordinators = coordinators
         self._catch_up = catch_up
         self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._left: dict[str, tuple[TxnMetadata, list[Key]]] = {}
         self._queues: defaultdict[int, deque[_Queued]] = defaultdict(deque)
         self._senders: defaultdict[int, list[asyncio.Task[None]]] = defaultdict(list)
         self._delays = RateLimitedLog(log)
@@ -66,6 +67,12 @@ class MarkerSender:
         if (earlier := self._tasks.pop(transactional_id, None)) is not None:
             earlier.cancel()
         self._tasks[transactional_id] = asyncio.create_task(self._send_all(transactional_id, transaction))
+
+    def unmarked_topics(self, transactional_id: str, transaction: TxnMetadata) -> set[str]:
+        """Return the topics in which a partition may still lack the marker of a prepared transaction."""
+        sent, left = self._left.get(transactional_id, (None, []))
+        is_sending = sent is not None and sent.has_markers_of(transaction)
+        return {topic for topic, _ in left} if is_sending else set(transaction.partitions)
 
     def stop(self) -> None:
         while self._tasks:
@@ -80,6 +87,7 @@ class MarkerSender:
         left = [
             (topic, index) for topic, indexes in transaction.partitions.items() for index in sorted(indexes)
         ]
+        self._left[transactional_id] = transaction, left
 
         async def attempt() -> bool:
             parts = await run(self._by_leader(left))
@@ -95,7 +103,7 @@ class MarkerSender:
         await attempt_until_done(
             lambda: left and shard.is_leading, attempt, what, _PAUSE_MS_MIN, _PAUSE_MS_MAX
         )
-        del self._tasks[transactional_id]
+        del self._tasks[transactional_id], self._left[transactional_id]
         if not left:
             shard.write(TransactionShard, TransactionShard.complete, (transactional_id, transaction))
 

@@ -19,11 +19,12 @@ RETRY_S: Final = 0.1
 
 
 async def look_up(
-    call: ClientCall, timestamps: Iterable[tuple[tuple[str, int], int]]
+    call: ClientCall, timestamps: Iterable[tuple[tuple[str, int], int]], *, include_ids: bool = False
 ) -> dict[tuple[str, int], ListedOffset]:
     """Send ListOffsets to the partition leaders. A partition gets offset -1 if its leader fails or does not answer."""
 
     def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
+        request.include_ids = include_ids
         return call.ports.router.attempt(call.context, request, look_up_deadline_s(call), to=leader)
 
     return await partition_requests.list_offsets(ask, call.ports.image(), timestamps)
@@ -35,13 +36,18 @@ def look_up_deadline_s(call: ClientCall) -> float:
 
 
 async def list_offsets(
-    call: ClientCall, partitions: list[tuple[str, int]], timestamp: int, timeout_s: float = _LEADERS_S
+    call: ClientCall,
+    partitions: list[tuple[str, int]],
+    timestamp: int,
+    timeout_s: float = _LEADERS_S,
+    *,
+    include_ids: bool = False,
 ) -> Listed:
     """Ask the leaders until each has answered, or its topic is deleted. Raises CallError."""
     found: dict[tuple[str, int], ListedOffset] = {}
     give_up_s = min(call.now_s() + timeout_s, call.give_up_s)
     while True:
-        found |= await look_up(call, ((key, timestamp) for key in partitions))
+        found |= await look_up(call, ((key, timestamp) for key in partitions), include_ids=include_ids)
         partitions = [
             key for key in partitions if found[key].error_code and call.ports.image().partition(*key)
         ]

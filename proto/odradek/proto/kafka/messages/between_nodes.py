@@ -435,6 +435,8 @@ class ExportShardRequest(Message, key=10011, versions="0", flexible="0+"):
     part: int = int8("0+")
     topic_ids: list[bytes] = array(uuid, "0+", tag=0)
     """Narrows GROUPS to the share groups' states in these topics, without progress and ranges. 0.3.0 sends all."""
+    offline_topics: list[str] = array(string, "0+", tag=1)
+    """TRANSACTIONS does not wait for the markers in these topics. 0.3.0 does."""
 
 
 class ExportShardResponse(Message, key=10011, versions="0", flexible="0+"):

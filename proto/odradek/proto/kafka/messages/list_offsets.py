@@ -9,6 +9,7 @@ from odradek.proto.kafka.schema import (
     Message,
     Struct,
     array,
+    boolean,
     int8,
     int16,
     int32,
@@ -22,6 +23,7 @@ class ListOffsetsRequest(Message, key=2, versions="1-11", flexible="6+"):
     isolation_level: int = int8("2+")
     topics: list[ListOffsetsRequest.ListOffsetsTopic] = array("ListOffsetsTopic", "0+")
     timeout_ms: int = int32("10+")
+    include_ids: bool = boolean("6+", tag=10000)
 
     class ListOffsetsTopic(Struct):
         name: str = string("0+")
@@ -51,6 +53,8 @@ class ListOffsetsResponse(Message, key=2, versions="1-11", flexible="6+"):
         timestamp: int = int64("1+", default=-1)
         offset: int = int64("1+", default=-1)
         leader_epoch: int = int32("4+", default=-1)
+        leader_run_id: int = int64("6+", tag=10000)
+        compaction_id: int = int64("6+", tag=10001)
 
 
 class OffsetForLeaderEpochRequest(Message, key=23, versions="2-4", flexible="4+"):

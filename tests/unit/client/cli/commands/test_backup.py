@@ -181,6 +181,8 @@ def test_records_settings_and_offsets_come_back(source, target, backups, alone):
             snapshot.ClearField(field)
         for topic in snapshot.topics:
             topic.ClearField("topic_id")
+            for partition in topic.partitions:
+                partition.leader_run_id = partition.compaction_id = 0
     assert after == before and after.users and after.quotas and len(after.settings) == 2
     assert {path.stat().st_mode & 0o077 for path in backups.folder.rglob("*.*")} == {0}
 
@@ -259,7 +261,7 @@ def test_transactions_are_whole_or_aborted(source, target, backups, monkeypatch)
     # Its marker is below the snapshot's end in one partition, and its other record is not in the snapshot at all.
     real = backup_snapshot.list_offsets
 
-    async def list_offsets(own, partitions, timestamp):
+    async def list_offsets(own, partitions, timestamp, **_):
         first = await real(own, partitions, timestamp)
         if timestamp != backup_snapshot.LATEST:
             return first
@@ -303,7 +305,7 @@ def test_a_transaction_that_ends_during_the_snapshot_counts_if_its_offsets_do(
         by.send_offsets_to_transaction([TopicPartition("t", 0, offset)], metadata)
         by.commit_transaction()
 
-    async def export(own, part):
+    async def export(own, part, *_):
         if part != backup_snapshot.ShardExport.GROUPS:
             return await real(own, part)
         monkeypatch.setattr(backup_snapshot, "_export", real)

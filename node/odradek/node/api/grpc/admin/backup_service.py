@@ -50,7 +50,8 @@ def _as_node(call: GrpcCall, method: str, **audited: Any) -> GrpcCall:
 
 async def get_snapshot(call: GrpcCall, request: pb.GetSnapshotRequest) -> pb.GetSnapshotResponse:
     answer = pb.GetSnapshotResponse()
-    await take_snapshot(_as_node(call, "GetSnapshot", includes_users=True), answer.snapshot)
+    own = _as_node(call, "GetSnapshot", includes_users=True)
+    await take_snapshot(own, answer.snapshot, allow_offline=request.allow_offline)
     return answer
 
 

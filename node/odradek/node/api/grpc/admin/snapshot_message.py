@@ -25,10 +25,10 @@ from odradek.v1 import backup_service_pb2 as pb
 _MECHANISM_NAMES: Final = {mechanism.number: name for name, mechanism in MECHANISMS.items()}
 
 
-async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot) -> None:
+async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot, *, allow_offline: bool) -> None:
     """Fill `snapshot`, by a call that has the node's own permissions. Raises CallError."""
     node = own.node
-    parts = await read_parts(own)
+    parts = await read_parts(own, allow_offline=allow_offline)
     image = parts.image
     snapshot.time_ms = parts.time_ms
     await run(_add_numbers(snapshot, parts))
@@ -61,24 +61,29 @@ def _add_topics(snapshot: pb.ClusterSnapshot, parts: SnapshotParts) -> Steps[Non
     image = parts.image
     for name in (yield from in_order(image.topics_by_name)):
         topic = image.topics_by_name[name]
-        if any(parts.ends[name, index].error_code for index in range(len(topic.partitions))):
+        is_offline = name in parts.offline
+        indexes = range(0 if is_offline else len(topic.partitions))
+        if any(parts.ends[name, index].error_code for index in indexes):
             continue  # deleted
         first = topic.partitions[0]
-        added = snapshot.topics.add(
+        added = (snapshot.offline_topics if is_offline else snapshot.topics).add(
             name=name,
             topic_id=topic.topic_id,
             replication_factor=len(first.replicas) - len(first.removing_replicas),
             configs=image.config(ResourceType.TOPIC, name),
         )
-        for index in range(len(topic.partitions)):
+        for index in indexes:
             start = parts.starts.get((name, index)) if topic.topic_id in parts.before.topics_by_id else None
             end = parts.ends[name, index]
             added.partitions.add(
                 log_start_offset=max(0, min(start.offset, end.offset)) if start else 0,
                 high_watermark=end.offset,
                 leader_epoch=end.leader_epoch,
+                leader_run_id=end.leader_run_id,
+                compaction_id=end.compaction_id,
             )
             yield
+        yield
 
 
 def _add_groups(

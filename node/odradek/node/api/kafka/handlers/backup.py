@@ -51,14 +51,17 @@ async def export_shard(
         return await run(_share_groups(shard, set(request.topic_ids)))
     if request.part == ShardExport.GROUPS:
         return await _groups(shard)
-    return await _transactions(shard, waits=request.part == ShardExport.TRANSACTIONS)
+    return await _transactions(node, shard, request)
 
 
-async def _transactions(shard: Shard, *, waits: bool) -> ExportShardResponse:
+async def _transactions(node: Node, shard: Shard, request: ExportShardRequest) -> ExportShardResponse:
+    waits, offline = request.part == ShardExport.TRANSACTIONS, set(request.offline_topics)
     found, deadline = shard.machine(TransactionShard).stored.copy(), after(_MARKERS_S)
     prepared = [name for name, one in found.items() if waits and one.is_prepared]
     for name in prepared:
         while (now := shard.machine(TransactionShard).stored.get(name)) and now.has_markers_of(found[name]):
+            if node.markers.unmarked_topics(name, now) <= offline:
+                break
             if shard.error or after(0) > deadline:
                 message = f"the markers of transaction {name!r} are not written: are its partitions online?"
                 error = shard.error or ErrorCode.CONCURRENT_TRANSACTIONS

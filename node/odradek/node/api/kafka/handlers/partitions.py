@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections import Counter, defaultdict
 from collections.abc import Awaitable
+from hashlib import sha256
 from typing import Final
 
 from odradek.common.slices import Steps, collect, later, release, run
@@ -107,7 +108,16 @@ def _list_offset(
     depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
     if depends_on_end and is_catching_up:  # an earlier leader may have reported a higher end offset
         return _Listed(error_code=ErrorCode.OFFSET_NOT_AVAILABLE)
+    if request.include_ids:
+        local = partition.log.local
+        found.leader_run_id = _digest(node.incarnation_id)  # which is a secret of the nodes
+        # The count of swaps starts again when a log moves to another directory.
+        found.compaction_id = _digest(b"%d %b" % (local.swaps, local.cleaned.encode())) if local else 0
     return found
+
+
+def _digest(data: bytes) -> int:
+    return int.from_bytes(sha256(data).digest()[:7])
 
 
 def _look_up(

@@ -251,7 +251,7 @@ async def test_a_coordinator_that_has_no_image_yet_takes_no_partition_for_delete
         starting.setattr(kafka.node.coordinators, "_image", EMPTY_IMAGE)
         starting.setattr(kafka.node.router, "marker_owner", lambda *key: attempts.append(key))
         await producer.commit()
-        await kafka.until(lambda: len(attempts) > 1 or (attempts and not kafka.node._markers._tasks))
+        await kafka.until(lambda: len(attempts) > 1 or (attempts and not kafka.node.markers._tasks))
     await producer.reach("CompleteCommit")
     assert await read_committed(kafka.ask) == ([b"kept"], False)
 
