@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from typing import Final, NamedTuple
@@ -19,9 +19,12 @@ from typing import Final, NamedTuple
 from google.protobuf import json_format
 
 from odradek.client.backup.store import BackupStore
+from odradek.proto.kafka.record_batch import iter_headers
 from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest
 
 FORMAT: Final = 1
+PARTIAL_FORMAT: Final = 2
+"""Of a backup with `offline_topics`. Release 0.3.0 would take it for whole, and prune those that have the topics."""
 CUT_OFF: Final = "it was cut off, or is still running"
 _FIRST_LINE: Final = re.compile(rb"odradek-backup (\d{1,9}) ([0-9a-f]{64})")
 _MANIFEST: Final = re.compile(r"backups/(\d{8}-\d{6})\.backup")
@@ -40,6 +43,11 @@ class Backup(NamedTuple):
     manifest: BackupManifest
     problem: str = ""
 
+    @property
+    def missing_topics(self) -> list[str]:
+        """The topics that were offline."""
+        return [topic.name for topic in self.manifest.snapshot.offline_topics]
+
     def checked(self, sizes: Mapping[str, int]) -> Backup:
         """Return the backup with a problem if a chunk is not among the stored `sizes`."""
         if any(sizes.get(name_of(one)) != one.size_bytes for one in self.manifest.chunks):
@@ -54,6 +62,14 @@ def name_of(chunk: BackupChunk) -> str:
 def describe(chunk: BackupChunk) -> str:
     offsets = f"offsets {chunk.first_offset} to {chunk.end_offset - 1}"
     return f"{name_of(chunk)} ({chunk.topic}/{chunk.partition}, {offsets})"
+
+
+def with_previous_ends(chunks: Iterable[BackupChunk]) -> Iterator[tuple[BackupChunk, int]]:
+    """Yield each chunk with the end offset of the one before it in its partition, or with 0."""
+    ends: dict[tuple[str, int], int] = {}
+    for chunk in chunks:
+        yield chunk, ends.get((chunk.topic, chunk.partition), 0)
+        ends[chunk.topic, chunk.partition] = chunk.end_offset
 
 
 class Archive:
@@ -73,9 +89,11 @@ class Archive:
         found = _FIRST_LINE.fullmatch(line)
         if found is None or sha256(body).hexdigest().encode() != found[2]:
             return Backup(backup_id, manifest, f"{name} is damaged: its checksum is wrong")
-        if int(found[1]) != FORMAT:
+        if int(found[1]) not in (FORMAT, PARTIAL_FORMAT):
             return Backup(
-                backup_id, manifest, f"it has format {int(found[1])}, and this release reads {FORMAT}"
+                backup_id,
+                manifest,
+                f"it has format {int(found[1])}, and this release reads up to {PARTIAL_FORMAT}",
             )
         json_format.Parse(body, manifest, ignore_unknown_fields=True)
         return Backup(backup_id, manifest, "" if manifest.HasField("snapshot") else CUT_OFF)
@@ -95,7 +113,8 @@ class Archive:
 
     async def write(self, backup_id: str, manifest: BackupManifest) -> None:
         body = json_format.MessageToJson(manifest, preserving_proto_field_name=True, indent=1).encode()
-        line = f"odradek-backup {FORMAT} {sha256(body).hexdigest()}\n".encode()
+        version = PARTIAL_FORMAT if manifest.snapshot.offline_topics else FORMAT
+        line = f"odradek-backup {version} {sha256(body).hexdigest()}\n".encode()
         await asyncio.to_thread(self._store.write, f"backups/{backup_id}.backup", line + body)
 
     async def delete(self, backup_id: str) -> None:
@@ -104,8 +123,8 @@ class Archive:
     async def chunk_sizes(self) -> dict[str, int]:
         return await asyncio.to_thread(self._store.sizes, "records")
 
-    async def read_chunk(self, chunk: BackupChunk) -> bytes:
-        """Return a chunk's batches. Raises BackupError if it is missing or damaged."""
+    async def read_chunk(self, chunk: BackupChunk, previous_end: int = 0) -> bytes:
+        """Return a chunk's batches. Raises BackupError if it is missing or damaged, or begins below `previous_end`."""
         try:
             data = await asyncio.to_thread(self._store.read, name_of(chunk))
         except FileNotFoundError:
@@ -114,6 +133,13 @@ class Archive:
             raise BackupError(f"{describe(chunk)} is damaged: it has {len(data)} of {chunk.size_bytes} bytes")
         if (await asyncio.to_thread(sha256, data)).hexdigest() != chunk.sha256:
             raise BackupError(f"{describe(chunk)} is damaged: its checksum is wrong")
+        for _, header in iter_headers(data):
+            if header.record_count and header.base_offset < previous_end:
+                raise BackupError(
+                    f"{describe(chunk)} is damaged: it overlaps earlier records at offset {header.base_offset},"
+                    " so the backup mixes two histories of the partition"
+                )
+            previous_end = max(previous_end, header.last_offset + 1)
         return data
 
     async def write_chunk(self, chunk: BackupChunk, data: bytes) -> None:

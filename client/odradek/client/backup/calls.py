@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable
 from itertools import count
 from typing import Any, Final, TypeVar
 
@@ -36,9 +36,18 @@ class Calls:
         self._connection = connection
         self._leaders: dict[str, list[str | None]] = {}
 
-    async def snapshot(self) -> pb.ClusterSnapshot:
+    async def snapshot(self, needed: Container[str] = ()) -> pb.ClusterSnapshot:
+        """Return a snapshot in which any topics but the `needed` ones may be offline."""
+
+        async def attempt() -> pb.ClusterSnapshot:
+            found: pb.ClusterSnapshot = (await self.send(pb.GetSnapshotRequest(allow_offline=True))).snapshot
+            for topic in found.offline_topics:
+                if topic.name in needed:
+                    raise from_reason("LEADER_NOT_AVAILABLE", f"topic {topic.name} is offline")
+            return found
+
         try:
-            snapshot: pb.ClusterSnapshot = (await self.send(pb.GetSnapshotRequest())).snapshot
+            snapshot = await self._repeat(attempt)
         except OdradekError as error:
             if error.status == "UNIMPLEMENTED":
                 error.message = "backups need release 0.3.0 or later on all nodes"

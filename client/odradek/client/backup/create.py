@@ -3,12 +3,18 @@
 While the records are copied, compaction and retention may remove some that the snapshot needs: a key's value whose
 successor came after the snapshot, or records that a group had not read yet. So a pass that meets a gap is followed by a
 new snapshot and a further pass. That has only the newest records to copy, and ends before they are touched.
+
+Offsets, leader epochs and even batches repeat after a node went back to a copy of its folders. So the last backup's
+chunks are used unread only if the same process leads the partition, has not compacted it since, and still has their
+last batch. Otherwise the partition is read again, and unchanged records give the chunks that the archive has.
 """
 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import defaultdict
+from collections.abc import Iterable
 from copy import deepcopy
 from dataclasses import dataclass, field
 from hashlib import sha256
@@ -17,7 +23,7 @@ from typing import Final
 
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError, describe, name_of
 from odradek.client.backup.calls import Calls, Progress, for_each
-from odradek.client.backup.settings import RESTORE_ID, has_policy
+from odradek.client.backup.settings import RESTORE_ID
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.proto.kafka.record_batch import compute_crc, iter_headers
 from odradek.v1 import log_service_pb2 as log_pb
@@ -25,6 +31,8 @@ from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, ClusterSn
 
 CHUNK_BYTES: Final = 8 * 1024 * 1024
 PASSES_MAX: Final = 20
+OFFLINE_S: Final = 15.0
+"""For how long a backup waits for a topic that is offline, as its node may just be restarting."""
 _FETCH_BYTES: Final = 2 * 1024 * 1024
 _SMALL_CHUNKS_MAX: Final = 32
 """So many chunks at the end of a partition are fetched again as one if they fit, or each backup would add a file."""
@@ -38,6 +46,11 @@ class _Copy:
     chunks: list[BackupChunk] = field(default_factory=list)
     leader_epoch: int = -1
     """In this epoch, the leader's log was seen to continue the chunks."""
+    leader_run_id: int = 0
+    compaction_id: int = 0
+    """Those of the snapshot before the first chunk was read."""
+    is_inherited: bool = False
+    """Whether the chunks are the last backup's, and their last batch is yet to be compared with the leader's."""
     boundaries: frozenset[int] = frozenset()
     """Where the last backup's chunks ended, so that unchanged records give the same chunks."""
 
@@ -48,26 +61,13 @@ class _Copy:
 
 async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progress: Progress) -> Backup:
     """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
-    snapshot = _without_restores(await calls.snapshot())
+    snapshot = await _usable(calls, await calls.snapshot())
     ids = await archive.ids()
     copier = _Copier(calls, archive, {} if is_full else await archive.chunk_sizes(), progress)
     if (previous := await archive.newest_whole(ids)) is not None:
         copier.continue_from(previous.manifest, snapshot)
     backup_id = await archive.begin(ids)
-    for _ in range(PASSES_MAX):
-        disturbed = await copier.copy(snapshot)
-        following = await calls.snapshot()
-        # Fetch names topics by name, so it may have read the successor of one that is deleted.
-        alive = {topic.topic_id: topic.name for topic in following.topics}
-        if not (names := [alive[one] for one in disturbed if one in alive]):
-            break
-        snapshot = _without_restores(following)
-    else:
-        raise BackupError(
-            f"compaction or retention removes records of {names[0]} faster than they are copied:"
-            " raise its min.compaction.lag.ms or its retention"
-        )
-    manifest = copier.manifest(snapshot, set(alive))
+    manifest = await _copy_all(calls, copier, snapshot)
     sizes = await archive.chunk_sizes()
     for chunk in manifest.chunks:
         if sizes.get(name_of(chunk)) != chunk.size_bytes:
@@ -79,8 +79,51 @@ async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progre
     return Backup(backup_id, manifest)
 
 
-def _without_restores(snapshot: ClusterSnapshot) -> ClusterSnapshot:
-    """Refuse a snapshot with a half-restored topic. Its backup would take the place of the one that has all of it."""
+async def _copy_all(calls: Calls, copier: _Copier, snapshot: ClusterSnapshot) -> BackupManifest:
+    for _ in range(PASSES_MAX):
+        try:
+            disturbed = await copier.copy(snapshot)
+        except OdradekError as error:
+            if error.reason == "UNAVAILABLE":  # no node answers
+                raise
+            following = await calls.snapshot()
+            if not (disturbed := _ids(following.offline_topics) & _ids(snapshot.topics)):
+                raise
+        else:
+            following = await calls.snapshot()
+        # Another leader may have given other records than those of the snapshot.
+        later = {topic.topic_id: topic.partitions for topic in following.topics}
+        disturbed |= {
+            topic.topic_id
+            for topic in snapshot.topics
+            for one, other in zip(topic.partitions, later.get(topic.topic_id, ()))
+            if one.leader_run_id != other.leader_run_id
+        }
+        # Fetch names topics by name, so it may have read the successor of one that is deleted.
+        alive = {topic.topic_id: topic.name for topic in (*following.topics, *following.offline_topics)}
+        if not (names := [alive[one] for one in disturbed if one in alive]):
+            return copier.manifest(snapshot, set(alive))
+        snapshot = await _usable(calls, following, snapshot.offline_topics)
+    raise BackupError(
+        f"compaction or retention removes records of {names[0]} faster than they are copied, or its leaders keep"
+        " changing: raise its min.compaction.lag.ms or its retention"
+    )
+
+
+def _ids(*topics: Iterable[TopicSnapshot]) -> set[bytes]:
+    return {topic.topic_id for some in topics for topic in some}
+
+
+async def _usable(
+    calls: Calls, snapshot: ClusterSnapshot, given_up: Iterable[TopicSnapshot] = ()
+) -> ClusterSnapshot:
+    """Return the snapshot, or a later one after a wait for the offline topics that are not `given_up` yet.
+
+    Refuses one with a half-restored topic. Its backup would take the place of the one that has all of it."""
+    give_up_s = time.monotonic() + OFFLINE_S
+    while _ids(snapshot.offline_topics) - _ids(given_up) and time.monotonic() < give_up_s:
+        await asyncio.sleep(OFFLINE_S / 10)
+        snapshot = await calls.snapshot()
     for topic in snapshot.topics:
         if RESTORE_ID in topic.configs:
             raise BackupError(
@@ -93,16 +136,21 @@ async def keep_newest(archive: Archive, count: int) -> list[str]:
     """Delete all but `count` backups of the newest one's cluster, and the chunks that none needs. Returns their ids.
 
     Those of other clusters stay, or a few backups of the empty cluster after a disaster would replace them. As that may
-    have the same cluster id, a backup with topics must also share one with the next of its cluster."""
+    have the same cluster id, a backup with topics must also share one with the next of its cluster.
+
+    For each topic that one of the `count` backups lacks, the last one before it that has the topic stays too."""
     sizes = await archive.chunk_sizes()
     unused, kept, deleted = set(sizes), 0, []
     later: ClusterSnapshot | None = None
+    missing: set[str] = set()
     for backup_id in reversed(await archive.ids()):
         backup = await archive.read(backup_id)
         snapshot = backup.manifest.snapshot
+        last_copies = missing & {topic.name for topic in snapshot.topics}
         if is_own := later is None or is_continued(snapshot, later):
             later, kept = snapshot, kept + 1
-        if is_own and kept > count and not backup.problem:
+            missing = (missing - last_copies).union(backup.missing_topics if kept <= count else ())
+        if is_own and kept > count and not last_copies and not backup.problem:
             deleted.append(backup_id)
         elif problem := backup.checked(sizes).problem:
             advice = f"to give it up, delete the file backups/{backup_id}.backup"
@@ -117,10 +165,8 @@ async def keep_newest(archive: Archive, count: int) -> list[str]:
 
 def is_continued(earlier: ClusterSnapshot, later: ClusterSnapshot) -> bool:
     """Whether two snapshots are of one cluster, and not of a lost one and its successor."""
-    ids = {topic.topic_id for topic in earlier.topics}
-    return earlier.cluster_id == later.cluster_id and (
-        not ids or any(one.topic_id in ids for one in later.topics)
-    )
+    ids, later_ids = (_ids(one.topics, one.offline_topics) for one in (earlier, later))
+    return earlier.cluster_id == later.cluster_id and (not ids or not ids.isdisjoint(later_ids))
 
 
 class _Copier:
@@ -137,23 +183,24 @@ class _Copier:
     def continue_from(self, manifest: BackupManifest, snapshot: ClusterSnapshot) -> None:
         """Take over the chunks of the last backup, as far as they are stored and the log cannot have changed."""
         old = {topic.name: topic for topic in manifest.snapshot.topics}
-        compacted = {
-            topic.topic_id
-            for one in (manifest.snapshot, snapshot)
-            for topic in one.topics
-            if has_policy(one, topic, "compact")
+        logs = {
+            (topic.topic_id, index): (one.leader_run_id, one.compaction_id)
+            for topic in snapshot.topics
+            for index, one in enumerate(topic.partitions)
+            if one.leader_run_id
         }
         for chunk in manifest.chunks:
             self._copies[old[chunk.topic].topic_id, chunk.partition].chunks.append(chunk)
         for (topic_id, index), copy in self._copies.items():
             chunks = copy.chunks
-            copy.leader_epoch = old[chunks[0].topic].partitions[index].leader_epoch
+            saved = old[chunks[0].topic].partitions[index]
+            copy.leader_run_id, copy.compaction_id = saved.leader_run_id, saved.compaction_id
             small = chunks[-_SMALL_CHUNKS_MAX:]
             if len(small) == _SMALL_CHUNKS_MAX and sum(one.size_bytes for one in small) < CHUNK_BYTES:
                 del chunks[-_SMALL_CHUNKS_MAX:]
             copy.boundaries = frozenset(one.end_offset for one in chunks)
-            # Old values would come back where their tombstones were written and removed between two backups.
-            copy.chunks = [] if topic_id in compacted else list(takewhile(self._is_stored, chunks))
+            copy.is_inherited = logs.get((topic_id, index)) == (saved.leader_run_id, saved.compaction_id)
+            copy.chunks = list(takewhile(self._is_stored, chunks)) if copy.is_inherited else []
 
     def _is_stored(self, chunk: BackupChunk) -> bool:
         return self._stored.get(name_of(chunk)) == chunk.size_bytes
@@ -165,8 +212,10 @@ class _Copier:
             for index, partition in enumerate(topic.partitions):
                 copy, end = self._copies[topic.topic_id, index], partition.high_watermark
                 copy.chunks = [one for one in copy.chunks if one.end_offset > partition.log_start_offset]
-                if copy.end_offset > end:  # an unclean election has shortened the log
+                is_within = copy.chunks and copy.chunks[0].first_offset <= partition.log_start_offset
+                if not is_within or copy.end_offset > end or copy.leader_run_id != partition.leader_run_id:
                     copy.chunks = []
+                    copy.leader_run_id, copy.compaction_id = partition.leader_run_id, partition.compaction_id
                 is_current = (copy.end_offset, copy.leader_epoch) == (end, partition.leader_epoch)
                 if partition.log_start_offset < end and not is_current:
                     work.append((topic, index))
@@ -186,6 +235,10 @@ class _Copier:
     async def _copy_partition(self, topic: TopicSnapshot, index: int) -> bool:
         """Fetch a partition up to the snapshot's end. Returns whether no record was missing."""
         copy, partition = self._copies[topic.topic_id, index], topic.partitions[index]
+        if copy.is_inherited and copy.chunks and not await self._has_last_batch(copy.chunks[-1]):
+            self._total += copy.end_offset - partition.log_start_offset
+            copy.chunks = []
+        copy.is_inherited = False
         offset, end = max(copy.end_offset, partition.log_start_offset), partition.high_watermark
         epoch = copy.chunks[-1].leader_epoch if copy.chunks else None
         chunk = BackupChunk(topic=topic.name, partition=index, first_offset=offset)
@@ -210,6 +263,7 @@ class _Copier:
                 data += memoryview(batches)[position : position + header.size]
                 offset = chunk.end_offset = header.last_offset + 1
                 epoch = chunk.leader_epoch = header.partition_leader_epoch
+                chunk.last_batch_crc = header.crc
                 if len(data) >= CHUNK_BYTES or offset in copy.boundaries:
                     await self._store(copy, chunk, data)
             self._done += offset - first
@@ -220,13 +274,29 @@ class _Copier:
                 return is_whole
             empty_fetches = 0 if offset > first else empty_fetches + 1
 
+    async def _has_last_batch(self, chunk: BackupChunk) -> bool:
+        """Whether the leader has the chunk's last batch. A VM goes back to a snapshot with its processes."""
+        fetched = await self._fetch(
+            chunk.topic, chunk.partition, chunk.end_offset - 1, None, waits=True, max_bytes=1
+        )
+        saved = chunk.end_offset - 1, chunk.leader_epoch, chunk.last_batch_crc
+        headers = iter_headers(fetched.record_batches if fetched else b"")
+        return any((one.last_offset, one.partition_leader_epoch, one.crc) == saved for _, one in headers)
+
     async def _fetch(
-        self, topic: str, index: int, offset: int, epoch: int | None, *, waits: bool
+        self,
+        topic: str,
+        index: int,
+        offset: int,
+        epoch: int | None,
+        *,
+        waits: bool,
+        max_bytes: int = _FETCH_BYTES,
     ) -> log_pb.FetchedPartition | None:
         """Fetch from an offset, after a batch of leader epoch `epoch`. None if the log no longer has the offset."""
         request = log_pb.FetchRequest(max_wait_ms=500 if waits else 0, max_bytes=_FETCH_BYTES)
         request.partitions.add(
-            topic=topic, partition=index, offset=offset, max_bytes=_FETCH_BYTES, last_fetched_epoch=epoch
+            topic=topic, partition=index, offset=offset, max_bytes=max_bytes, last_fetched_epoch=epoch
         )
         try:
             response: log_pb.FetchResponse = await self._calls.send_to_leader(topic, index, request)
@@ -259,6 +329,8 @@ class _Copier:
         for topic in snapshot.topics:
             if topic.topic_id in alive:
                 manifest.snapshot.topics.append(topic)
-                for index in range(len(topic.partitions)):
-                    manifest.chunks.extend(self._copies[topic.topic_id, index].chunks)
+                for index, partition in enumerate(manifest.snapshot.topics[-1].partitions):
+                    copy = self._copies[topic.topic_id, index]
+                    partition.compaction_id = copy.compaction_id
+                    manifest.chunks.extend(copy.chunks)
         return manifest

@@ -18,8 +18,9 @@ from collections.abc import AsyncIterator, Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.client.backup.archive import Archive
+from odradek.client.backup.archive import Archive, with_previous_ends
 from odradek.client.backup.calls import Progress, for_each
+from odradek.client.backup.history import common_end
 from odradek.client.backup.settings import effective
 from odradek.proto.kafka.record_batch import (
     DELETE_HORIZON,
@@ -36,7 +37,7 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.schema import Buffer
-from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, ClusterSnapshot, OmittedDeadLetter
+from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, OmittedDeadLetter
 
 _GAP_MAX: Final = 2**30
 _LETTER: Final = "__dlq.errors."
@@ -85,22 +86,20 @@ class RestorePlan:
         self.record_count = 0
         """Those of aborted transactions count, and the dead letters after a cut do not."""
         self._read_bytes = 0
+        self.rolled_back: set[bytes] = set()
+        """The ids of the topics in which records of the earlier backup were taken back."""
 
-    async def read(self, until_ms: int | None, earlier: ClusterSnapshot | None, progress: Progress) -> None:
+    async def read(self, until_ms: int | None, earlier: BackupManifest | None, progress: Progress) -> None:
         """Check all chunks, and find where each partition ends. Raises BackupError.
 
-        `earlier` is a snapshot from before `until_ms`. Its records count whatever their timestamps say."""
-        names = {topic.topic_id: topic.name for topic in self.topics}
-        floors = {
-            (names[topic.topic_id], index): one.high_watermark
-            for topic in (earlier.topics if earlier else ())
-            for index, one in enumerate(topic.partitions if topic.topic_id in names else ())
-        }
+        `earlier` is a backup from before `until_ms`. Its records count whatever their timestamps say."""
+        floors = await self._common_ends(earlier) if earlier else {}
 
         async def scan(partition: PartitionPlan) -> None:
             floor = max(floors.get((partition.topic, partition.index), 0), partition.start_offset)
-            for chunk in partition.chunks:
-                for batch, header in _batches(await self._archive.read_chunk(chunk), partition.start_offset):
+            for chunk, previous_end in with_previous_ends(partition.chunks):
+                data = await self._archive.read_chunk(chunk, previous_end)
+                for batch, header in _batches(data, partition.start_offset):
                     self._note(partition, batch, header, until_ms, floor)
                 self._read_bytes += chunk.size_bytes
                 progress(self._read_bytes, self.size_bytes)
@@ -113,6 +112,25 @@ class RestorePlan:
             ):
                 for index in range(len(topic.partitions)):
                     await self._sort_letters(self.partitions[topic.name, index])
+
+    async def _common_ends(self, earlier: BackupManifest) -> dict[tuple[str, int], int]:
+        """Return the offset up to which each partition has the records of an earlier backup."""
+        ends, chunks = {}, defaultdict(list)
+        for chunk in earlier.chunks:
+            chunks[chunk.topic, chunk.partition].append(chunk)
+        topics = {topic.topic_id: topic for topic in self.topics}
+        for old in (one for one in earlier.snapshot.topics if one.topic_id in topics):
+            name = topics[old.topic_id].name
+            for index, (was, now) in enumerate(zip(old.partitions, topics[old.topic_id].partitions)):
+                offsets = range(
+                    max(was.log_start_offset, now.log_start_offset),
+                    min(was.high_watermark, now.high_watermark),
+                )
+                later = self.partitions[name, index].chunks
+                ends[name, index] = await common_end(self._archive, chunks[old.name, index], later, offsets)
+                if ends[name, index] < was.high_watermark:
+                    self.rolled_back.add(old.topic_id)
+        return ends
 
     def _note(
         self, partition: PartitionPlan, batch: Buffer, header: BatchHeader, until_ms: int | None, floor: int

@@ -178,7 +178,10 @@ class Restore:
             if self._options.only_topics and topic.name not in self._names:
                 continue
             if (now := later.get(topic.topic_id)) is None:
-                removed["topics were deleted"].append(topic.name)
+                is_offline = any(one.topic_id == topic.topic_id for one in self._source.offline_topics)
+                removed["topics went offline" if is_offline else "topics were deleted"].append(topic.name)
+            elif topic.topic_id in self._plan.rolled_back:
+                removed["records were rolled back"].append(topic.name)
             elif has_policy(self._source, now, "compact"):
                 removed["compaction may have removed values"].append(topic.name)
             elif any(
@@ -202,13 +205,13 @@ class Restore:
         if not self._options.only_topics:
             await self._restore_access()  # first, so that no record is ever there without its ACLs
             await calls.send(pb.RestoreSettingsRequest(resources=self._source.settings))
-        self._target = await calls.snapshot()
+        self._target = await calls.snapshot(self._names)
         if not (restore_id := self._restore_id(self._target)):
             reserved = await calls.send(pb.ReserveProducerIdsRequest(count=self._source.next_producer_id))
             restore_id = f"{self._identity} {reserved.first_producer_id}"
         counts = {topic.name: len(topic.partitions) for topic in self._target.topics}
         await for_each(topics, lambda topic: self._create(topic, counts.get(topic.name, 0), restore_id))
-        self._target = await calls.snapshot()
+        self._target = await calls.snapshot(self._names)
         self._restore_id(self._target)
         present = {topic.name: topic.partitions for topic in self._target.topics}
 

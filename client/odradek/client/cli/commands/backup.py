@@ -104,7 +104,8 @@ async def create(options: argparse.Namespace) -> int:
             with _progress("copying") as progress:
                 backup = await create_backup(calls, archive, is_full=options.full, progress=progress)
     show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
-    return await prune(options) if options.keep else exits.OK
+    code = _report_missing(backup)
+    return (await prune(options) if options.keep else exits.OK) or code
 
 
 async def prune(options: argparse.Namespace) -> int:
@@ -124,15 +125,24 @@ async def list_backups(options: argparse.Namespace) -> int:
         ids = await _ids(archive, options)
         sizes = await archive.chunk_sizes()
         rows = [_row((await archive.read(one)).checked(sizes)) for one in ids]
-    show_rows(options, rows, _COLUMNS)
+    is_partial = any(row.get("missing_topics") for row in rows)
+    show_rows(options, rows, (*_COLUMNS, "missing_topics:missing") if is_partial else _COLUMNS)
     return exits.OK
+
+
+def _report_missing(backup: Backup) -> int:
+    """Name the topics that a partial backup lacks, and return the exit code."""
+    if names := ", ".join(backup.missing_topics):
+        complain(f"backup {backup.backup_id} is partial: it lacks the topics that were offline ({names})")
+    return exits.PARTLY if names else exits.OK
 
 
 def _row(backup: Backup) -> dict[str, Any]:
     from odradek.client.backup.archive import CUT_OFF
 
     manifest, snapshot = backup.manifest, backup.manifest.snapshot
-    state = "incomplete" if backup.problem == CUT_OFF else "damaged" if backup.problem else "complete"
+    state = "partial" if backup.missing_topics else "complete"
+    state = "incomplete" if backup.problem == CUT_OFF else "damaged" if backup.problem else state
     row: dict[str, Any] = {"id": backup.backup_id, "state": state, "problem": backup.problem}
     if manifest.HasField("snapshot"):
         size_bytes = sum(chunk.size_bytes for chunk in manifest.chunks)
@@ -140,21 +150,23 @@ def _row(backup: Backup) -> dict[str, Any]:
         row |= {"topics": len(snapshot.topics), "groups": len(snapshot.groups)}
         row |= {"size": format_size(size_bytes), "size_bytes": size_bytes}
         row |= {"added": format_size(manifest.added_bytes), "added_bytes": manifest.added_bytes}
+        row |= {"missing_topics": backup.missing_topics}
     return row
 
 
 async def verify(options: argparse.Namespace) -> int:
-    from odradek.client.backup.archive import BackupError
+    from odradek.client.backup.archive import BackupError, with_previous_ends
     from odradek.client.backup.calls import for_each
 
-    problems: dict[str, str] = {}  # by checksum, as backups share chunks
+    problems: dict[tuple[str, int], str] = {}  # by checksum and previous end, as backups share chunks
 
-    async def check(chunk: Any) -> None:
+    async def check(item: tuple[Any, int]) -> None:
+        chunk, end = item
         try:
-            await archive.read_chunk(chunk)
-            problems[chunk.sha256] = ""
+            await archive.read_chunk(chunk, end)
+            problems[chunk.sha256, end] = ""
         except BackupError as error:
-            problems[chunk.sha256] = str(error)
+            problems[chunk.sha256, end] = str(error)
         progress(len(problems) - checked, len(unread))
 
     code = exits.OK
@@ -162,14 +174,22 @@ async def verify(options: argparse.Namespace) -> int:
         ids = await _ids(archive, options)
         for backup_id in [options.backup] if options.backup else ids:
             backup = await archive.read(backup_id)
-            chunks = backup.manifest.chunks
-            checked, unread = len(problems), [one for one in chunks if one.sha256 not in problems]
+            chunks = list(with_previous_ends(backup.manifest.chunks))
+            checked = len(problems)
+            unread = [(one, end) for one, end in chunks if (one.sha256, end) not in problems]
             with _progress(backup_id) as progress:
                 await for_each(unread, check)
-            if found := list(filter(None, [backup.problem, *(problems[one.sha256] for one in chunks)])):
+            if found := list(
+                filter(None, [backup.problem, *(problems[one.sha256, end] for one, end in chunks)])
+            ):
                 code = exits.FAILED
                 for problem in found:
                     complain(f"backup {backup_id}: {problem}")
+            elif _report_missing(backup):
+                code = code or exits.PARTLY
+                say(
+                    f"{backup_id}: partial, not damaged ({counted(len(chunks), 'file')}, {_row(backup)['size']})"
+                )
             else:
                 say(f"{backup_id}: intact ({counted(len(chunks), 'file')}, {_row(backup)['size']})")
     return code
@@ -194,7 +214,7 @@ async def restore(options: argparse.Namespace) -> int:
             job = Restore(calls, plan, await calls.snapshot(), asked)
             await job.check()
             with _progress("checking") as progress:
-                await plan.read(options.until, earlier.manifest.snapshot if earlier else None, progress)
+                await plan.read(options.until, earlier.manifest if earlier else None, progress)
             if plan.size_bytes and options.until is not None and not plan.record_count:
                 raise CommandError(
                     f"backup {backup.backup_id} has no record from before {format_time_ms(options.until)}"
@@ -212,13 +232,14 @@ async def restore(options: argparse.Namespace) -> int:
     until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
     done = "can be restored" if options.dry_run else "restored"
     say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(counts)})")
-    return exits.OK
+    return exits.OK if options.topic else _report_missing(backup)
 
 
 async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> None:
     """Refuse a topic that the backup lacks, and name the newest backup that has it."""
     for name in sorted(set(names) - {topic.name for topic in backup.manifest.snapshot.topics}):
         text = f"backup {backup.backup_id} has no topic {name}"
+        text += " (it was offline)" if name in backup.missing_topics else ""
         for backup_id in reversed(await archive.ids()):
             if any(topic.name == name for topic in (await archive.read(backup_id)).manifest.snapshot.topics):
                 raise CommandError(f"{text}: the newest that has it is --backup {backup_id}", exits.NOT_FOUND)

@@ -122,8 +122,8 @@ def after_first_snapshot(monkeypatch, action):
     """Run `action` between the next backup's snapshot and its first Fetch."""
     real, actions = Calls.snapshot, [action]
 
-    async def snapshot(self):
-        taken = await real(self)
+    async def snapshot(self, *needed):
+        taken = await real(self, *needed)
         if actions:
             await asyncio.to_thread(actions.pop())
         return taken
@@ -261,14 +261,14 @@ def test_transactions_are_whole_or_aborted(source, target, backups, monkeypatch)
     # Its marker is below the snapshot's end in one partition, and its other record is not in the snapshot at all.
     real = backup_snapshot.list_offsets
 
-    async def list_offsets(own, partitions, timestamp, **_):
-        first = await real(own, partitions, timestamp)
+    async def list_offsets(own, partitions, timestamp, **more):
+        first = await real(own, partitions, timestamp, **more)
         if timestamp != backup_snapshot.LATEST:
             return first
         monkeypatch.setattr(backup_snapshot, "list_offsets", real)
         await asyncio.to_thread(lambda: (send(late, "t", b"late", partition=1), late.commit_transaction()))
         await backup_snapshot._export(own, backup_snapshot.ShardExport.TRANSACTIONS)
-        return {**first, **await real(own, [("t", 0)], timestamp)}
+        return {**first, **await real(own, [("t", 0)], timestamp, **more)}
 
     monkeypatch.setattr(backup_snapshot, "list_offsets", list_offsets)
     backups.create(source)
