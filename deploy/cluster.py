@@ -42,6 +42,8 @@ def show(
         say(f"  {name}  {serving[name].addresses[0]}  pid {pids[name]}")
     if consoles := [url for name in nodes if (url := serving[name].console_url)]:
         say(f"Console: {'  '.join(consoles)}")
+    for line in filter(None, (serving[name].http_access for name in nodes)):
+        say(line)
     if any("--grpc" in arguments for arguments in nodes.values()):
         grpc = ",".join(address for name in nodes if (address := serving[name].grpc_address))
         say(f"gRPC is not at its usual ports:\n  export ODRADEK_SERVER={shlex.quote(grpc)}")

@@ -37,7 +37,8 @@ x-broker: &broker
   KAFKA_ODRADEK_GRPC_LISTENER: 0.0.0.0:50050
   KAFKA_ODRADEK_GRPC_INTERNAL_LISTENER: 0.0.0.0:50051
   # The console may change things, as every Kafka client may here. Remove this line if others can reach port 9644.
-  KAFKA_ODRADEK_HTTP_API: read-write
+  # Volumes from before 0.3.0 get no console unless you set KAFKA_ODRADEK_HTTP_API.
+  KAFKA_ODRADEK_HTTP_API_DEFAULT: read-write
 
 services:
   controller-1:

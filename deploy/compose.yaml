@@ -29,7 +29,8 @@ x-environment: &environment
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
   # The console may change things, as every Kafka client may here. Remove this line if others can reach port 9644.
-  KAFKA_ODRADEK_HTTP_API: read-write
+  # Volumes from before 0.3.0 get no console unless you set KAFKA_ODRADEK_HTTP_API.
+  KAFKA_ODRADEK_HTTP_API_DEFAULT: read-write
 
 services:
   odradek-1:

@@ -1,6 +1,7 @@
 """Three nodes of an earlier commit are upgraded one by one while clients work. The tests need git's history."""
 
 from contextlib import closing
+from http.client import HTTPConnection
 
 import grpc
 import pytest
@@ -43,7 +44,10 @@ class EarlierNode(OdradekFromFile):
 @pytest.fixture
 def cluster(commit, tmp_path):
     unpack_commit(commit, tmp_path)
-    listeners = {node: {"odradek.grpc.listener": f"{HOST}:{free_port()}"} for node in (1, 2, 3)}
+    listeners = {
+        node: {f"odradek.{name}.listener": f"{HOST}:{free_port()}" for name in ("grpc", "http")}
+        for node in (1, 2, 3)
+    }
     with Cluster(EarlierNode(tmp_path), tmp_path, 3, OF_THREE | QUICK_GROUPS, listeners) as cluster:
         cluster.start()
         yield cluster
@@ -69,6 +73,15 @@ def upgrade(cluster, before_each):
 
 def grpc_address(cluster):
     return cluster.nodes[1].properties["odradek.grpc.listener"]
+
+
+def statuses_of_the_http_api(cluster):
+    for server in cluster.nodes.values():
+        with closing(HTTPConnection(server.properties["odradek.http.listener"], timeout=60)) as http:
+            http.request(
+                "POST", "/odradek.v1.TopicService/ListTopics", "{}", {"content-type": "application/json"}
+            )
+            yield http.getresponse().status
 
 
 def assert_releases(cluster, first_old_node, old_release):
@@ -99,6 +112,7 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(clust
 
     def process_an_order(node):
         assert_releases(cluster, node, release)
+        assert set(statuses_of_the_http_api(cluster)) == {200}
         producer.commit_transaction(60)
         order = b"%d" % node
         confluent.send(cluster, "orders", [order], enable_idempotence=True)
@@ -135,6 +149,7 @@ def test_an_upgrade_keeps_records_and_offsets_and_then_allows_queues(cluster):
         if node == 1:
             return
         assert_releases(cluster, node, "")
+        assert set(statuses_of_the_http_api(cluster)) == {405}
         with sync.Admin(address) as admin, pytest.raises(OdradekError, match="INVALID_UPDATE_VERSION"):
             admin.upgrade_features()
         with grpc.insecure_channel(address) as channel:
@@ -153,3 +168,4 @@ def test_an_upgrade_keeps_records_and_offsets_and_then_allows_queues(cluster):
         admin.upgrade_features()
         admin.create_queue("jobs", topic="orders", start="earliest")
     assert list(work(cluster, 3)) == [b"1", b"2", b"3"]
+    assert set(statuses_of_the_http_api(cluster)) == {405}

@@ -50,8 +50,12 @@ class RunnableServer(Protocol):
         """host:port of the gRPC listener, once started; None if there is none."""
 
     @property
-    def http_address(self) -> str | None:
-        """host:port of the HTTP listener, once started; None if there is none."""
+    def console_address(self) -> str | None:
+        """host:port of the console, once started; None if there is none."""
+
+    @property
+    def http_access(self) -> str:
+        """A line on who may read and write at the HTTP listener; "" without one."""
 
     async def start(self) -> None:
         """Start the node, and return once it serves clients. Raises ConfigError for an unusable configuration."""
@@ -224,8 +228,8 @@ def _announce(
     from odradek.node.runtime.output import STDOUT, NonBlockingOutput
 
     if parent is None:
-        addresses, grpc, console = listening
-        texts = [announcement(config, addresses, grpc, ports, console)]
+        addresses, grpc, console, http_access = listening
+        texts = [announcement(config, addresses, grpc, ports, console, http_access)]
         if config.value("odradek.log.format") == "json":
             texts = texts[0].splitlines(keepends=True)
         NonBlockingOutput(STDOUT).write("".join(in_log_format(text, "INFO") for text in texts))
@@ -237,7 +241,7 @@ def console_url(config: NodeConfig, address: str | None) -> str | None:
     """Return the URL at which a browser on this machine finds the console of the HTTP listener at `address`."""
     from odradek.node.config.listeners import HTTP_LISTENER
 
-    if address is None or config.http_api == "off":
+    if address is None:
         return None
     return f"{'https' if config.security_of(HTTP_LISTENER).uses_tls else 'http'}://{_reachable(address)}/"
 
@@ -319,8 +323,10 @@ async def _live(
             if started.done():
                 started.result()
                 collector.on_started()
-                console = console_url(config, node.http_address)
-                _announce(config, Listening(node.addresses, node.grpc_address, console), parent)
+                console = console_url(config, node.console_address)
+                _announce(
+                    config, Listening(node.addresses, node.grpc_address, console, node.http_access), parent
+                )
             with LongTurns(loop):
                 done, _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             code, text = next(iter(done)).result()
@@ -372,6 +378,7 @@ def announcement(
     grpc: str | None = None,
     ports: Sequence[str] = (),
     console: str | None = None,
+    http_access: str = "",
 ) -> str:
     """Build the text that is printed when clients can connect: the addresses, and commands to try. With several
     processes, `ports` has the first port of each."""
@@ -392,6 +399,8 @@ def announcement(
     )
     if console:
         first += f"Console: {console}\n"
+    if http_access:
+        first += f"{http_access}\n"
     if not config.is_broker or config.value("odradek.log.format") == "json":
         return first
     if config.client_listeners[0].protocol != "PLAINTEXT":

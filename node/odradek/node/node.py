@@ -65,6 +65,7 @@ from odradek.node.security.authentication.authenticator import Authenticator
 from odradek.node.security.authorization.access import Access
 from odradek.node.security.authorization.rules import authorize
 from odradek.node.security.dialer import Dialer
+from odradek.node.security.http_access import HttpAccess
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.share.dead_letter_limits import DeadLetterLimits
 from odradek.node.share.ports import SharePorts
@@ -136,6 +137,7 @@ class Node:
             self.router, self.node_id if config.is_broker else -1, self.broker_epoch
         )
         self.markers = MarkerSender(self.router, self.coordinators, self.current)
+        self.http_access = HttpAccess(config, lambda: self.node_config, lambda: self.image, self.certificates)
         self.data_format = DataFormatUpgrade(self.router, lambda: self.image)
         self.authenticator = Authenticator(
             lambda: self.node_config,

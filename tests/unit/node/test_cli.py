@@ -22,7 +22,8 @@ from odradek.storage.disk.port import DiskError
 class Quiet:
     addresses = ["127.0.0.1:9092"]
     grpc_address = "127.0.0.1:50051"
-    http_address = None
+    console_address = None
+    http_access = ""
     async def start(self): pass
     async def stop(self): print("flushed", flush=True)
     async def failed(self): return await asyncio.get_running_loop().create_future()
@@ -226,7 +227,6 @@ def test_the_announcement_says_where_grpc_is_spoken():
         ({}, "0.0.0.0:7", "http://localhost:7/"),
         ({}, ":7", "http://localhost:7/"),
         ({"listeners": "SSL://:9092"}, "a:7", "https://a:7/"),
-        ({"odradek.http.api": "off"}, "a:7", None),
         ({}, None, None),
     ],
 )
@@ -234,10 +234,10 @@ def test_the_url_of_the_console_is_one_that_a_browser_opens(settings, address, u
     assert console_url(NodeConfig(settings), address) == url
 
 
-def test_the_console_adds_a_line_to_the_announcement_and_changes_none():
+def test_the_console_adds_lines_to_the_announcement_and_changes_none():
     first, *rest = announcement(NodeConfig(), ["a:9092"], "a:1").splitlines()
-    text = announcement(NodeConfig(), ["a:9092"], "a:1", console="http://a:2/")
-    assert text.splitlines() == [first, "Console: http://a:2/", *rest]
+    text = announcement(NodeConfig(), ["a:9092"], "a:1", console="http://a:2/", http_access="HTTP on a:2")
+    assert text.splitlines() == [first, "Console: http://a:2/", "HTTP on a:2", *rest]
 
 
 def test_the_announcement_names_a_program_that_is_found(monkeypatch, tmp_path):
@@ -261,7 +261,7 @@ import asyncio, os, sys
 from odradek.node import cli
 
 class Opening:
-    addresses, grpc_address, http_address = ["127.0.0.1:9092"], None, None
+    addresses, grpc_address, console_address, http_access = ["127.0.0.1:9092"], None, None, ""
     async def start(self):
         with open(sys.argv[1], "w") as file:
             print(file.fileno(), "is the first", file=file)

@@ -39,6 +39,7 @@ MAX_GROUPS: Final = 200
 _SECURITY_FINDINGS: Final = "odradek.security.findings"
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 _STORAGE_PROBLEMS: Final = "odradek.storage.problems"
+_HTTP_ACCESS: Final = "odradek.http.access"
 _CALLS_AT_ONCE: Final = 16
 
 
@@ -67,6 +68,7 @@ class _FactFinder:
         self._storage: list[StorageFact] = []
         self._security: dict[int, list[DoctorFinding]] = {}
         self._why_not_compiled: dict[int, str] = {}
+        self._http_access: dict[int, str] = {}
         self._unknown: list[str] = []
 
     def facts(self) -> Facts:
@@ -77,6 +79,7 @@ class _FactFinder:
             storage=tuple(sorted(self._storage, key=lambda one: one.node_id)),
             security=tuple(chain(*(self._security[one] for one in sorted(self._security)))),
             why_not_compiled=self._why_not_compiled,
+            http_access=dict(sorted(self._http_access.items())),
             unknown=tuple(sorted(self._unknown)),
         )
 
@@ -95,11 +98,14 @@ class _FactFinder:
         self._log_dirs += [(node_id, log_dir) for log_dir in log_dirs]
 
     async def _of_node(self, node_id: int) -> None:
-        self._security[node_id], why, storage = await asyncio.gather(
+        self._security[node_id], why, storage, http_access = await asyncio.gather(
             self._asked(f"the security of node {node_id}", _security(self._admin, node_id), []),
             _report(self._admin, node_id, _WHY_NOT_COMPILED),
             _storage(self._admin, node_id),
+            _report(self._admin, node_id, _HTTP_ACCESS),
         )
+        if http_access:
+            self._http_access[node_id] = http_access
         if why is not None:
             self._why_not_compiled[node_id] = why
         if storage is not None:

@@ -146,6 +146,8 @@ class Facts:
     clock_node_id: int | None = None
     #: By node id, why the node runs in pure Python and what to do; empty if it has the compiled core.
     why_not_compiled: Mapping[int, str] = field(default_factory=dict)
+    #: By node id, who may read and write at its HTTP listener.
+    http_access: Mapping[int, str] = field(default_factory=dict)
     #: The directory of the fsync probe, and the duration of each fsync; empty without --data.
     fsync_path: str = ""
     fsync_ms: tuple[float, ...] = ()

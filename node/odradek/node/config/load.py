@@ -218,6 +218,8 @@ def _default_listeners(config: NodeConfig) -> dict[str, str]:
     if not config.is_set(_HTTP_SETTING):
         settings[_HTTP_SETTING] = _default_http_address(config)
         settings["odradek.http.required"] = "false"
+        # No earlier release had this listener for metrics, so it has the console in a cluster of any age.
+        settings["odradek.http.api"] = config.http_api
     return settings
 
 

@@ -185,7 +185,6 @@ class NodeConfig:
 
     grpc_required = _Setting("odradek.grpc.required", bool)
     http_required = _Setting("odradek.http.required", bool)
-    http_api = _Setting("odradek.http.api", str)
     http_metrics_partitions = _Setting("odradek.http.metrics.partitions", bool)
 
     def __init__(
@@ -273,6 +272,8 @@ class NodeConfig:
         http = self._text("odradek.http.listener")
         #: (host, port) for the console, metrics and health checks; None if HTTP is off.
         self.http_listener = None if http is None else parse_address("odradek.http.listener", http)
+        api = "odradek.http.api"
+        self.http_api = str(self.value(api if self.is_set(api) else "odradek.http.api.default"))
         self.http_hosts = parse_http_hosts(self.elements("odradek.http.hosts"))
         grpc = self._text("odradek.grpc.listener")
         #: (host, port) for gRPC; None if gRPC is off.

@@ -26,7 +26,7 @@ from odradek.node.controller.elections import (
     next_state,
 )
 from odradek.node.metadata.image import MetadataImage, PartitionImage
-from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord, Record
+from odradek.node.metadata.records import ClusterRecord, ControllerResult, FeatureLevelRecord, Record
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import LaterReleaseError
 
@@ -56,7 +56,7 @@ SHARE_LEVEL: Final = 9
 types 16 and up), and the metadata may hold the configs `odradek.queue.*` and `odradek.share.*`."""
 ARRIVAL_LEVEL: Final = 11
 """From this level of `odradek.data.version` on, batches of queue topics may hold the time of their arrival. An earlier
-release would derive other due times from them, and as a leader skip records. Format 10 does not depend on a level."""
+release would derive other due times from them, and as a leader skip records. Formats 10 and 12 need no level."""
 _DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
 
 
@@ -150,9 +150,18 @@ def update_features(
     needed = data_version_for({update.name: update.level for update in updates})
     if after.get(DATA_VERSION, 0) < needed:
         records.append(FeatureLevelRecord(name=DATA_VERSION, feature_level=needed))
+    if image.features.get(DATA_VERSION, 0) < SHARE_LEVEL <= max(after.get(DATA_VERSION, 0), needed):
+        records.insert(0, ClusterRecord(cluster_id=image.cluster_id, predates_http_api=True))
     if image.features.get(ELR_FEATURE, 0) and not after.get(ELR_FEATURE, 0):
         records += yield from _without_elr(image, after, rules_of)
     return ControllerResult(records, FeaturesOutcome())
+
+
+def predates_http_api(image: MetadataImage) -> bool:
+    """Whether the cluster began before 0.3.0, whose clusters begin at `SHARE_LEVEL`.
+
+    It is false if 0.3.0 raised the level: that release left no trace of the earlier one, and served the API anyway."""
+    return image.predates_http_api or image.features.get(DATA_VERSION, 0) < SHARE_LEVEL
 
 
 def data_version_for(levels: Mapping[str, int]) -> int:

@@ -120,7 +120,7 @@ def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
     """Append the records that rebuild `image` to the snapshot buffer `frame`, in a deterministic order."""
     head: list[Record] = [SnapshotRecord(applied_index=image.applied_index)]
     if image.cluster_id:
-        head.append(ClusterRecord(cluster_id=image.cluster_id))
+        head.append(ClusterRecord(cluster_id=image.cluster_id, predates_http_api=image.predates_http_api))
     head += [
         FeatureLevelRecord(name=name, feature_level=level) for name, level in sorted(image.features.items())
     ]

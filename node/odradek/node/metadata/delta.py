@@ -95,6 +95,7 @@ class MetadataDelta:
         """Changed SCRAM users, tokens, quotas and controllers. Listeners find these by comparing two images."""
         self._acls = AclEdits(before.acls)
         self.cluster_id = before.cluster_id
+        self.predates_http_api = before.predates_http_api
         self.next_producer_id = before.next_producer_id
         self.snapshot_index = -1
         """The last log index that the snapshot covers, if the replayed records come from a snapshot."""
@@ -123,6 +124,7 @@ class MetadataDelta:
         return MetadataImage(
             applied_index=index,
             cluster_id=self.cluster_id,
+            predates_http_api=self.predates_http_api,
             brokers=_merged(before.brokers, self.changed_brokers),
             topics_by_name=(yield from before.topics_by_name.updated_in_steps(by_name)),
             topics_by_id=(yield from before.topics_by_id.updated_in_steps(by_id)),
@@ -191,6 +193,7 @@ class MetadataDelta:
 
     def _replay_cluster(self, record: ClusterRecord, index: int) -> None:
         self.cluster_id = record.cluster_id
+        self.predates_http_api = record.predates_http_api
 
     def _replay_feature(self, record: FeatureLevelRecord, index: int) -> None:
         self.changed_features[record.name] = record.feature_level
@@ -331,6 +334,7 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
     delta = MetadataDelta(before)
     delta._layouts = defaultdict(int, after.layouts)
     delta.cluster_id = after.cluster_id
+    delta.predates_http_api = after.predates_http_api
     delta.next_producer_id = after.next_producer_id
     for topic in after.topics_by_id.values():
         yield

@@ -162,7 +162,7 @@ class MetadataImage:
     `next_producer_id` is the first id no broker has been given. `partition_count` is the number of partitions of all
     topics. `layouts` counts them by replica list and leader, which gives each broker's load without a scan. The maps of
     ACLs, users, tokens and quotas stay the same object until they change. `has_had_scram_users` stays true when the
-    last user is deleted."""
+    last user is deleted. Read `predates_http_api` through the function of that name in `controller/features`."""
 
     applied_index: int = 0
     cluster_id: str = ""
@@ -178,6 +178,7 @@ class MetadataImage:
     acls: AclTable = field(default_factory=PersistentMap)
     scram: PersistentMap[str, ScramRecord] = field(default_factory=PersistentMap)
     has_had_scram_users: bool = False
+    predates_http_api: bool = False
     tokens: PersistentMap[str, TokenRecord] = field(default_factory=PersistentMap)
     quotas: PersistentMap[QuotaEntity, QuotaRecord] = field(default_factory=PersistentMap)
     controllers: PersistentMap[int, ControllerRecord] = field(default_factory=PersistentMap)

@@ -58,9 +58,12 @@ _NO_ELEMENTS: Final = b"\x01"
 
 
 class ClusterRecord(Message, versions="0", flexible="0+"):
-    """Sets the cluster id. It is the first record of every metadata log."""
+    """Sets the cluster id. It is the first record of every metadata log.
+
+    It is written again with `predates_http_api` when the feature levels no longer show the cluster's age."""
 
     cluster_id: str = string("0+")
+    predates_http_api: bool = boolean("0+", tag=0)
 
 
 class FeatureLevelRecord(Message, versions="0", flexible="0+"):

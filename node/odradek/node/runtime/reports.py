@@ -16,6 +16,7 @@ class Listening(NamedTuple):
     addresses: Sequence[str]
     grpc_address: str | None
     console_url: str | None = None
+    http_access: str = ""
 
 
 class StartFailed(NamedTuple):

@@ -394,9 +394,19 @@ class Server:
         return None if self._grpc is None else self._grpc.address
 
     @property
+    def console_address(self) -> str | None:
+        """host:port of the HTTP listener, once started; None if there is none, or it has no console."""
+        return None if self._node.http_access.why_off else self.http_address
+
+    @property
     def http_address(self) -> str | None:
         """host:port of the HTTP listener, once started; None without one."""
         return None if self._http is None else self._http.address
+
+    @property
+    def http_access(self) -> str:
+        """A line on who may read and write at the HTTP listener; "" without one."""
+        return self._node.http_access.describe()
 
     # -- parts
 

@@ -105,6 +105,7 @@ def _print(options: argparse.Namespace, facts: Facts, findings: list[DoctorFindi
                 }
                 for one in findings
             ],
+            "http": [{"node_id": node_id, "access": text} for node_id, text in facts.http_access.items()],
             "looked_at": _looked_at(facts),
         }
         show(options, data, [])
@@ -112,6 +113,8 @@ def _print(options: argparse.Namespace, facts: Facts, findings: list[DoctorFindi
     for one in findings:
         see = one.manual and f"     See {one.manual}\n"
         say(f"{one.severity.upper()}  {one.subject}\n  {one.problem}\n  -> {one.advice}\n{see}")
+    for node_id, text in facts.http_access.items():
+        say(f"Node {node_id} has {text}.")
     looked_at = [f"{what.replace('_', ' ')} {count}" for what, count in _looked_at(facts).items() if count]
     if facts.fsync_ms:
         looked_at[-1] += f" (median {sorted(facts.fsync_ms)[len(facts.fsync_ms) // 2]:.2f} ms)"

@@ -95,7 +95,7 @@ class HttpLogins:
             "principal": client and client.principal,
             "logins": sorted({"token" if name == "OAUTHBEARER" else "password" for name in mechanisms}),
             "refusal": refusal,
-            "readOnly": policy.is_read_only(node),
+            "readOnly": node.http_access.is_read_only,
             "hasAuthorizer": node.access.is_enabled,
             "mayDescribeCluster": bool(
                 client and node.access.allows(client, Operation.DESCRIBE, Resource.CLUSTER)

@@ -44,9 +44,8 @@ BYTES_PER_S_MIN: Final = 16 * 1024
 WATCH_S: Final = 1.0
 """How often the kernel is asked whether the client of a waiting call is still there."""
 
-_BUSY: Final = (
-    '{"code":"unavailable","message":"this node has too many HTTP requests","reason":"BROKER_NOT_AVAILABLE"}'
-)
+_UNAVAILABLE: Final = '{"code":"unavailable","message":"%s","reason":"BROKER_NOT_AVAILABLE"}'
+_BUSY: Final = _UNAVAILABLE % "this node has too many HTTP requests"
 
 log = logging.getLogger(__name__)
 _SILENT: Final = logging.Logger("uvicorn", logging.CRITICAL)
@@ -65,6 +64,12 @@ def plain(status: int, text: str, *headers: tuple[str, str]) -> Response:
     return response
 
 
+def _not_joined() -> Response:
+    text = _UNAVAILABLE % "this node has not joined its cluster yet"
+    headers = response_headers("application/json", len(text)) | {"refresh": "3"}  # a browser then asks again
+    return Response(text, HTTPStatus.SERVICE_UNAVAILABLE, headers)
+
+
 def is_for_console(scope: Mapping[str, Any]) -> bool:
     path: str = scope["path"]
     if path in ("/", "/openapi.json"):
@@ -77,7 +82,7 @@ class HttpConnections(ServerState):
 
     def __init__(self, app: ASGIApp, node: Node, load_console: Callable[[], ASGIApp]) -> None:
         super().__init__()
-        self.has_console = node.config.http_api != "off"
+        self.access = node.http_access
         self.console_requests = 0
         self.yielding: dict[HttpConnection, None] = {}
         """The connections that give way to a new one, oldest first: those without a request so far, and those of the
@@ -174,7 +179,7 @@ class HttpConnection(H11Protocol):
     def on_response_complete(self) -> None:
         self._is_idle = True
         self._shared.yielding.pop(self, None)
-        if self._shared.has_console and is_for_console(self.scope) and self in self.connections:
+        if not self._shared.access.why_off and is_for_console(self.scope) and self in self.connections:
             self._shared.yielding[self] = None
         self._abort_in(RESPONSE_S if self.transport.is_closing() else IDLE_S)
         super().on_response_complete()
@@ -211,7 +216,7 @@ class HttpConnection(H11Protocol):
                     raise
 
         try:
-            is_console = self._shared.has_console and is_for_console(scope)
+            is_console = not self._shared.access.why_off and is_for_console(scope)
             await (self._serve_console if is_console else self._serve_small)(scope, receive, send_if_open)
         except asyncio.CancelledError:
             self.transport.abort()
@@ -277,7 +282,8 @@ class HttpConnection(H11Protocol):
             if self in self.connections:
                 shared.yielding[self] = None
             self._watch_client()
-            await (await shared.console())(scope, receive_in_time, send_in_time)
+            app = await shared.console() if shared.access.is_known else _not_joined()
+            await app(scope, receive_in_time, send_in_time)
         finally:
             shared.console_requests -= has_place
 

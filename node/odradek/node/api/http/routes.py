@@ -68,18 +68,16 @@ def create_app(sources: Sources) -> Starlette:
 
 
 async def _no_route(node: Node, request: Request, error: Exception) -> Response:
+    why_off = node.http_access.why_off
     if request.method not in ("GET", "HEAD"):
         headers = [("allow", "GET, HEAD")]
         if request.method == "OPTIONS":
             # A gRPC client that was given this port asks so (`client/wrong_port`).
             headers += grpc_headers(node.config, node.image)
-        return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", *headers)
+        hint = f": this node has no HTTP API ({why_off})" if why_off else ""
+        return plain(HTTPStatus.METHOD_NOT_ALLOWED, f"use GET or HEAD{hint}\n", *headers)
     paths = "/metrics, /metrics/node, /metrics/cluster, /healthz/live, /healthz/ready and /healthz/in-sync"
-    paths += (
-        ", and no console (odradek.http.api=off)"
-        if node.config.http_api == "off"
-        else ", and its console at /"
-    )
+    paths += f", and no console ({why_off})" if why_off else ", and its console at /"
     return plain(HTTPStatus.NOT_FOUND, f"not found: this node serves {paths}\n")
 
 

@@ -61,7 +61,7 @@ class HttpServer:
                 await self.start(host, 0)
                 return
             raise cannot_listen(format_address(host, port), "odradek.http.listener", error) from None
-        self.address = format_address(host, server.sockets[0].getsockname()[1])
+        self.address = node.http_access.address = format_address(host, server.sockets[0].getsockname()[1])
         self._on_stop.callback(loop.create_task(self._serve(server, has_client, watching)).cancel)
         if node.config.http_required:
             self._start_probes()

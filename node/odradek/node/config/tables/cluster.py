@@ -102,7 +102,11 @@ ROWS = (
         " gRPC."),
     Row("odradek.http.api", "STRING", "auto", "auto|off|read-only|read-write", SUPPORTED,
         doc="What the console and the HTTP API may do. With auto and no logins, they can change something only on a"
-        " loopback address."),
+        " loopback address. In a cluster that began before 0.3.0, a configured listener has neither until this"
+        " is set."),
+    Row("odradek.http.api.default", "STRING", "auto", "auto|read-only|read-write", SUPPORTED,
+        doc="Applies while odradek.http.api is not set, but opens nothing in a cluster that began before 0.3.0. It is"
+        " for files that old and new clusters share."),
     Row("odradek.http.hosts", "LIST", "", "", SUPPORTED,
         doc="Host names under which the console and the HTTP API are reached, besides IP addresses, localhost and the"
         " node's own names."),

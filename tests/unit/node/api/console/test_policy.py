@@ -72,6 +72,9 @@ async def test_the_address_and_the_logins_decide(start, with_logins, address, mo
     )
     assert (await api.ok("/console/session"))["readOnly"] is is_read_only
     assert (await api.post("CreateTopic", {"name": "t"})).status == (403 if is_read_only else 200)
+    said = api.server.http_access
+    assert ("but not write" if is_read_only else "write and delete") in said
+    assert ("every user with a login" if has_logins else "without a login") in said
 
 
 @pytest.mark.parametrize(("mode", "status"), [("auto", 403), ("read-only", 200)])
@@ -82,6 +85,7 @@ async def test_an_open_metrics_port_is_no_way_around_the_logins(start, ca, mode,
     )
     api = await start(settings, grpc=True)
     assert (await api.post("ListTopics")).status == status
+    assert ("only metrics" in api.server.http_access) == (status == 403)
     session = await api.ok("/console/session")
     assert ("odradek.http.api" in session["refusal"]) == (session["principal"] is None) == (status == 403)
     assert (await api.send("GET", "/metrics")).status == 200

@@ -52,6 +52,8 @@ _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 """The name by which `odradek doctor` asks why a node runs in pure Python. It is described only if asked for alone."""
 _STORAGE_PROBLEMS: Final = "odradek.storage.problems"
 """Likewise, it asks which log directories take no writes, which logs could not be compacted, and what computes CRCs."""
+_HTTP_ACCESS: Final = "odradek.http.access"
+"""Likewise, it asks who may read and write at the HTTP listener."""
 
 _CodeAndMessage = tuple[ErrorCode, str]
 
@@ -120,6 +122,8 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
         return _other_broker(node.node_id, name) or [_report(_WHY_NOT_COMPILED, native.WHY_NOT_COMPILED)]
     if kind == ResourceType.BROKER and name and wanted == {_STORAGE_PROBLEMS}:
         return _other_broker(node.node_id, name) or [_storage_problems(node)]
+    if kind == ResourceType.BROKER and name and wanted == {_HTTP_ACCESS}:
+        return _other_broker(node.node_id, name) or [_report(_HTTP_ACCESS, node.http_access.describe())]
     if kind == ResourceType.BROKER:
         return (
             (_other_broker(node.node_id, name) or _broker_entries(node)) if name else cluster_entries(config)
