@@ -18,6 +18,12 @@ TEXT_LENGTH_MAX: Final = 256
 """RE2's automaton for a text such as "aaa...b" grows with the square of its length. If that does not fit into
 `_PATTERN_BYTES_MAX`, RE2 uses another method, and one step takes seconds."""
 _PATTERN_BYTES_MAX: Final = 8 << 20
+_SPELLING_BYTES_MAX: Final = len(r"\ud83d\ude00")
+_SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
+_THIRD_CASES: Final = (
+    "\xb5\u017f\u03c2\u03d0\u03d1\u03d5\u03d6\u03f0\u03f1\u03f4\u03f5\u1e9e\u2126\u212a\u212b"
+)
+"""Forms of letters that neither `upper` nor `lower` of the usual form gives, such as the final sigma."""
 
 RawHeader = tuple[Buffer, Buffer | None]
 
@@ -25,8 +31,8 @@ RawHeader = tuple[Buffer, Buffer | None]
 class Matcher:
     """A filter for records, with at least one condition. All that is given must hold.
 
-    Whatever a condition asks for is also in the bytes of the record. So one quick search for that *needle* rules out
-    whole batches, and only the records around a hit are decoded."""
+    Whatever a condition asks for is also in the bytes of the record, a text perhaps with JSON's escapes. So one quick
+    search for that *needle* rules out whole batches, and only the records around a hit are decoded."""
 
     def __init__(self, key: bytes | None, text: str, header_key: bytes, header_value: bytes | None) -> None:
         self._key = key
@@ -35,10 +41,7 @@ class Matcher:
         self._text_length = len(text)
         self._text: Pattern[Any] | None = None
         if text:
-            literal = "".join(
-                one if one.isalnum() or not one.isascii() else f"\\x{ord(one):02x}" for one in text
-            )
-            self._text = compile_pattern(f"(?i){literal}", _PATTERN_BYTES_MAX)
+            self._text = compile_pattern("".join(map(_spellings, text)), _PATTERN_BYTES_MAX)
         longest = max(key or b"", header_key, header_value or b"", key=len)[:_NEEDLE_BYTES_MAX]
         self._needle = longest if len(longest) >= len(text) else None  # None: the text
 
@@ -47,7 +50,10 @@ class Matcher:
         return self._find(self._needle, data, start, end)
 
     def _find(self, needle: bytes | None, data: Buffer, start: int, end: int) -> Steps[int]:
-        view, overlap = memoryview(data), 4 * self._text_length if needle is None else len(needle)
+        view, overlap = (
+            memoryview(data),
+            _SPELLING_BYTES_MAX * self._text_length if needle is None else len(needle),
+        )
         step = FIRST_STEP_BYTES
         while start < end:
             piece = view[start : min(start + step + overlap, end)]
@@ -84,3 +90,18 @@ class Matcher:
         if field is None or len(field) < self._text_length:
             return False
         return (yield from self._find(None, field, 0, len(field))) < len(field)
+
+
+def _spellings(character: str) -> str:
+    """Return a pattern for a character in upper or lower case, as itself or as an escape of JSON (RFC 8259, 7)."""
+    ways = [rf"(?i:\x{ord(character):02x})" if character.isascii() else f"(?i:{character})"]
+    if short := _SHORT_ESCAPES.get(character):
+        ways.append(rf"\\\x{ord(short):02x}")
+    upper, lower, folded = character.upper(), character.lower(), character.casefold()
+    codes = (
+        one.encode("utf-16-be").hex(" ", 2).replace(" ", r"\\u")
+        for one in sorted({character, upper, lower, folded, lower.title(), *_THIRD_CASES})
+        if len(one) == 1 and one.casefold() == folded
+    )
+    ways.append(rf"\\u(?i:{'|'.join(codes)})")
+    return f"(?:{'|'.join(ways)})"
