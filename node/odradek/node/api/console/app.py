@@ -102,7 +102,7 @@ class ConsoleApp:
         return await files.static_file(request, path.removeprefix("/console/"))
 
     async def _call(self, request: Request, name: str, until_sent: ExitStack) -> Response:
-        node, rpc = self._node, self._unary(name)
+        node, rpc, wanted = self._node, self._unary(name), protocol.format_of(request)
         protocol.check_form(request)
         call = GrpcCall(node, await self._logins.admit(request), protocol.deadline_of(request))
         until_sent.callback(call.claim.release)
@@ -132,7 +132,7 @@ class ConsoleApp:
         answer = await respond(call, rpc, receive)
         if only_reads:  # it may have waited for records that were written after its login had ended
             await admit_again()
-        return protocol.MessageResponse(call, answer)
+        return protocol.MessageResponse(call, answer, wanted)
 
     async def _find(self, request: Request) -> dict[str, Any]:
         return await self._findings.of(await self._logins.admit(request))

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps
 from odradek.common.text_files import MARK, marked_encoding
-from odradek.node.api.console.fields import JsonField, fields_of
+from odradek.node.api.console.fields import JsonField, fields_of, members_of
 from odradek.node.api.grpc.refusal import StatusError, invalid
 from odradek.proto.kafka.primitives import uvarint
 from odradek.proto.transcoding import varint
@@ -33,17 +33,21 @@ _ESCAPES: Final = re.compile(
 )
 _WORD: Final = re.compile(rb"[-+.\w]{1,400}")
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]{1,3})?")
+_LITERAL: Final = re.compile(
+    rb"true|false|null|-?(?:0|[1-9][0-9]{0,3999})(?:\.[0-9]{1,4000})?(?:[eE][-+]?[0-9]{1,4000})?"
+)
+DEPTH_MAX: Final = 100
+"""How deep the JSON of a key or value may be. Clients' parsers have limits for this and for digits, and one record
+beyond them would make a whole response unreadable."""
 _FROM_URL_SAFE: Final = bytes.maketrans(b"-_", b"+/")
 _VARINT, _FIXED_64, _WITH_LENGTH = 0, 1, 2
 _LENGTH: Final = bytes(4)
 """Room for a length that is not known yet. That of 2 to 256 MiB fits exactly, so a large value is never moved."""
 _EXPECTED: Final = {
     "bool": "true or false",
-    "bytes": "a string in base64",
     "double": "a number",
     "int32": "a whole number of 32 bits",
     "int64": "a whole number of 64 bits",
-    "string": "a string",
 }
 
 
@@ -62,9 +66,17 @@ def to_protobuf(descriptor: Any, text: bytes | bytearray, elements_max: int | No
     return bytes(reader.encoded)
 
 
+def is_json(data: bytes) -> Steps[bool]:
+    """Return whether `data` is one JSON value with nothing around it, so that a request with it stores these bytes."""
+    try:
+        return len((yield from _JsonReader(data, None).any_value())) == len(data)
+    except StatusError:
+        return False
+
+
 @cache
 def _by_name(descriptor: Any) -> dict[str, JsonField]:
-    return {name: field for field in fields_of(descriptor) for name in (field.name, field.json_name)}
+    return {name: field for field in members_of(descriptor) for name in (field.name, field.json_name)}
 
 
 class _JsonReader:
@@ -83,11 +95,12 @@ class _JsonReader:
         while has_more:
             name = yield from self._word_in_quotes("the name of a field, in double quotes")
             if (field := fields.get(name)) is None:
-                known = ", ".join(one.json_name for one in fields_of(descriptor)) or "no fields"
+                known = ", ".join(one.json_name for one in members_of(descriptor)) or "no fields"
                 raise self._fault(f"unknown field {name[:100]!r}: {descriptor.name} has {known}")
             yield from self._take(":")
             self._path.append(f".{name}")
-            if (yield from self.peek()) == "n" and self._text.startswith(b"null", self._at):
+            is_null = (yield from self.peek()) == "n" and self._text.startswith(b"null", self._at)
+            if is_null and field.format != "json":
                 self._at += 4
             elif earlier := given.get(field.oneof or field.name):
                 raise self._fault(f"{earlier} is given already")
@@ -133,11 +146,13 @@ class _JsonReader:
             yield from self.message(field.type)
             self._end(start)
         elif field.kind in ("string", "bytes"):
-            data = yield from self._string(_EXPECTED[field.kind])
             start = self._begin(field)
-            if field.kind == "bytes":
-                yield from self._add_base64(data)
+            if field.format == "json":
+                self.encoded += yield from self.any_value()
+            elif field.kind == "bytes" and field.format == "base64":
+                yield from self._add_base64(field)
             else:
+                data = yield from self._string("a string")
                 self._decoded(data)
                 self.encoded += data
             self._end(start)
@@ -150,10 +165,16 @@ class _JsonReader:
                 raise self.unexpected(names or _EXPECTED[field.kind])
             self.encoded += encoded
 
-    def _add_base64(self, data: bytearray) -> Steps[None]:
-        """Decode either alphabet, with or without padding, and with the line breaks that `base64` writes."""
-        rest = bytearray()
+    def _add_base64(self, field: JsonField) -> Steps[None]:
+        """Decode either alphabet, with or without padding, and with the line breaks that `base64` writes.
+
+        What no encoder writes is refused, because it is probably plain text."""
+        if (yield from self.peek()) != '"':
+            raise self.unexpected("a string in base64", _advice(field))
+        data, rest = (yield from self._string("")), bytearray()
         try:
+            if (b"-" in data or b"_" in data) and (b"+" in data or b"/" in data):
+                raise binascii.Error
             for start in range(0, len(data), PIECE_BYTES):
                 rest += data[start : start + PIECE_BYTES].translate(_FROM_URL_SAFE, b"\r\n")
                 if whole := max(0, len(rest) - 1) // 4 * 4:  # only the last four may have padding
@@ -162,9 +183,13 @@ class _JsonReader:
                     self.encoded += binascii.a2b_base64(rest[:whole], strict_mode=True)
                     del rest[:whole]
                     yield
-            self.encoded += binascii.a2b_base64(rest + b"=" * (-len(rest) % 4), strict_mode=True)
+            last = binascii.a2b_base64(rest + b"=" * (-len(rest) % 4), strict_mode=True)
+            canonical = binascii.b2a_base64(last, newline=False)
+            if rest not in (canonical, canonical.rstrip(b"=")):
+                raise binascii.Error
+            self.encoded += last
         except binascii.Error:
-            raise self._fault('this is not base64, in which "hello" is "aGVsbG8="') from None
+            raise self._fault(f"this is not base64, in which hello is aGVsbG8={_advice(field)}") from None
 
     def _begin(self, field: JsonField) -> int:
         self.encoded += uvarint(field.number << 3 | _WITH_LENGTH) + _LENGTH
@@ -174,6 +199,32 @@ class _JsonReader:
         self.encoded[start - len(_LENGTH) : start] = uvarint(len(self.encoded) - start)
 
     # -- the syntax of JSON
+
+    def any_value(self) -> Steps[memoryview]:
+        """Check a value of any type, and return its text. It is not parsed, so its numbers stay exact."""
+        yield from self.peek()
+        began, closings = self._at, list[str]()
+        while True:
+            if closings and closings[-1] == "}":
+                self._decoded((yield from self._string("a name in double quotes")))
+                yield from self._take(":")
+            sign = yield from self.peek()
+            if sign in ("{", "["):
+                if len(closings) == DEPTH_MAX:
+                    raise self._fault(f"the JSON has more than {DEPTH_MAX} levels: send it as text")
+                closing = "}" if sign == "{" else "]"
+                if (yield from self._open(sign, closing, "")):
+                    closings.append(closing)
+                    yield
+                    continue
+            elif literal := _LITERAL.match(self._text, self._at):
+                self._at = literal.end()
+            else:
+                self._decoded((yield from self._string("a JSON value")))
+            while closings and not (yield from self._next(closings[-1])):
+                closings.pop()
+            if not closings:
+                return memoryview(self._text)[began : self._at]
 
     def peek(self) -> Steps[str]:
         """Skip blanks, and return the next byte as a character; "" at the end."""
@@ -235,15 +286,22 @@ class _JsonReader:
         except UnicodeDecodeError:
             raise self._fault("the string is not in UTF-8") from None
 
-    def unexpected(self, expected: str) -> StatusError:
+    def unexpected(self, expected: str, advice: str = "") -> StatusError:
         found = self._text[self._at : self._at + 24].decode(errors="replace")
         return self._fault(
-            f"expected {expected} at byte {self._at}, found {repr(found) if found else 'the end'}"
+            f"expected {expected} at byte {self._at}, found {repr(found) if found else 'the end'}{advice}"
         )
 
     def _fault(self, text: str) -> StatusError:
         path = "".join(self._path).removeprefix(".")
         return invalid(f"{path}: {text}", field=path) if path else invalid(text)
+
+
+def _advice(field: JsonField) -> str:
+    if not field.alternatives:
+        return ""
+    as_text, as_json = field.alternatives
+    return f"; send plain text as {as_text.json_name}, or JSON as {as_json.json_name}"
 
 
 def _scalar(field: JsonField, word: str, is_quoted: bool) -> bytes | None:

@@ -13,7 +13,7 @@ from odradek.common.slices import Steps
 from odradek.common.version import VERSION
 from odradek.node.api.console.calls import ApiMethod
 from odradek.node.api.console.comments import comments_of
-from odradek.node.api.console.fields import JsonField, fields_of
+from odradek.node.api.console.fields import FORMATS, JsonField, fields_of
 from odradek.node.api.console.policy import READING
 from odradek.node.api.console.protocol import HTTP_STATUS, JSON
 from odradek.node.api.grpc.methods import MethodType
@@ -55,6 +55,17 @@ _PARAMETERS: Final = {
     "Connect-Timeout-Ms": ({"type": "integer", "minimum": 1}, "How long the client waits for the response."),
     "client-id": (_TEXT, "The client id, for quotas and the audit log."),
 }
+_FORMAT: Final = {
+    "name": "format",
+    "in": "query",
+    "schema": {"type": "string", "enum": FORMATS, "default": "base64"},
+    "description": "How the response has keys, values and the values of headers: as `value`, `valueText` or"
+    " `valueJson`. What is not JSON comes as text, and what is not UTF-8 in base64.",
+}
+_ALTERNATIVES: Final[Mapping[str, tuple[_Schema, str]]] = {
+    "text": (_TEXT, "as text, which is stored in UTF-8"),
+    "json": ({}, "as any JSON value, also null, which is stored exactly as it is written"),
+}
 
 
 def describe(rpcs: Mapping[str, ApiMethod]) -> Steps[bytes]:
@@ -80,7 +91,7 @@ def describe(rpcs: Mapping[str, ApiMethod]) -> Steps[bytes]:
         "paths": paths,
         "components": {
             "schemas": schemas,
-            "parameters": parameters,
+            "parameters": parameters | {"format": _FORMAT},
             "securitySchemes": {
                 "password": {"type": "http", "scheme": "basic"},
                 "token": {"type": "http", "scheme": "bearer"},
@@ -94,12 +105,13 @@ def _operation(name: str, rpc: Any, schemas: dict[str, _Schema]) -> _Schema:
     def content(schema: _Schema) -> _Schema:
         return {"content": {JSON: {"schema": schema}}}
 
+    parameters = [*_PARAMETERS, "format"] if _has_records(rpc.output_type) else [*_PARAMETERS]
     return {
         "operationId": rpc.name,
         "tags": [rpc.containing_service.name],
         **_described(rpc.containing_service, rpc.name),
         "x-read-only": name in READING,
-        "parameters": [{"$ref": f"#/components/parameters/{one}"} for one in _PARAMETERS],
+        "parameters": [{"$ref": f"#/components/parameters/{one}"} for one in parameters],
         "requestBody": {"required": True, **content(_reference(rpc.input_type, schemas))},
         "responses": {
             "200": {"description": "The response.", **content(_reference(rpc.output_type, schemas))},
@@ -109,6 +121,12 @@ def _operation(name: str, rpc: Any, schemas: dict[str, _Schema]) -> _Schema:
             },
         },
     }
+
+
+def _has_records(message: Any) -> bool:
+    return any(
+        one.alternatives or (one.kind == "message" and _has_records(one.type)) for one in fields_of(message)
+    )
 
 
 def _reference(descriptor: Any, schemas: dict[str, _Schema]) -> _Schema:
@@ -127,6 +145,11 @@ def _reference(descriptor: Any, schemas: dict[str, _Schema]) -> _Schema:
             fields = fields_of(descriptor)
             schema["type"] = "object"
             schema["properties"] = {one.json_name: _property(descriptor, one, schemas) for one in fields}
+            for field in fields:
+                for other in field.alternatives:
+                    kind, text = _ALTERNATIVES[other.format]
+                    description = f"Instead of `{field.json_name}`: the same {text}."
+                    schema["properties"][other.json_name] = kind | {"description": description}
     return {"$ref": f"#/components/schemas/{descriptor.name}"}
 
 

@@ -20,6 +20,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import Steps, run
+from odradek.node.api.console.fields import FORMATS
 from odradek.node.api.console.to_json import fragments
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import StatusError, details, invalid
@@ -75,6 +76,13 @@ def deadline_of(request: Request) -> float | None:
     if not re.fullmatch("[0-9]{1,10}", text):
         raise invalid(f"Connect-Timeout-Ms {text!r}: give milliseconds, in at most 10 digits")
     return after(int(text) / 1000)
+
+
+def format_of(request: Request) -> str:
+    """Return the format that the client wants for the keys and values of the response."""
+    if (wanted := request.query_params.get("format", "base64")) not in FORMATS:
+        raise invalid(f"format {wanted[:100]!r}: give one of {', '.join(FORMATS)}")
+    return wanted
 
 
 async def read_body(request: Request, call: GrpcCall, bytes_max: int) -> bytearray:
@@ -136,9 +144,9 @@ def error_response(refusal: StatusError) -> Response:
 class MessageResponse(Response):
     """Sends the response of a call. Its JSON is made as fast as the client reads it, and is never whole in memory."""
 
-    def __init__(self, call: GrpcCall, message: Any) -> None:
+    def __init__(self, call: GrpcCall, message: Any, wanted: str) -> None:
         self.raw_headers = [(name.encode(), value.encode()) for name, value in _HEADERS.items()]
-        self._call, self._fragments = call, fragments(message)
+        self._call, self._fragments = call, fragments(message, wanted)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         chunk, has_more = await run(_next_chunk(self._fragments))
@@ -155,11 +163,12 @@ class MessageResponse(Response):
         await send({"type": "http.response.body", "body": chunk})
 
 
-def _next_chunk(rest: Iterator[str]) -> Steps[tuple[bytes, bool]]:
+def _next_chunk(rest: Iterator[str | None]) -> Steps[tuple[bytes, bool]]:
     parts, length = [], 0
     for part in rest:
-        parts.append(part)
-        if (length := length + len(part)) >= CHUNK_LENGTH:
-            return "".join(parts).encode(), True
+        if part:
+            parts.append(part)
+            if (length := length + len(part)) >= CHUNK_LENGTH:
+                return "".join(parts).encode(), True
         yield
     return "".join((*parts, "\n")).encode(), False
