@@ -43,6 +43,26 @@ export function Redrive({ queue: { name, counts } }) {
   `;
 }
 
+/** `item` is a PeekedMessage. */
+export function RedriveMessage({ queue, item }) {
+  const [{ copy }, bind] = useForm({ copy: false });
+  const messageId = `${item.topic}/${item.partition}@${item.record.offset}`;
+  const run = async () => {
+    await call("QueueService/RedriveMessage", { queue, messageId, copy });
+    return `The message ${messageId} is ready again.`;
+  };
+  const effect = html`
+    Makes <${Name} text=${messageId} /> ready again, only in the queue <${Name} text=${queue} />.
+    ${copy && " Every group of the topic gets a copy that is published."}
+  `;
+  const same = command(useSession(), "queue redrive", [queue, messageId], { "--copy": copy });
+  return html`
+    <${Change} title="Redrive one message" verb="Redrive" command=${same} ...${{ effect, run }}>
+      <${Check} label="Publish a copy if the topic no longer has it" ...${bind("copy")} />
+    <//>
+  `;
+}
+
 export function PurgeQueue({ queue: { name, counts }, isDeadFirst }) {
   const [form, bind] = useForm({ which: isDeadFirst ? "dead" : "waiting" });
   const isDead = form.which === "dead";

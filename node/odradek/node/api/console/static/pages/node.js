@@ -7,13 +7,14 @@ import { html } from "../lib/preact.js";
 import { Loaded, Name, Page, Section } from "../ui/parts.js";
 import { Settings } from "../ui/settings.js";
 import { Table } from "../ui/table.js";
-import { Disks } from "./nodes.js";
+import { Disks, protocolOf } from "./nodes.js";
 
 export function Node({ name }) {
   const state = useLoad((options) => call("ClusterService/GetCluster", {}, options), []);
   const broker = state.data?.nodes.find((node) => String(node.nodeId) === name);
   const listeners = [
     { title: "Name", show: (one) => html`<${Name} text=${one.name} />` },
+    { title: "Protocol", show: protocolOf },
     {
       title: "Advertised address",
       show: (listener) => html`<span class="mono"><${Name} text=${hostAndPort(listener)} /></span>`,

@@ -31,7 +31,6 @@ export function useNodes(cluster) {
 export function Nodes({ cluster, nodes }) {
   const roles = (node) =>
     [(node.isBroker || node.listeners) && "broker", node.isController && "controller"].filter(Boolean).join(", ");
-  const address = (node) => node.listeners?.map(hostAndPort)[0] ?? node.controllerAddress;
   const columns = [
     { title: "Node", value: (node) => node.nodeId, show: NodeLink },
     { title: "State", show: (node) => html`<${State} node=${node} />` },
@@ -41,11 +40,7 @@ export function Nodes({ cluster, nodes }) {
       show: (node) =>
         html`${roles(node)} ${node.nodeId === cluster.controllerId && html`<${Badge} tone="note">active<//>`}`,
     },
-    {
-      title: "Address",
-      isMinor: true,
-      show: (node) => html`<span class="mono"><${Name} text=${address(node) ?? ""} /></span>`,
-    },
+    { title: "Addresses", isMinor: true, show: Addresses },
     {
       title: "Leaders",
       isNumber: true,
@@ -64,6 +59,18 @@ export function Nodes({ cluster, nodes }) {
     { title: "Version", isMinor: true, show: (node) => node.version || undefined },
   ];
   return html`<${Section} title="Nodes"><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>`;
+}
+
+export const protocolOf = (listener) => (listener.name === "GRPC" ? "gRPC" : "Kafka");
+
+function Addresses({ listeners = [], controllerAddress }) {
+  const { Kafka: kafka = [], gRPC = [] } = Object.groupBy(listeners, protocolOf);
+  const label = (one) => (kafka.length > 1 && kafka.includes(one) ? `Kafka (${one.name})` : protocolOf(one));
+  const rows = [...kafka, ...gRPC].map((one) => [label(one), hostAndPort(one)]);
+  if (!rows.length && controllerAddress) rows.push(["Controller", controllerAddress]);
+  const row = ([label, address]) => html`<dt class="muted">${label}</dt>
+    <dd class="mono"><${Name} text=${address} /></dd>`;
+  return html`<dl class="addresses">${rows.map(row)}</dl>`;
 }
 
 function State({ node: { alive, reachable, cordoned } }) {

@@ -8,7 +8,7 @@ import { useSession } from "../lib/session.js";
 import { Empty, Loaded, Name, Page } from "../ui/parts.js";
 import { Plot } from "../ui/plot.js";
 import { Health } from "./health.js";
-import { Nodes, Quorum, useNodes } from "./nodes.js";
+import { Nodes, Quorum, protocolOf, useNodes } from "./nodes.js";
 import { CreateTopicButton } from "./topics.js";
 
 const HOUR_MS = 3_600_000;
@@ -52,7 +52,7 @@ function Cluster({ cluster }) {
 }
 
 function kafkaAddress({ nodes }) {
-  const listener = nodes.flatMap((node) => node.listeners).find((one) => one.name !== "GRPC");
+  const listener = nodes.flatMap((node) => node.listeners).find((one) => protocolOf(one) === "Kafka");
   return listener ? html`<code>${visible(hostAndPort(listener))}</code>` : "a broker";
 }
 

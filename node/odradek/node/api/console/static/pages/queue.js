@@ -1,6 +1,6 @@
 // One queue: its messages in each state, its workers and its settings.
 
-import { DeleteQueue, PurgeQueue, Redrive } from "../changes/queues.js";
+import { DeleteQueue, PurgeQueue, Redrive, RedriveMessage } from "../changes/queues.js";
 import { call } from "../lib/api.js";
 import { count, duration, partitionList, plural, time } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
@@ -132,10 +132,13 @@ function Peek({ name, tab, total }) {
       ...item.record,
       headers: item.record.headers.filter((one) => tab !== "dead" || !/^__dlq\.errors\.(?!hint)/.test(one.key)),
     };
+    const redrive =
+      tab === "dead" &&
+      html`<${ChangeButton} label="Redrive this message" dialog=${RedriveMessage} queue=${name} item=${item} />`;
     return html`<${Record}
       item=${{ ...item, record }}
       facts=${facts}
-      actions=${html`<a class="button" href=${original}>Show in its topic</a>`}
+      actions=${html`${redrive}<a class="button" href=${original}>Show in its topic</a>`}
     />`;
   };
   const content = (items) =>
