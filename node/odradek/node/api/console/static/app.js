@@ -60,7 +60,7 @@ function App() {
   if (session.refusal) return html`<${Door}><${Failure} error=${{ message: session.refusal }} /><//>`;
   if (session.principal === null) return html`<${Login} logins=${session.logins} onLogin=${reload} />`;
   return html`
-    <${Session.Provider} value=${session}>
+    <${Session.Provider} value=${{ ...session, isGone: Boolean(error) }}>
       <${Frame} key=${session.principal} session=${session} error=${error} />
     <//>
   `;

@@ -11,9 +11,9 @@ export const events = new EventTarget();
 
 /** A failed call. `code` is gRPC's status in lower case, or "unreachable". `reason` is Kafka's name of the error. */
 class ApiError extends Error {
-  constructor({ code = "unknown", message, reason = "", retryDelayMs }) {
+  constructor({ code = "unknown", message, reason = "", retryDelayMs, advice }) {
     super(message);
-    Object.assign(this, { code, reason, retryDelayMs });
+    Object.assign(this, { code, reason, retryDelayMs, advice });
   }
 }
 
@@ -34,16 +34,40 @@ export async function post(path, request = {}, { signal, authorization, timeoutM
       headers,
       body: JSON.stringify(request),
       signal: either,
+      redirect: "manual",
     });
     text = await response.text();
   } catch {
     signal?.throwIfAborted();
     throw new ApiError({ code: "unreachable", message: `the node at ${location.host} does not answer` });
   }
-  if (response.ok) return JSON.parse(text);
+  const answer = jsonOf(text);
+  if (response.ok && answer instanceof Object) return answer;
+  // Some proxies write their errors in JSON too.
+  if (!answer?.code || !answer.reason) throw new ApiError({ code: "unreachable", ...ofProxy(response, text) });
   if (response.status === 401 && !authorization) events.dispatchEvent(new Event("login-needed"));
-  const isJson = response.headers.get("content-type")?.startsWith("application/json");
-  throw new ApiError(isJson ? JSON.parse(text) : { message: `HTTP ${response.status}: ${text.slice(0, 300)}` });
+  throw new ApiError(answer);
+}
+
+function jsonOf(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Describes a response that is not the API's. Its body is quoted only if it is one plain sentence. */
+function ofProxy({ status }, text) {
+  const silent = `the node at ${location.host} does not answer`;
+  // A redirect has the status 0.
+  if (status < 400 || [401, 403, 511].includes(status)) {
+    const advice = "Load this page again: the proxy may want a login.";
+    return { message: `${silent}: a proxy answers in its place`, advice };
+  }
+  const said = `HTTP ${status}${/^[^<{\n]{1,200}$/.test(text.trim()) ? `: ${text.trim()}` : ""}`;
+  if (status >= 500) return { message: `${silent} (${said})` };
+  return { message: `the request did not reach the API (${said})`, advice: "Check the routes and limits of a proxy." };
 }
 
 /** Calls a method such as "TopicService/GetTopic". */

@@ -3,6 +3,7 @@
 import { sentence, visible, visibleName } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { link } from "../lib/route.js";
+import { useSession } from "../lib/session.js";
 import { Icon } from "./icons.js";
 
 /** A user's text, such as a name. With `to`, it is a link to that page. */
@@ -85,10 +86,11 @@ const ADVICE = {
   deadline_exceeded: "The Overview says which nodes are down.",
   permission_denied: "An administrator can allow it with odradek acl add.",
 };
+const adviceFor = ({ advice, code, message }) => advice ?? (/api|http/.test(message) ? "" : ADVICE[code]);
 
 export const Failure = ({ error, tone = "critical", children }) => html`
   <${Notice} tone=${tone}>
-    ${visible(sentence(error.message))} ${/api|http/.test(error.message) ? "" : ADVICE[error.code]} ${children}
+    ${visible(sentence(error.message))} ${adviceFor(error)} ${children}
   <//>
 `;
 
@@ -97,7 +99,7 @@ export const Loading = () => html`<div class="loading card" role="status" aria-l
 /** Shows the result of `useLoad`: a placeholder, the error, or `children(data)`. */
 export function Loaded({ state: { data, error }, children }) {
   // `app.js` tells once for the whole page that the node does not answer.
-  const hasFailed = error && error.code !== "unreachable";
+  const hasFailed = !useSession().isGone && error;
   if (data === undefined) return hasFailed ? html`<${Failure} error=${error} />` : html`<${Loading} />`;
   return html`
     ${hasFailed && html`<${Failure} error=${error} tone="warning">This is what was loaded last.<//>`}
