@@ -5,24 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-DURATION_UNITS_MS: Final = {
-    "ms": 1,
-    "s": 1000,
-    "m": 60_000,
-    "h": 3_600_000,
-    "d": 86_400_000,
-    "w": 604_800_000,
-}
+from odradek.common.units import DURATION_UNITS_MS
+from odradek.common.units import parse_size_bytes as parse_size_bytes
+
 _DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|w)")
-_SIZE: Final = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]*)", re.IGNORECASE)
-_SIZE_UNITS: Final = {
-    "": 1,
-    "b": 1,
-    **{f"{letter}ib": 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
-    **{f"{letter}i": 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
-    **{letter: 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
-    **{f"{letter}b": 1000 ** (power + 1) for power, letter in enumerate("kmgt")},
-}
 
 
 def parse_duration_ms(text: str) -> int:
@@ -43,17 +29,6 @@ def parse_duration_with_unit_ms(text: str) -> int:
     if text.isdecimal() and int(text):
         raise ValueError(f"{text!r} is ambiguous: write {text}s for seconds, or {text}ms for milliseconds")
     return parse_duration_ms(text)
-
-
-def parse_size_bytes(text: str) -> int:
-    """Parse a size such as `512`, `64KiB`, `64Ki` or `64k` (all binary) or `10MB` (decimal) into bytes."""
-    found = _SIZE.fullmatch(text.strip())
-    if found is None or found[2].lower() not in _SIZE_UNITS:
-        raise ValueError(
-            f"{text!r} is not a size: write a number with B, KiB, MiB, GiB, TiB or kB, MB, GB, TB"
-        )
-    size: float = float(found[1]) * _SIZE_UNITS[found[2].lower()]
-    return round(size)
 
 
 def format_size(size_bytes: float) -> str:

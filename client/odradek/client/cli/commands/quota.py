@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from odradek.client.cli import exits
 from odradek.client.cli.arguments import name_checks
 from odradek.client.cli.arguments.name_checks import NameProblem
-from odradek.client.cli.arguments.setting_values import without_unit
 from odradek.client.cli.main import CommandParser, Verbs, argument, open_admin, say, show_rows
 from odradek.common.addresses import canonical_host
+from odradek.common.setting_rules import without_unit
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import QuotaEntity

@@ -25,6 +25,7 @@ from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
 from odradek.node.api.console.protocol import HttpRefusalError
 from odradek.node.api.console.sites import OwnSite
+from odradek.node.api.console.typed_settings import preview_settings
 from odradek.node.api.grpc.methods import LATE_REQUEST_S, GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import FAULT, StatusError, refused
 from odradek.node.api.grpc.serving.message_memory import parse_request
@@ -61,6 +62,7 @@ class ConsoleApp:
             "/console/login": self._logins.log_in,
             "/console/logout": self._logins.log_out,
             "/console/findings": self._find,
+            "/console/settings": self._preview_settings,
         }
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -137,6 +139,13 @@ class ConsoleApp:
     async def _find(self, request: Request) -> dict[str, Any]:
         return await self._findings.of(await self._logins.admit(request))
 
+    async def _preview_settings(self, request: Request) -> dict[str, Any]:
+        call = GrpcCall(self._node, await self._logins.admit(request), None)
+        try:
+            return await preview_settings(self._calls, call, request)
+        finally:
+            call.claim.release()
+
     def _unary(self, name: str) -> ApiMethod:
         if (rpc := self._calls.rpcs.get(name)) is None:
             raise HttpRefusalError(
@@ -149,6 +158,9 @@ class ConsoleApp:
         return rpc
 
     def _refusal(self, request: Request, refusal: StatusError) -> Response:
+        is_for_person = request.method == "GET" and "text/html" in request.headers.get("accept", "")
+        if is_for_person and refusal.status is StatusCode.PERMISSION_DENIED:
+            return files.refusal_page(refusal.message)
         response = protocol.error_response(refusal)
         if refusal.status is StatusCode.UNAUTHENTICATED:
             # For Basic a browser would open a dialog of its own over the page.

@@ -7,6 +7,7 @@ import errno
 import hashlib
 import re
 from base64 import b64encode
+from html import escape
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final
@@ -40,20 +41,42 @@ SECURITY_HEADERS: Final = {
     "x-content-type-options": "nosniff",
     "x-frame-options": "DENY",
 }
-"""Every response of the console has these. Only the page has a policy of its own."""
+"""Every response of the console has these. Only pages have a policy of their own."""
+_REFUSAL_STYLE: Final = (
+    ":root { color-scheme: light dark; font: 16px/1.5 system-ui, sans-serif }"
+    " main { max-width: 34em; margin: 20vh auto; padding: 1em; overflow-wrap: anywhere } h1 { font-size: 1.3em }"
+)
 
 
 async def page(request: Request) -> Response:
     html = await asyncio.to_thread((STATIC / INDEX).read_bytes)
-    # A browser hashes the text that it has parsed, in which every line ends with LF.
-    maps = [hashlib.sha256(one.replace(b"\r\n", b"\n")).digest() for one in _IMPORT_MAP.findall(html)]
-    scripts = "".join(f" 'sha256-{b64encode(one).decode()}'" for one in maps)
+    scripts = "".join(f" {_source_of(one)}" for one in _IMPORT_MAP.findall(html))
     response = cacheable(request, html, "text/html; charset=utf-8")
     response.headers["content-security-policy"] = (
         f"{_NOTHING_RUNS}; script-src 'self'{scripts}; style-src 'self'; img-src 'self'; connect-src 'self';"
         " require-trusted-types-for 'script'"
     )
     return response
+
+
+def refusal_page(message: str) -> Response:
+    """Tell a person why the console is refused. The page needs no other file, since that would be refused too."""
+    title = "Odradek's console is not served at this address"
+    html = (
+        '<!doctype html><html lang="en"><meta name="viewport" content="width=device-width, initial-scale=1">'
+        f"<title>{title}</title><style>{_REFUSAL_STYLE}</style>"
+        f"<main><h1>{title}</h1><p>{escape(message[:1].upper() + message[1:])}.</p></main></html>\n"
+    )
+    policy = f"{_NOTHING_RUNS}; style-src {_source_of(_REFUSAL_STYLE.encode())}"
+    headers = {"content-security-policy": policy, "cache-control": "no-store"}
+    return Response(html, HTTPStatus.FORBIDDEN, headers, "text/html")
+
+
+def _source_of(inline: bytes) -> str:
+    """Return the word of a content security policy that allows this inline script or style."""
+    # A browser hashes the text that it has parsed, in which every line ends with LF.
+    digest = hashlib.sha256(inline.replace(b"\r\n", b"\n")).digest()
+    return f"'sha256-{b64encode(digest).decode()}'"
 
 
 async def static_file(request: Request, name: str) -> Response:

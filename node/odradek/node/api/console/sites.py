@@ -38,7 +38,7 @@ class OwnSite:
         if not self._is_own(host):
             raise denied(
                 f"this node does not know itself as {host or headers.get('host', '')!r}: use its IP address, or add"
-                " the name to odradek.http.hosts"
+                " the name to odradek.http.hosts in the node's settings and restart the node"
             )
         is_link = request.method == "GET" and headers.get("sec-fetch-dest") == "document"
         if headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link:

@@ -1,6 +1,6 @@
 import pytest
 
-from odradek.client.cli.arguments.setting_values import parse_settings, without_unit
+from odradek.client.cli.arguments.setting_values import parse_settings
 from odradek.client.cli.exits import CommandError
 
 DAY_MS = 86_400_000
@@ -33,7 +33,7 @@ def test_names_and_values():
     ],
 )
 def test_a_value_becomes_the_number_that_its_name_asks_for(setting, number, capsys):
-    assert without_unit(*setting.split("=")) == str(int(number))
+    assert list(parse_settings([setting]).values()) == [str(int(number))]
     assert capsys.readouterr().err == ""
 
 

@@ -26,6 +26,14 @@ async def test_only_the_names_of_the_node_reach_the_page_and_the_api(start):
     assert not api.node.image.topic("t")
 
 
+async def test_a_browser_gets_a_page_for_an_unknown_host_whose_name_stays_text(api):
+    browser = api.with_headers(host="<b>shop.test", accept="text/html,*/*;q=0.8")
+    page = await browser.send("GET", "/")
+    assert (page.status, page.headers["content-type"]) == (403, "text/html; charset=utf-8")
+    assert b"odradek.http.hosts" in page.body and b"&lt;b&gt;shop.test" in page.body
+    assert "odradek.http.hosts" in (await browser.post("ListTopics")).message
+
+
 async def test_only_the_own_page_may_call(start):
     api = await start(HOSTS)
     for host, origin, site, status in (

@@ -8,7 +8,7 @@ import { go } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
 import { Change, Field, pairs, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
-import { withoutUnit } from "./settings.js";
+import { useTypedSettings } from "./settings.js";
 
 export function CreateTopic() {
   const [form, bind] = useForm({ name: "", partitions: "", replicas: "", settings: "" });
@@ -16,17 +16,16 @@ export function CreateTopic() {
   const [partitionCount, replicationFactor] = [form.partitions, form.replicas].map((text) =>
     text ? Number(text) : undefined,
   );
-  const settings = pairs(form.settings)?.map(([name, value]) => [name.trim(), withoutUnit(name.trim(), value.trim())]);
+  const settings = pairs(form.settings)?.map(([name, value]) => ({ name: name.trim(), value: value.trim() }));
+  const { values, warnings, isChecking, problem: refusal } = useTypedSettings(settings ?? []);
   const problem =
-    (!name && "Enter a name.") ||
-    (!/^[\w.-]{1,249}$/.test(name) && 'A name has at most 249 of a-z, A-Z, 0-9, ".", "_" and "-".') ||
-    (!settings && "Write each setting on a line, as NAME=VALUE.");
+    refusal || (!name && "Enter a name.") || (!settings && "Write each setting on a line, as NAME=VALUE.");
   const run = async () => {
     await call("TopicService/CreateTopic", {
       name,
       partitionCount,
       replicationFactor,
-      configs: Object.fromEntries(settings),
+      configs: values,
     });
     go(["topics", name]);
     return `The topic ${name} is created.`;
@@ -34,13 +33,14 @@ export function CreateTopic() {
   const partitions = partitionCount ? plural(partitionCount, "partition") : "the default number of partitions";
   const replicas = replicationFactor && `, and ${plural(replicationFactor, "replica")} of each`;
   const effect = html`Creates the topic <${Name} text=${name} /> with ${partitions}${replicas}.`;
-  const options = { "-p": partitionCount, "-r": replicationFactor, "-c": settings?.map((pair) => pair.join("=")) };
+  const typed = settings?.map(({ name, value }) => `${name}=${value}`);
+  const options = { "-p": partitionCount, "-r": replicationFactor, "-c": typed };
   return html`
     <${Change}
       title="Create a topic"
       verb="Create"
       command=${command(useSession(), "topic create", [name], options)}
-      ...${{ effect, problem, run }}
+      ...${{ effect, problem, warnings, isChecking, run }}
     >
       <${Field} label="Name" ...${bind("name")} />
       <div class="fields">
@@ -58,10 +58,7 @@ export function CreateTopic() {
   `;
 }
 
-export function PurgeTopic({ topic, policy = "delete" }) {
-  const problem =
-    !policy.includes("delete") &&
-    "A topic that is only compacted cannot be purged: publish tombstones, or add delete to its cleanup.policy.";
+export function PurgeTopic({ topic }) {
   const run = async () => {
     const partitions = await list("TopicService/ListPartitions", "partitions", { topic });
     await call("TopicService/DeleteRecords", {
@@ -77,7 +74,7 @@ export function PurgeTopic({ topic, policy = "delete" }) {
     verb="Purge"
     destroys=${topic}
     command=${same}
-    ...${{ effect, problem, run }}
+    ...${{ effect, run }}
   />`;
 }
 

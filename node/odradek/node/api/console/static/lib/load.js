@@ -12,7 +12,7 @@ const RETRY_MS = 3000;
 /**
  * Returns {data, error, isPartial} of `load({signal, show, previous})`. It loads anew when one of `keys` changes, and
  * again after each change by the user and every `everyMs`. `show(data)` shows a part during the first load.
- * After an error, `data` is what was loaded last.
+ * After an error, `data` is what was loaded last. Until a load for new keys ends, the earlier data is `outdated`.
  */
 export function useLoad(load, keys, everyMs = 5000) {
   const id = JSON.stringify(keys);
@@ -49,7 +49,7 @@ export function useLoad(load, keys, everyMs = 5000) {
       events.removeEventListener("changed", start);
     };
   }, [id]);
-  return state.id === id ? state : {};
+  return state.id === id ? state : { outdated: state.data };
 }
 
 /** Waits for the time, and then until the tab is visible: a tab in the background costs the node nothing. */

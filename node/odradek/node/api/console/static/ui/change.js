@@ -1,11 +1,11 @@
 // The dialog of a change: its fields, what it will do, and the command that does the same.
 
 import { events } from "../lib/api.js";
-import { visibleName } from "../lib/format.js";
+import { sentence, visible, visibleName } from "../lib/format.js";
 import { createContext, html, useContext, useEffect, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Icon } from "./icons.js";
-import { Command, Failure, Name } from "./parts.js";
+import { Command, Failure, Name, Notice } from "./parts.js";
 
 const Close = createContext();
 
@@ -24,9 +24,10 @@ export function ChangeButton({ label, name, kind = "", icon, dialog, ...properti
 
 /**
  * `run()` makes the change, and returns a sentence on its result. With `destroys`, the user has to type that name
- * first. While there is a `problem`, the dialog shows it instead of the `effect`.
+ * first. While there is a `problem`, the dialog shows it instead of the `effect` and the `warnings`.
+ * While the node `isChecking` what was typed, the change cannot be made.
  */
-export function Change({ title, verb, effect, problem, command, destroys, run, children }) {
+export function Change({ title, verb, effect, problem, warnings = [], isChecking, command, destroys, run, children }) {
   const dialog = useRef(null);
   const close = useContext(Close);
   const [typed, setTyped] = useState("");
@@ -34,7 +35,7 @@ export function Change({ title, verb, effect, problem, command, destroys, run, c
   useEffect(() => dialog.current.showModal(), []);
 
   // A name with hidden characters is typed as it is shown.
-  const isReady = !problem && (destroys === undefined || typed.trim() === visibleName(destroys));
+  const isReady = !problem && !isChecking && (destroys === undefined || typed.trim() === visibleName(destroys));
   const submit = async (event) => {
     event.preventDefault();
     if (!isReady || isRunning) return;
@@ -60,6 +61,7 @@ export function Change({ title, verb, effect, problem, command, destroys, run, c
       <form class="stack" onSubmit=${submit}>
         <h2>${title}</h2>
         ${children}
+        ${!problem && warnings.map((one) => html`<${Notice} tone="warning">${visible(sentence(one))}<//>`)}
         <div class="effect stack ${destroys === undefined ? "" : "critical"}">
           ${problem ? html`<p class="muted">${problem}</p>` : html`<div>${effect}</div>`}
           ${
