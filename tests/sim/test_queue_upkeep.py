@@ -8,7 +8,6 @@ from tests.sim.settings.stage import Stage
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.api.kafka.handlers import backup
-from odradek.node.config.group_configs import QUEUE_MARK
 from odradek.node.share import queue_upkeep
 from odradek.node.share.management import manage
 from odradek.node.share.queue_upkeep import QueueUpkeep
@@ -20,6 +19,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ShareAction,
     ShareRecordState,
 )
+from odradek.proto.queue_configs import QUEUE_MARK
 from odradek.storage.log_config import LogConfig
 
 TOPIC = {"odradek.queue.enable": "true", "retention.ms": 3000, "file.delete.delay.ms": 0}

@@ -2,7 +2,7 @@
 
 from tests.sim.settings.stage import Stage
 
-from odradek.node.config.group_configs import QUEUE_MARK
+from odradek.proto.queue_configs import QUEUE_MARK
 
 
 def test_a_topic_comes_back_as_a_queue_topic():

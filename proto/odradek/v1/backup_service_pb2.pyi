@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ClusterSnapshot(_message.Message):
-    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer", "producer_expiration_ms", "offline_topics")
+    __slots__ = ("cluster_id", "time_ms", "topics", "topic_defaults", "settings", "groups", "queue_notes", "users", "acls", "quotas", "next_producer_id", "last_transactions", "host_count", "has_authorizer", "producer_expiration_ms", "offline_topics")
     class TopicDefaultsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -29,6 +29,7 @@ class ClusterSnapshot(_message.Message):
     TOPIC_DEFAULTS_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_NOTES_FIELD_NUMBER: _ClassVar[int]
     USERS_FIELD_NUMBER: _ClassVar[int]
     ACLS_FIELD_NUMBER: _ClassVar[int]
     QUOTAS_FIELD_NUMBER: _ClassVar[int]
@@ -44,6 +45,7 @@ class ClusterSnapshot(_message.Message):
     topic_defaults: _containers.ScalarMap[str, str]
     settings: _containers.RepeatedCompositeFieldContainer[ResourceSettings]
     groups: _containers.RepeatedCompositeFieldContainer[GroupSnapshot]
+    queue_notes: QueueNotes
     users: _containers.RepeatedCompositeFieldContainer[UserSnapshot]
     acls: _containers.RepeatedCompositeFieldContainer[_security_service_pb2.Acl]
     quotas: _containers.RepeatedCompositeFieldContainer[_security_service_pb2.Quota]
@@ -53,7 +55,7 @@ class ClusterSnapshot(_message.Message):
     has_authorizer: bool
     producer_expiration_ms: int
     offline_topics: _containers.RepeatedCompositeFieldContainer[TopicSnapshot]
-    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ..., offline_topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., time_ms: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ..., topic_defaults: _Optional[_Mapping[str, str]] = ..., settings: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., queue_notes: _Optional[_Union[QueueNotes, _Mapping]] = ..., users: _Optional[_Iterable[_Union[UserSnapshot, _Mapping]]] = ..., acls: _Optional[_Iterable[_Union[_security_service_pb2.Acl, _Mapping]]] = ..., quotas: _Optional[_Iterable[_Union[_security_service_pb2.Quota, _Mapping]]] = ..., next_producer_id: _Optional[int] = ..., last_transactions: _Optional[_Mapping[int, int]] = ..., host_count: _Optional[int] = ..., has_authorizer: _Optional[bool] = ..., producer_expiration_ms: _Optional[int] = ..., offline_topics: _Optional[_Iterable[_Union[TopicSnapshot, _Mapping]]] = ...) -> None: ...
 
 class TopicSnapshot(_message.Message):
     __slots__ = ("name", "topic_id", "replication_factor", "configs", "partitions")
@@ -134,6 +136,33 @@ class GroupPartitionSnapshot(_message.Message):
     share_state: bytes
     dead_letter_topics: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., metadata: _Optional[str] = ..., share_state: _Optional[bytes] = ..., dead_letter_topics: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class QueueNotes(_message.Message):
+    __slots__ = ("deleted_queues", "awaited_topics", "inherited_limits")
+    DELETED_QUEUES_FIELD_NUMBER: _ClassVar[int]
+    AWAITED_TOPICS_FIELD_NUMBER: _ClassVar[int]
+    INHERITED_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    deleted_queues: _containers.RepeatedCompositeFieldContainer[GroupSnapshot]
+    awaited_topics: _containers.RepeatedCompositeFieldContainer[AwaitedTopicSnapshot]
+    inherited_limits: _containers.RepeatedCompositeFieldContainer[ResourceSettings]
+    def __init__(self, deleted_queues: _Optional[_Iterable[_Union[GroupSnapshot, _Mapping]]] = ..., awaited_topics: _Optional[_Iterable[_Union[AwaitedTopicSnapshot, _Mapping]]] = ..., inherited_limits: _Optional[_Iterable[_Union[ResourceSettings, _Mapping]]] = ...) -> None: ...
+
+class AwaitedTopicSnapshot(_message.Message):
+    __slots__ = ("topic", "queue", "configs")
+    class ConfigsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    CONFIGS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    queue: str
+    configs: _containers.ScalarMap[str, str]
+    def __init__(self, topic: _Optional[str] = ..., queue: _Optional[str] = ..., configs: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class UserSnapshot(_message.Message):
     __slots__ = ("name", "credentials")
@@ -216,6 +245,16 @@ class OmittedDeadLetter(_message.Message):
     def __init__(self, series: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class RestoreGroupResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RestoreQueueNotesRequest(_message.Message):
+    __slots__ = ("notes",)
+    NOTES_FIELD_NUMBER: _ClassVar[int]
+    notes: QueueNotes
+    def __init__(self, notes: _Optional[_Union[QueueNotes, _Mapping]] = ...) -> None: ...
+
+class RestoreQueueNotesResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 

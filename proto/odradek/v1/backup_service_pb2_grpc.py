@@ -38,6 +38,11 @@ class BackupServiceStub:
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreGroupRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreGroupResponse.FromString,
                 _registered_method=True)
+        self.RestoreQueueNotes = channel.unary_unary(
+                '/odradek.v1.BackupService/RestoreQueueNotes',
+                request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreQueueNotesRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreQueueNotesResponse.FromString,
+                _registered_method=True)
         self.RestoreSettings = channel.unary_unary(
                 '/odradek.v1.BackupService/RestoreSettings',
                 request_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreSettingsRequest.SerializeToString,
@@ -80,7 +85,15 @@ class BackupServiceServicer:
 
     def RestoreGroup(self, request, context):
         """Sets a group's offsets or a queue's state, but at most to the ends of the partitions. FAILED_PRECONDITION
-        (NON_EMPTY_GROUP).
+        (NON_EMPTY_GROUP): the group has members, and a topic is not being restored or consumers subscribe to it. A queue's
+        workers may, as they get nothing until the restore ends.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestoreQueueNotes(self, request, context):
+        """Adds to what the cluster remembers for queues. It raises the data format to 11, or fails with UNSUPPORTED_VERSION.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -123,6 +136,11 @@ def add_BackupServiceServicer_to_server(servicer, server):
                     servicer.RestoreGroup,
                     request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreGroupRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreGroupResponse.SerializeToString,
+            ),
+            'RestoreQueueNotes': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreQueueNotes,
+                    request_deserializer=odradek_dot_v1_dot_backup__service__pb2.RestoreQueueNotesRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_backup__service__pb2.RestoreQueueNotesResponse.SerializeToString,
             ),
             'RestoreSettings': grpc.unary_unary_rpc_method_handler(
                     servicer.RestoreSettings,
@@ -245,6 +263,33 @@ class BackupService:
             '/odradek.v1.BackupService/RestoreGroup',
             odradek_dot_v1_dot_backup__service__pb2.RestoreGroupRequest.SerializeToString,
             odradek_dot_v1_dot_backup__service__pb2.RestoreGroupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreQueueNotes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.BackupService/RestoreQueueNotes',
+            odradek_dot_v1_dot_backup__service__pb2.RestoreQueueNotesRequest.SerializeToString,
+            odradek_dot_v1_dot_backup__service__pb2.RestoreQueueNotesResponse.FromString,
             options,
             channel_credentials,
             insecure,

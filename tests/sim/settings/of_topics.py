@@ -6,8 +6,8 @@ from random import Random
 from tests.sim.settings.of_groups import dead_letters, delivered
 from tests.sim.settings.stage import Effect
 
-from odradek.node.config.group_configs import QUEUE_MARK
 from odradek.proto.kafka.record_batch import CODEC_MASK, LOG_APPEND_TIME
+from odradek.proto.queue_configs import QUEUE_MARK
 
 SEGMENT_A_BATCH = {"internal.segment.bytes": 100}
 COMPACT = {"cleanup.policy": "compact"}

@@ -134,6 +134,7 @@ ROWS = [
         "ALTER CLUSTER, ALTER_CONFIGS TOPIC t",
         {"resources": [{"resource_type": 2, "name": "t"}]},
     ),
+    ("RestoreQueueNotes", "ALTER CLUSTER", {}),
     ("RestoreUsers", "ALTER CLUSTER", {}),
     ("ListUsers", "DESCRIBE CLUSTER", {}),
     ("SetUser", "ALTER CLUSTER", {"name": "bob", "password": "secret"}),

@@ -26,18 +26,14 @@ from odradek.proto.kafka.config_types import (
     InvalidValueError,
     split_list,
 )
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, is_queue
 from odradek.proto.routes import parse_bindings
 
 ASSIGNOR_NAME: Final = "streams.assignor.name"
-DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
-DELETING: Final = "odradek.share.deleting"
-QUEUE_MARK: Final = {"odradek.share.backoff.ms": "0"}
-"""Makes a share group a queue. It spells out a default, since a controller of 0.3.0 would refuse a new name."""
 _LOCK: Final = "share.record.lock.duration.ms"
 _QUEUE_LOCK_MS_MAX: Final = 12 * 3_600_000
 """Replaces the broker's upper bound for a queue, because some Kafka clients cannot renew a lock."""
 _TAGS: Final = "streams.rack.aware.assignment.tags"
-BINDINGS: Final = "odradek.share.bindings"
 _GROUP_TYPES: Final = ("consumer", "share", "streams")
 
 #: (name, type, default, allowed, documentation). A default of `...` is that of the broker setting `group.` + name.
@@ -129,17 +125,6 @@ def group_configs() -> Mapping[str, GroupConfig]:
         is_internal = name == DELETING or (broker is not None and broker.is_internal)
         configs[name] = GroupConfig(definition, setting if broker else "", lower, upper, is_internal)
     return dict(sorted(configs.items()))
-
-
-def is_queue(own: Mapping[str, str]) -> bool:
-    """Whether a share group with the configs `own` is a queue: whether it has a config that Kafka does not know.
-
-    CreateQueue sets `QUEUE_MARK`. That of 0.3.0 did not, and its queues are known by the configs that it always set."""
-    if any(name.startswith("odradek.") and name != DELETING for name in own):
-        return True
-    return "share.isolation.level" in own and (
-        "errors.deadletterqueue.copy.record.enable" in own or own.get(DEAD_LETTER_TOPIC) == ""
-    )
 
 
 class CoordinatorSettings:

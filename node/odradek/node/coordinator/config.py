@@ -11,9 +11,10 @@ from typing import Any, Final, NamedTuple
 
 from odradek.node.config import NodeConfig
 from odradek.node.config.definitions import broker_names
-from odradek.node.config.group_configs import ASSIGNOR_NAME, CoordinatorSettings, group_configs, is_queue
+from odradek.node.config.group_configs import ASSIGNOR_NAME, CoordinatorSettings, group_configs
 from odradek.node.metadata.image import Configs, MetadataImage, ResourceType
 from odradek.proto.kafka.config_types import format_value
+from odradek.proto.queue_configs import is_queue
 
 _FIELDS: Final = {
     "group.min.session.timeout.ms": ("min_session_timeout_ms", 1),

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from odradek.node.groups.records import Topology
-from odradek.node.groups.share.records import QueueEnd
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import QueueEnd
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 
 NO_MEMBER_ID = ""
@@ -198,6 +198,8 @@ class CommitOffsets(NamedTuple):
     """Called just before the write. False refuses the commit, because a later request may have overtaken it."""
     has_member_epoch: bool = True
     """False for OffsetCommit before version 9, which only classic members may send."""
+    is_restore: bool = False
+    """Whether it comes from outside the group, and all its topics are being restored."""
 
 
 class CommitResult(NamedTuple):

@@ -322,6 +322,8 @@ class GroupShard(Machine):
     ) -> Steps[Result[CommitResult]]:
         out: Result[CommitResult] = Result()
         prepared = yield from prepare_commit(command, self._config, now.wall_ms)
+        if command.is_restore and (group := self.groups.get(command.group_id)) is not None:
+            yield from group.read_subscriptions()
         is_overtaken = command.admit is not None and not command.admit()
         if is_overtaken or (command.transaction and self.stored.pending.has_ended(*command.transaction)):
             # A later request or the transaction's marker overtook this commit, or a stale coordinator verified it.

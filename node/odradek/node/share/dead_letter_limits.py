@@ -11,21 +11,22 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
 from odradek.common.slices import Steps, run
 from odradek.node.config import NodeConfig
-from odradek.node.config.group_configs import DEAD_LETTER_TOPIC, is_queue
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.operations import ControllerError
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.metadata.delta import MetadataDelta
-from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.node.runtime.deadline_timer import NewTimer
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, is_queue
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log_config import LogConfig
 
@@ -51,6 +52,23 @@ def higher_limits(letters: LogConfig, *topics: LogConfig) -> dict[str, str]:
         if (highest := max(_limits(topic)[name] for topic in topics)) > limit:
             higher[name] = str(-1 if highest == NEVER else highest)
     return higher
+
+
+def inherited_limits(image: MetadataImage) -> Iterator[tuple[TopicImage, str, str]]:
+    """Yield each limit that is noted as inherited: its dead-letter topic, name and value."""
+    for key, value in image.config(*_INHERITED).items():
+        topic_id, _, config = key.partition(":")
+        if topic := image.topics_by_id.get(bytes.fromhex(topic_id)):
+            yield topic, config, value
+
+
+def inheriting_record(topic: TopicImage, limits: Mapping[str, str]) -> ConfigRecord:
+    """Return the record that notes limits of a dead-letter topic as inherited."""
+    return ConfigRecord.of(*_INHERITED, {_key(topic, config): value for config, value in limits.items()})
+
+
+def _key(topic: TopicImage, config: str) -> str:
+    return f"{topic.topic_id.hex()}:{config}"
 
 
 def _limits(config: LogConfig) -> dict[str, int]:
@@ -126,6 +144,8 @@ class DeadLetterLimits:
             letters, own = config_of(image, name), image.config(ResourceType.TOPIC, name)
             if (found := image.topic(name)) is None or not letters.dead_letter_group_enable:
                 continue
+            if any(config_of(image, one).restore_id for one in (name, *topics)):
+                continue  # a topic has no limits until its restore ends
             sources, known = [], set[tuple[str, int]]()
             for topic in topics:
                 sources.append(config_of(image, topic))
@@ -134,7 +154,7 @@ class DeadLetterLimits:
             known -= _limits(self._configs.node(image).topic_defaults).items()  # only a user sets a default
             higher = higher_limits(letters, *sources)
             for config, limit in _limits(letters).items():
-                key, value = f"{found.topic_id.hex()}:{config}", own.get(config)
+                key, value = _key(found, config), own.get(config)
                 if value not in (None, noted.get(key)) and (config, limit) not in known:
                     higher.pop(config, None)
                 elif (value := higher.get(config, value)) != noted.get(key):

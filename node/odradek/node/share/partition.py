@@ -116,6 +116,7 @@ class SharePartition:
         self._linger = linger
         self._on_closed = on_closed
         self._leader_epoch = partition.replica.leader_epoch
+        self._restore_id = partition.log.config.restore_id
         self._reader = BatchReader(partition, settings.reads_committed)
         self._timer = ports.new_timer(self._on_due)
         self._lock_timer = RunningTimer(ports.new_timer, self._expire_locks)
@@ -143,6 +144,8 @@ class SharePartition:
     def is_led(self) -> bool:
         partition, replica = self.partition, self.partition.replica
         is_same = replica.is_leader and replica.leader_epoch == self._leader_epoch
+        # A restore replaces the stored state, so the one that was loaded meanwhile ends with it.
+        is_same = is_same and partition.log.config.restore_id == self._restore_id
         return is_same and not (self.error or partition.is_closed or partition.log.is_offline)
 
     def configure(self, settings: ShareSettings) -> None:
@@ -181,9 +184,7 @@ class SharePartition:
             else:
                 self.index_error = indexing.result()
         end = offsets.last_stable if self.settings.reads_committed else offsets.high_watermark
-        if (
-            self.partition.log.config.restore_id
-        ):  # the topic has no queue index yet, so delays would not count
+        if self._restore_id:  # the queue's state and the topic's index are yet to come
             end = offsets.log_start
         return LogMoment(offsets.log_start, end, index, self.ports.wall_ms(), self._lock_timer.monotonic_ms())
 

@@ -18,7 +18,6 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
-from odradek.node.config.group_configs import is_queue
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.partition.partition import LocalPartition
@@ -37,6 +36,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ShardExport,
     ShareAction,
 )
+from odradek.proto.queue_configs import is_queue
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.upkeep import overdue_segments

@@ -19,7 +19,6 @@ from typing import Final
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.config import ConfigError
-from odradek.node.config.group_configs import DEAD_LETTER_TOPIC, is_queue
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import NewTopic, TopicOutcome
@@ -39,6 +38,7 @@ from odradek.node.requests.router import after
 from odradek.node.share.ports import SharePorts
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, is_queue
 
 _OF_READ_TOPIC: Final = (
     QUEUE_ENABLE,
@@ -156,10 +156,10 @@ class ReturningTopics:
                 await asyncio.sleep(_RETRY_S)
 
     def _is_over(self, awaited: AwaitedTopic) -> bool:
-        """Whether the topic is back or the queue is gone. A restore brings the state of queues with it."""
+        """Whether the topic is back or the queue is gone. A topic is back when its restore has ended."""
         config = self._ports.log_config(awaited.topic)
         is_back = config.queue_enable if awaited.is_read else config.dead_letter_group_enable
-        return is_back or bool(config.restore_id) or not self._is_queue(awaited.queue)
+        return (is_back and not config.restore_id) or not self._is_queue(awaited.queue)
 
     def _is_queue(self, name: str) -> bool:
         return is_queue(self._ports.image().config(ResourceType.GROUP, name))

@@ -7,9 +7,10 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from odradek.node.config import NodeConfig
-from odradek.node.config.group_configs import CoordinatorSettings, is_queue
+from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.image import MetadataImage, ResourceType
+from odradek.proto.queue_configs import is_queue
 from odradek.proto.routes import Bindings, parse_bindings
 
 

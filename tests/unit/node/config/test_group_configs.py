@@ -2,13 +2,8 @@ import pytest
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.definitions import broker_definition
-from odradek.node.config.group_configs import (
-    DELETING,
-    QUEUE_MARK,
-    CoordinatorSettings,
-    group_configs,
-    is_queue,
-)
+from odradek.node.config.group_configs import CoordinatorSettings, group_configs
+from odradek.proto.queue_configs import DELETING, QUEUE_MARK, is_queue
 
 
 def check_offset_reset(text):

@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from odradek.node.config.group_configs import BINDINGS
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.gateway.admin import queues
 from odradek.node.gateway.call import CallError, ClientCall, check
@@ -23,6 +22,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ShareAction,
 )
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
+from odradek.proto.queue_configs import BINDINGS
 from odradek.v1 import queue_service_pb2 as pb
 
 _REQUESTS_AT_ONCE: Final = 16

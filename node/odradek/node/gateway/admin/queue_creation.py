@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import collect, run
 from odradek.node.config import ConfigError
-from odradek.node.config.group_configs import BINDINGS, DEAD_LETTER_TOPIC, QUEUE_MARK
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.gateway.admin import queue_bindings, queues
@@ -32,6 +31,7 @@ from odradek.node.share.dead_letter_limits import follows, higher_limits
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, QUEUE_MARK
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.topic_service_pb2 import CreateTopicRequest
 

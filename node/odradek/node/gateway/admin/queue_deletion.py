@@ -7,7 +7,6 @@ group removes them itself, before it sets its own. A refused deletion leaves the
 
 from __future__ import annotations
 
-from odradek.node.config.group_configs import DELETING
 from odradek.node.controller.configs import ConfigOperation
 from odradek.node.gateway.call import ClientCall, check
 from odradek.node.metadata.image import ResourceType
@@ -15,6 +14,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.configs import AlterConfigsRequest, IncrementalAlterConfigsRequest
 from odradek.proto.kafka.schema import Message
+from odradek.proto.queue_configs import DELETING
 
 
 async def delete_queue(call: ClientCall, name: str) -> None:

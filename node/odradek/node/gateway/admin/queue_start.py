@@ -13,7 +13,6 @@ from math import inf
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, run
-from odradek.node.config.group_configs import is_queue
 from odradek.node.gateway.admin import queues
 from odradek.node.gateway.admin.leader_offsets import list_offsets
 from odradek.node.gateway.call import CallError, ClientCall, check
@@ -29,6 +28,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     SharePartitionUpdate,
 )
 from odradek.proto.kafka.messages.share import DescribeShareGroupOffsetsRequest
+from odradek.proto.queue_configs import is_queue
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.record_pb2 import EDGE_EARLIEST
 

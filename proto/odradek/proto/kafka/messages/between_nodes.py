@@ -462,6 +462,15 @@ class ExportShardResponse(Message, key=10011, versions="0", flexible="0+"):
     error_message: str | None = string("0+", nullable="0+", default=None)
     numbers: list[Number] = array("Number", "0+")
     groups: list[Group] = array("Group", "0+")
+    deleted_queues: list[Group] = array("Group", "0+", tag=5)
+    """Their `offsets` are where they ended, by topic id."""
+
+
+class QueueEnd(Struct):
+    """Where a queue ended in each partition of a topic when it was deleted."""
+
+    topic_id: bytes = uuid("0+")
+    offsets: list[int] = array(int64, "0+")
 
 
 class RestoreShareGroupRequest(Message, key=10008, versions="0", flexible="0+"):
@@ -469,6 +478,8 @@ class RestoreShareGroupRequest(Message, key=10008, versions="0", flexible="0+"):
 
     group_id: str = string("0+")
     states: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
+    ends: list[QueueEnd] = array(QueueEnd, "0+", tag=0)
+    """If there are any, the request only notes where a deleted queue ended. It needs data format 11."""
 
 
 class RestoreShareGroupResponse(Message, key=10008, versions="0", flexible="0+"):
@@ -483,8 +494,18 @@ class RestoreMetadataRequest(Message, key=10009, versions="0", flexible="0+"):
         record: bytes = octets("0+")
         """A `ScramRecord` of the metadata."""
 
+    class Note(Struct):
+        """Configs of a topic that the controller remembers for queues."""
+
+        topic: str = string("0+")
+        queue: str = string("0+")
+        names: list[str] = array(string, "0+")
+        values: list[str] = array(string, "0+")
+
     producer_id_count: int = int64("0+")
     users: list[User] = array("User", "0+")
+    awaited_topics: list[Note] = array("Note", "0+", tag=0)
+    inherited_limits: list[Note] = array("Note", "0+", tag=1)
 
 
 class RestoreMetadataResponse(Message, key=10009, versions="0", flexible="0+"):

@@ -16,7 +16,7 @@ NOT_READING = """
     CreateTopic DeleteTopic CreatePartitions DeleteRecords UpdateConfigs
     DeleteGroup SetGroupOffsets DeleteGroupOffsets RemoveGroupMember
     AlterReassignments ElectLeaders UnregisterNode AddVoter RemoveVoter RetireNode UnregisterController UpgradeFeatures
-    GetSnapshot ReserveProducerIds RestoreRecords RestoreGroup RestoreSettings RestoreUsers
+    GetSnapshot ReserveProducerIds RestoreRecords RestoreGroup RestoreQueueNotes RestoreSettings RestoreUsers
     SetUser DeleteUser CreateToken ListTokens RenewToken DeleteToken CreateAcls DeleteAcls UpdateQuotas
 """
 

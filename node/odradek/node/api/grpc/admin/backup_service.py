@@ -12,11 +12,14 @@ from collections.abc import Iterator
 from typing import Any
 
 from odradek.common.slices import Steps, collect, run
+from odradek.node.api.grpc.admin.queue_notes import store_queue_notes
 from odradek.node.api.grpc.admin.snapshot_message import take_snapshot
 from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.controller.configs import ConfigOperation
+from odradek.node.controller.features import ARRIVAL_LEVEL
+from odradek.node.controller.operations import ControllerError
 from odradek.node.dataplane.restore import RestoredAppend
 from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
 from odradek.node.gateway.consume.subscription import LATEST
@@ -133,6 +136,19 @@ def _share_states(
             raise DecodeError(f"it is not that of {one.topic}/{one.partition}")
         letter_topics = [image.topic(name) for name in one.dead_letter_topics]
         yield restored_state(states[0], topic, end_offsets, letter_topics, omitted, settings)
+
+
+async def restore_queue_notes(
+    call: GrpcCall, request: pb.RestoreQueueNotesRequest
+) -> pb.RestoreQueueNotesResponse:
+    queues = [one.group_id[:1000] for one in request.notes.deleted_queues]
+    own = _as_node(call, "RestoreQueueNotes", deleted_queues=queues)
+    try:
+        await call.node.data_format.require_level(ARRIVAL_LEVEL)
+    except ControllerError as error:
+        raise refused(error.error, str(error)) from None
+    await store_queue_notes(own, request.notes)
+    return pb.RestoreQueueNotesResponse()
 
 
 async def restore_settings(call: GrpcCall, request: pb.RestoreSettingsRequest) -> pb.RestoreSettingsResponse:

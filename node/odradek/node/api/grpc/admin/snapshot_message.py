@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from odradek.common.slices import Steps, in_order, run
+from odradek.node.api.grpc.admin.queue_notes import add_queue_notes
 from odradek.node.api.grpc.admin.security_service import all_acls, all_quotas
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.config.describe import cluster_entries, topic_entries
-from odradek.node.config.group_configs import DELETING
 from odradek.node.gateway.admin.backup_snapshot import SnapshotParts, read_parts
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.security.authentication.scram import MECHANISMS
@@ -20,6 +20,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     RestoreShareGroupRequest,
 )
 from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.proto.queue_configs import DELETING
 from odradek.v1 import backup_service_pb2 as pb
 
 _MECHANISM_NAMES: Final = {mechanism.number: name for name, mechanism in MECHANISMS.items()}
@@ -35,6 +36,7 @@ async def take_snapshot(own: GrpcCall, snapshot: pb.ClusterSnapshot, *, allow_of
     await run(_add_topics(snapshot, parts))
     await run(_add_groups(snapshot, image, parts.groups))
     await run(_add_settings(own, snapshot, image))
+    await run(add_queue_notes(snapshot.queue_notes, image, parts.groups))
     await run(_add_users(own, snapshot))
     snapshot.cluster_id, snapshot.next_producer_id = image.cluster_id, node.image.next_producer_id
     usable = (one for one in image.brokers.values() if one.is_active and not image.is_cordoned(one.broker_id))

@@ -8,7 +8,6 @@ from odradek.common.slices import Steps, in_order, run
 from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, refused
-from odradek.node.config.group_configs import DELETING
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.gateway.admin.queues import offsets_by_topic, patterns_of, queue_exists, settings_of
 from odradek.node.metadata.image import ResourceType
@@ -17,6 +16,7 @@ from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
 from odradek.proto.kafka.messages.share import ShareGroupDescribeRequest
+from odradek.proto.queue_configs import DELETING
 from odradek.v1 import queue_service_pb2 as pb
 
 _SUMMED: Final = {

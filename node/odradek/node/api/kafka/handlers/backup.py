@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, collect, run
@@ -14,12 +14,14 @@ from odradek.node.groups.group import SHARE
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.groups.stored import StoredGroup
+from odradek.node.metadata.awaited_topics import AwaitedTopic, awaiting_record
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import ControllerResult, Record
 from odradek.node.metadata.tables import ScramRecord
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
+from odradek.node.share.dead_letter_limits import inheriting_record
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnState
 from odradek.proto.kafka.codec import DecodeError, decode_exactly
@@ -85,6 +87,7 @@ async def _groups(shard: Shard) -> ExportShardResponse:
     }
     response = ExportShardResponse()
     await run(_add_groups(response, machine, groups, states))
+    await run(_add_deleted_queues(response, shard.machine(ShareStates)))
     response.numbers = await run(_numbers(markers.items()))
     return ExportShardResponse(error_code=shard.error) if shard.error else response
 
@@ -125,8 +128,29 @@ def _add_groups(
         yield
 
 
+def _add_deleted_queues(response: ExportShardResponse, states: ShareStates) -> Steps[None]:
+    for group_id, ends in list(states.ends.items()):
+        offsets = yield from collect(
+            response.Offset(topic_id=one.topic_id, partition=index, offset=offset)
+            for one in list(ends.values())
+            for index, offset in enumerate(one.offsets)
+        )
+        response.deleted_queues.append(response.Group(group_id=group_id, offsets=offsets))
+        yield
+
+
 def _numbers(pairs: Iterable[tuple[int, int]]) -> Steps[list[ExportShardResponse.Number]]:
     return collect(ExportShardResponse.Number(producer_id=one, number=number) for one, number in pairs)
+
+
+def _note_records(image: MetadataImage, request: RestoreMetadataRequest) -> Iterator[Record]:
+    for one in request.awaited_topics:
+        if image.topic(one.topic) is None:
+            awaited = AwaitedTopic(one.topic, one.queue, dict(zip(one.names, one.values)))
+            yield awaiting_record([awaited], is_over=False)
+    for one in request.inherited_limits:
+        if topic := image.topic(one.topic):
+            yield inheriting_record(topic, dict(zip(one.names, one.values)))
 
 
 async def restore_metadata(
@@ -147,6 +171,7 @@ async def restore_metadata(
                 [], RestoreMetadataResponse(error_code=ErrorCode.INVALID_REQUEST, error_message=message)
             )
         records: list[Record] = [one for one in users if one.user not in image.scram]
+        records += _note_records(image, request)
         records += allocate_block(image, -1, count).records if count else ()
         return ControllerResult(records, RestoreMetadataResponse(first_producer_id=first))
 

@@ -14,6 +14,7 @@ from odradek.common.slices import Steps, collect, in_order, run
 from odradek.node.api.kafka.handlers.modern_groups import why_off
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.coordinator.runtime import Shard
+from odradek.node.dataplane.restore import is_being_restored
 from odradek.node.groups.group import SHARE, GroupError
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.records import ShareStateTombstone
@@ -252,8 +253,16 @@ async def restore(
     node: Node, context: RequestContext, request: RestoreShareGroupRequest, version: int
 ) -> RestoreShareGroupResponse:
     """Store a backup's state of a share group, and create the group if there is none."""
+    await node.current()
+    if request.ends:
+        ended = ShareStateTombstone(group_id=request.group_id, topic_ids=[], ends=request.ends)
+        written = node.coordinators.write(ShareStates, request.group_id, ShareStates.delete, ended)
+        return RestoreShareGroupResponse(error_code=await written.wait())
+    # Members get no record of a topic that is being restored, so they have no state in it to lose.
+    topics = map(node.image.topics_by_id.get, {one.topic_id for one in request.states})
+    is_unread = all(topic and is_being_restored(node.image, topic.name) for topic in topics)
     try:
-        states = await _states(node, context, request, version)
+        states = await _states(node, context, request, version, may_have_members=is_unread)
     except GroupError as refusal:
         return RestoreShareGroupResponse(error_code=refusal.error, error_message=refusal.message)
 
