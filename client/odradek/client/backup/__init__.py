@@ -2,4 +2,5 @@
 
 `create` copies a cluster into an `archive`, whose files are in a `store`. `plan` reads a backup and decides which
 batches a restore writes, and `restore` sends them. `calls` reaches the nodes.
+A store is a folder or a `bucket`. Commands that change it hold its `lock`.
 """

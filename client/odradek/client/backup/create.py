@@ -15,6 +15,7 @@ import asyncio
 import time
 from collections import defaultdict
 from collections.abc import Iterable
+from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
 from hashlib import sha256
@@ -75,7 +76,8 @@ async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progre
     await archive.write(backup_id, manifest)
     for earlier in ids[ids.index(previous.backup_id) + 1 if previous else 0 :]:
         if (await archive.read(earlier)).problem == CUT_OFF:
-            await archive.delete(earlier)
+            with suppress(OSError):  # the keys may lack the right to delete
+                await archive.delete(earlier)
     return Backup(backup_id, manifest)
 
 
@@ -145,6 +147,9 @@ async def keep_newest(archive: Archive, count: int) -> list[str]:
     missing: set[str] = set()
     for backup_id in reversed(await archive.ids()):
         backup = await archive.read(backup_id)
+        if backup.problem == CUT_OFF:  # the caller has the lock, so it is not running
+            deleted.append(backup_id)
+            continue
         snapshot = backup.manifest.snapshot
         last_copies = missing & {topic.name for topic in snapshot.topics}
         if is_own := later is None or is_continued(snapshot, later):

@@ -9,15 +9,12 @@ import errno
 import os
 import re
 import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from datetime import timedelta
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Protocol
 
 from odradek.common.fsync import sync_descriptor
-
-_ENDPOINTS: Final = ("AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
 
 
 class BackupStore(Protocol):
@@ -29,8 +26,11 @@ class BackupStore(Protocol):
     def sizes(self, folder: str) -> dict[str, int]:
         """Return the size of each file below a folder, which need not exist."""
 
+    def close(self) -> None:
+        """End the retries of calls in other threads."""
 
-def open_store(location: str) -> BackupStore:
+
+def open_store(location: str, on_waiting: Callable[[str], object] = lambda _: None) -> BackupStore:
     """Open `s3://BUCKET/PREFIX` or a folder. Raises ValueError for anything else."""
     scheme = re.match(r"([A-Za-z][A-Za-z0-9+]+):/", location)
     if not location.strip():
@@ -39,7 +39,11 @@ def open_store(location: str) -> BackupStore:
         return Folder(Path(location).expanduser())
     if not (found := re.fullmatch(r"(?i:s3)://([A-Za-z0-9._-]+)(?:/(.*))?", location)):
         raise ValueError(f"{location} is neither a folder nor s3://BUCKET/PREFIX")
-    return Bucket(found[1], (found[2] or "").strip("/"))
+    try:
+        from odradek.client.backup.bucket import Bucket
+    except ImportError:
+        raise ValueError("S3 needs the package obstore: install Odradek with its extra [s3]") from None
+    return Bucket(found[1], (found[2] or "").strip("/"), on_waiting)
 
 
 class Folder:
@@ -81,6 +85,9 @@ class Folder:
                     found |= self.sizes(name) if entry.is_dir() else {name: entry.stat().st_size}
         return found
 
+    def close(self) -> None:
+        pass
+
 
 def _make_folder(path: Path) -> None:
     if not path.is_dir():
@@ -98,59 +105,3 @@ def _sync(folder: Path) -> None:
             raise
     finally:
         os.close(descriptor)
-
-
-class Bucket:
-    """A store in an S3 bucket. obstore takes the endpoint, the region and the keys from the variables `AWS_*`."""
-
-    def __init__(self, bucket: str, prefix: str) -> None:
-        try:
-            from obstore.store import S3Store
-        except ImportError:
-            raise ValueError("S3 needs the package obstore: install Odradek with its extra [s3]") from None
-        self._url = f"s3://{bucket}/{prefix}".rstrip("/")
-        endpoints = {name: os.environ[name] for name in _ENDPOINTS if name in os.environ}
-        for name, url in endpoints.items():
-            if not re.fullmatch(r"https?://[\w.:\[\]-]+(/[\w./-]*)?", url, re.ASCII):  # obstore would panic
-                raise ValueError(f"{name}={url!r} is not a URL such as https://HOST:PORT")
-        with self._errors(""):
-            self._store = S3Store(
-                bucket,
-                prefix=prefix or None,
-                client_options={
-                    "allow_http": any(one.startswith("http://") for one in endpoints.values()),
-                    "timeout": timedelta(minutes=5),
-                },
-                retry_config={"max_retries": 8, "retry_timeout": timedelta(minutes=1)},
-            )
-
-    def read(self, name: str) -> bytes:
-        with self._errors(name):
-            return bytes(self._store.get(name).bytes())
-
-    def write(self, name: str, data: bytes) -> None:
-        with self._errors(name):
-            self._store.put(name, data, use_multipart=False)
-
-    def delete(self, name: str) -> None:
-        with self._errors(name):
-            self._store.delete(name)
-
-    def sizes(self, folder: str) -> dict[str, int]:
-        with self._errors(""):
-            return {
-                one["path"]: one["size"] for page in self._store.list(folder, chunk_size=1000) for one in page
-            }
-
-    @contextmanager
-    def _errors(self, name: str) -> Iterator[None]:
-        """Raise obstore's errors as an OSError with S3's own message, or else the first line of theirs."""
-        try:
-            yield
-        except Exception as error:
-            said = re.search(r"<Message>(.*?)</Message>", str(error))
-            text = said[1] if said else str(error).partition("\n")[0]
-            if not said and "AWS_ACCESS_KEY_ID" not in os.environ:
-                text += "; AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set"
-            number = errno.ENOENT if isinstance(error, FileNotFoundError) else errno.EIO
-            raise OSError(number, text, f"{self._url}/{name}".rstrip("/")) from None

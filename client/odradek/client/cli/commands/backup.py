@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from odradek.client.backup.archive import Archive, Backup
     from odradek.client.backup.calls import Calls
     from odradek.client.backup.restore import Restore
+    from odradek.client.backup.store import BackupStore
 
 _COLUMNS = ("id", "state", "time", "cluster_id:cluster", "topics", "groups", "size", "added")
 
@@ -99,25 +100,31 @@ async def create(options: argparse.Namespace) -> int:
     from odradek.client.backup.create import create_backup
     from odradek.client.cli.output.rendering import Table
 
-    with _archive(options) as archive:
+    async with _locked_archive(options) as archive:
         async with _cluster(options) as calls:
             with _progress("copying") as progress:
                 backup = await create_backup(calls, archive, is_full=options.full, progress=progress)
-    show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
-    code = _report_missing(backup)
-    return (await prune(options) if options.keep else exits.OK) or code
+        show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
+        code = _report_missing(backup)
+        if options.keep:
+            await _prune(archive, options)
+    return code
 
 
 async def prune(options: argparse.Namespace) -> int:
+    with _archive(options) as archive:
+        await _ids(archive, options)  # a mistyped location gets no lock
+    async with _locked_archive(options, only_deletes=True) as archive:
+        await _prune(archive, options)
+    return exits.OK
+
+
+async def _prune(archive: Archive, options: argparse.Namespace) -> None:
     from odradek.client.backup.create import keep_newest
 
-    with _archive(options) as archive:
-        await _ids(archive, options)
-        if (deleted := await keep_newest(archive, options.keep)) and getattr(
-            options, "output", "table"
-        ) == "table":
-            say(f"deleted: {', '.join(sorted(deleted))}")
-    return exits.OK
+    deleted = await keep_newest(archive, options.keep)
+    if deleted and getattr(options, "output", "table") == "table":
+        say(f"deleted: {', '.join(sorted(deleted))}")
 
 
 async def list_backups(options: argparse.Namespace) -> int:
@@ -266,18 +273,40 @@ async def _ids(archive: Archive, options: argparse.Namespace) -> list[str]:
 
 @contextmanager
 def _archive(options: argparse.Namespace) -> Iterator[Archive]:
+    from odradek.client.backup.archive import Archive
+
+    with _store(options) as store:
+        yield Archive(store)
+
+
+@asynccontextmanager
+async def _locked_archive(
+    options: argparse.Namespace, *, only_deletes: bool = False
+) -> AsyncIterator[Archive]:
+    from odradek.client.backup.archive import Archive
+    from odradek.client.backup.lock import locked
+
+    with _store(options) as store:
+        async with locked(store, complain, only_deletes=only_deletes) as checked:
+            yield Archive(checked)
+
+
+@contextmanager
+def _store(options: argparse.Namespace) -> Iterator[BackupStore]:
     """Open the location, and turn the BackupErrors of the block into the command's."""
-    from odradek.client.backup.archive import Archive, BackupError
+    from odradek.client.backup.archive import BackupError
     from odradek.client.backup.store import open_store
 
     try:
-        store = open_store(options.location)
+        store = open_store(options.location, complain)
     except ValueError as error:
         raise exits.usage(str(error)) from None
     try:
-        yield Archive(store)
+        yield store
     except BackupError as error:
         raise CommandError(str(error)) from None
+    finally:
+        store.close()
 
 
 @asynccontextmanager

@@ -1,0 +1,222 @@
+"""The files of backups in an S3 bucket. obstore signs and sends the requests.
+
+The retries are made here. Those of obstore are silent, cannot be interrupted, include a refused certificate, and leave
+out a DELETE that hangs.
+"""
+
+from __future__ import annotations
+
+import errno
+import html
+import os
+import random
+import re
+import ssl
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import timedelta
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+
+from obstore.store import S3Store
+
+if TYPE_CHECKING:
+    from obstore.store import ClientConfig, S3Config
+
+T = TypeVar("T")
+
+RETRY_S: Final = 60.0
+"""For how long after its first failure a request is repeated."""
+SILENCE_S: Final = 30.0
+"""After so long without a byte of its response, a request has failed."""
+PAUSES_S: Final = (0.2, 1.0, 2.0, 5.0)
+_UPLOAD_BYTES: Final = 8 * 1024 * 1024
+_SLOW_UPLOAD_BYTES: Final = 512 * 1024
+"""obstore cannot tell a slow upload from silence. So an upload gets a further `SILENCE_S` for each `_UPLOAD_BYTES`,
+and once one has run out of time, for each `_SLOW_UPLOAD_BYTES`."""
+_REQUEST_MAX: Final = timedelta(minutes=30)
+_ENDPOINTS: Final = ("AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
+_PASSING_CODES: Final = ("RequestTimeout", "OperationAborted", "SlowDown")
+_LASTING_STATUSES: Final = (501, 505, 507)
+
+
+class Bucket:
+    """A store in an S3 bucket, as set up by the variables `AWS_*`. Raises ValueError if one is wrong.
+
+    `on_waiting` is told once of each reason for which a request has failed twice or hung, and is still repeated."""
+
+    def __init__(self, bucket: str, prefix: str, on_waiting: Callable[[str], object]) -> None:
+        self._url = f"s3://{bucket}/{prefix}".rstrip("/")
+        self._tell = cache(on_waiting)
+        self._closed = threading.Event()
+        self._upload_bytes = _UPLOAD_BYTES
+        config, options = _config(), _client_options()
+
+        @cache
+        def client(silences: int = 1, retries: int = 0) -> S3Store:
+            return S3Store(
+                bucket,
+                prefix=prefix or None,
+                config=config,
+                client_options=options | {"read_timeout": timedelta(seconds=silences * SILENCE_S)},
+                retry_config={"max_retries": retries, "retry_timeout": timedelta(seconds=PAUSES_S[-1])},
+            )
+
+        self._client = client
+
+    def read(self, name: str) -> bytes:
+        return self._send("read", name, lambda: bytes(self._client().get(name).bytes()))
+
+    def write(self, name: str, data: bytes) -> None:
+        def put() -> None:
+            self._client(1 + round(len(data) / self._upload_bytes)).put(name, data, use_multipart=False)
+
+        self._send("write", name, put)
+
+    def delete(self, name: str) -> None:
+        # The time counts from now, so that no attempt follows a pause in which the lock has expired.
+        with suppress(FileNotFoundError):
+            self._send("delete", name, lambda: self._client().delete(name), time.monotonic() + RETRY_S)
+
+    def sizes(self, folder: str) -> dict[str, int]:
+        def list_all() -> dict[str, int]:
+            # Only obstore can repeat a single page of a long listing.
+            pages = self._client(retries=3).list(folder, chunk_size=1000)
+            return {one["path"]: one["size"] for page in pages for one in page}
+
+        return self._send("list", "", list_all)
+
+    def close(self) -> None:
+        self._closed.set()
+
+    def _send(self, verb: str, name: str, attempt: Callable[[], T], until_s: float | None = None) -> T:
+        attempts = 0
+        while True:
+            try:
+                return attempt()
+            except Exception as error:
+                failure = _explain(error)
+            text = f"cannot {verb}: {failure.text}"
+            if not failure.may_pass:
+                break
+            if verb == "write" and failure.number == errno.ETIMEDOUT:
+                self._upload_bytes = _SLOW_UPLOAD_BYTES
+            if attempts or failure.number == errno.ETIMEDOUT:
+                self._tell(f"{self._url}: {text}; trying again for {RETRY_S:g} s")
+            until_s = until_s or time.monotonic() + RETRY_S
+            pause_s = PAUSES_S[min(attempts, len(PAUSES_S) - 1)] * random.uniform(0.5, 1)
+            left_s, attempts = until_s - time.monotonic(), attempts + 1
+            if left_s <= 0 or self._closed.wait(min(pause_s, left_s)) or time.monotonic() > until_s + 1:
+                text += f"; gave up after attempt {attempts}"
+                break
+        raise OSError(failure.number, text, f"{self._url}/{name}".rstrip("/"))
+
+
+def _config() -> S3Config:
+    # Not every server has DeleteObjects, and it reports a refusal with status 200.
+    config: S3Config = {"disable_bulk_delete": True}
+    if os.environ.get("AWS_REQUEST_CHECKSUM_CALCULATION", "").lower() != "when_required":
+        config["checksum_algorithm"] = os.environ.get("AWS_CHECKSUM_ALGORITHM", "SHA256")  # for Object Lock
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"):
+        if re.search(r"[\x00-\x20\x7f]", os.environ.get(name, "")):  # obstore would panic
+            raise ValueError(f"{name} has a space, a line break or another control character")
+    return config
+
+
+def _client_options() -> ClientConfig:
+    endpoints = {name: os.environ[name] for name in _ENDPOINTS if name in os.environ}
+    for name, url in endpoints.items():
+        if not re.fullmatch(r"https?://[\w.:\[\]-]+(/[\w./-]*)?", url, re.ASCII):  # obstore would panic
+            raise ValueError(f"{name}={url!r} is not a URL such as https://HOST:PORT")
+    is_plain = any(url.startswith("http://") for url in endpoints.values())
+    options: ClientConfig = {"allow_http": is_plain, "timeout": _REQUEST_MAX}
+    if bundle := os.environ.get("AWS_CA_BUNDLE"):
+        path = Path(bundle).expanduser()
+        try:
+            options["root_certificate"] = path.read_bytes()
+            ssl.create_default_context(cafile=path)
+        except OSError as error:
+            why = (
+                "it is no file of certificates in PEM format"
+                if isinstance(error, ssl.SSLError)
+                else error.strerror
+            )
+            raise ValueError(f"AWS_CA_BUNDLE={bundle}: {why}") from None
+    return options
+
+
+class _S3Failure(NamedTuple):
+    """Why a request has failed, whether another attempt may succeed, and the `errno` for it."""
+
+    text: str
+    may_pass: bool = False
+    number: int = errno.EIO
+
+
+def _explain(error: Exception) -> _S3Failure:
+    """Find the cause in an error of obstore. That has only text: a summary, and a dump of the chain of causes."""
+    summary, _, causes = str(error).partition("\n\nDebug source:")
+    url = _find(r"Error performing \w+ (\S+)", summary)
+    server = _find(r"(https?://[^/]+)", url) or "the server"
+    if status := _find(r"status code: (\d{3}[^:]*)", summary):
+        failure = _refusal(server, status, summary)
+    elif "redirect without LOCATION" in summary:
+        failure = _S3Failure(f"the bucket is not in the region of {server}: set AWS_REGION")
+    elif "HTTP error" in summary:
+        failure = _broken_connection(server, " ".join(causes.split()))
+    else:
+        failure = _S3Failure(summary.partition("\n")[0].removeprefix("Generic S3 error: "))
+    if re.search(r"/latest/(api/token|meta-data/)", url):
+        unset = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set"
+        return _S3Failure(f"{unset}, and no role of the instance was found: {failure.text}")
+    return failure
+
+
+def _refusal(server: str, status: str, body: str) -> _S3Failure:
+    code, message, region = (
+        " ".join(html.unescape(_find(f"<{tag}>(.*?)</{tag}>", body)).split())
+        for tag in ("Code", "Message", "Region")
+    )
+    text = (
+        f"{message or status} ({code}, HTTP {status[:3]})"
+        if code
+        else f"{server} answers {status} {message}".strip()
+    )
+    if region and code == "AuthorizationHeaderMalformed":
+        text += f": set AWS_REGION={region}"
+    number = int(status[:3])
+    may_pass = (
+        code in _PASSING_CODES or number in (408, 429) or (number >= 500 and number not in _LASTING_STATUSES)
+    )
+    is_missing = number == 404 and code != "NoSuchBucket"
+    return _S3Failure(
+        text, may_pass, errno.ENOENT if is_missing else errno.EACCES if number == 403 else errno.EIO
+    )
+
+
+def _broken_connection(server: str, causes: str) -> _S3Failure:
+    if fault := _find(r"InvalidCertificate\( (?:Other\w*\( )*(\w+?)(?:Context)?\b", causes):
+        advice = (
+            ": set AWS_CA_BUNDLE to the file of its authority"
+            if fault in ("UnknownIssuer", "BadSignature")
+            else ""
+        )
+        return _S3Failure(f"the certificate of {server} is not trusted ({fault}){advice}")
+    if "InvalidContentType" in causes:
+        return _S3Failure(f"{server} does not speak TLS: does its URL begin with http://?")
+    if "TimedOut" in causes or "kind: Timeout" in causes:
+        return _S3Failure(f"the request to {server} timed out", True, errno.ETIMEDOUT)
+    if "Incomplete" in causes:
+        return _S3Failure(f"{server} closed the connection before its response was complete", True)
+    innermost = (
+        re.findall(r'(?:message|error): "(.*?)"', causes) or re.findall(r"\w+", causes) or ["no reason"]
+    )
+    return _S3Failure(f"the connection to {server} failed: {innermost[-1]}", True)
+
+
+def _find(pattern: str, text: str) -> str:
+    found = re.search(pattern, text, re.DOTALL)
+    return found[1] if found else ""

@@ -1,0 +1,244 @@
+"""`odradek backup` in a bucket that is busy, silent, full, locked or misconfigured."""
+
+import base64
+import hashlib
+import json
+import os
+import ssl
+import threading
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from tests.support.security.pki import Authority
+
+from odradek.client.backup import bucket
+from odradek.client.backup.store import open_store
+from odradek.client.cli import exits
+from odradek.testing import BrokerThread
+
+LOCATION = "s3://b"
+
+
+def refusal(status, code, more=""):
+    return status, f"<Error><Code>{code}</Code><Message>it&apos;s so</Message>{more}</Error>".encode()
+
+
+class Request(BaseHTTPRequestHandler):
+    """A request to S3. The server's `fault` may return a status and a body for it, or "hang", "drop" or "stall"."""
+
+    def serve(self):
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        fault = self.server.fault(self)
+        with suppress(OSError):
+            if fault not in ("hang", "drop"):
+                status, body = fault if isinstance(fault, tuple) else self.answer()
+                self.send_response(status)
+                self.send_header("Content-Length", str(len(body)))
+                self.send_header("ETag", "1")
+                self.end_headers()
+                self.wfile.write(body[:1] if fault == "stall" else body)
+            if fault in ("hang", "stall"):
+                self.rfile.read(1)
+
+    def answer(self):
+        files, key = self.server.files, self.path.removeprefix("/b/")
+        if prefix := parse_qs(urlsplit(self.path).query).get("prefix"):
+            row = "<Contents><Key>{}</Key><Size>{}</Size><LastModified>2001-01-01T00:00:00Z</LastModified></Contents>"
+            rows = [
+                row.format(name, len(data)) for name, data in list(files.items()) if name.startswith(*prefix)
+            ]
+            return 200, f"<ListBucketResult>{''.join(rows)}</ListBucketResult>".encode()
+        if self.command == "GET":
+            return (200, files[key]) if key in files else refusal(404, "NoSuchKey")
+        if self.command == "PUT":
+            files[key] = self.body
+        else:
+            files.pop(key, None)
+        return 200, b""
+
+    do_GET = do_PUT = do_DELETE = serve
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def s3(monkeypatch):
+    with ThreadingHTTPServer(("127.0.0.1", 0), Request) as server:
+        server.files, server.fault = {}, lambda _: None
+        server.url = f"http://127.0.0.1:{server.server_port}"
+        for name in [one for one in os.environ if one.startswith("AWS_")]:
+            monkeypatch.delenv(name)
+        for name in "AWS_ENDPOINT_URL", "AWS_METADATA_ENDPOINT":
+            monkeypatch.setenv(name, server.url)
+        for name in "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY":
+            monkeypatch.setenv(name, "test")
+        monkeypatch.setenv("NO_PROXY", "127.0.0.1")
+        monkeypatch.setattr(bucket, "PAUSES_S", (0,))
+        threading.Thread(target=server.serve_forever, args=(0.005,)).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture
+def backup(alone):
+    """Runs a verb, after a new record."""
+    with BrokerThread(grpc=True) as broker, broker.producer() as producer:
+        broker.create_topic("t")
+
+        def run(verb, *more, code=exits.OK):
+            producer.publish("t", b"a")
+            done = alone("backup", verb, LOCATION, "-s", broker.grpc_servers, *more)
+            assert done.code == code, done.err
+            return done
+
+        yield run
+
+
+def states(backup):
+    return [one["state"] for one in json.loads(backup("list", "-o", "json").out)]
+
+
+@pytest.mark.parametrize(
+    "fault", [refusal(503, "SlowDown"), refusal(400, "RequestTimeout"), (429, b""), "drop"]
+)
+def test_a_request_is_repeated_for_a_minute(s3, monkeypatch, fault):
+    attempts, notes = [], []
+    monkeypatch.setattr(bucket, "time", SimpleNamespace(monotonic=lambda: 5 * len(attempts)))
+    s3.fault = lambda one: attempts.append(one) or fault
+    store = open_store(LOCATION, notes.append)
+    with pytest.raises(OSError, match="gave up after attempt 13"):
+        store.write("a", b"a")
+    assert len(notes) == 1
+    store.close()
+    with pytest.raises(OSError, match="gave up after attempt 1:"):
+        store.read("a")
+
+
+def test_a_delete_is_not_repeated_after_a_pause(s3, monkeypatch):
+    attempts = []
+    monkeypatch.setattr(bucket, "time", SimpleNamespace(monotonic=lambda: 61 * len(attempts)))
+    s3.fault = lambda one: attempts.append(one) or "drop"
+    with pytest.raises(OSError, match="gave up after attempt 1:"):
+        open_store(LOCATION).delete("a")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("fault", ["hang", "stall"])
+def test_a_request_that_hangs_is_repeated(s3, monkeypatch, fault):
+    monkeypatch.setattr(bucket, "SILENCE_S", 0.2)
+    seen, notes = set(), []
+    s3.fault = lambda one: None if one.requestline in seen else seen.add(one.requestline) or fault
+    store = open_store(LOCATION, notes.append)
+    store.write("f/a", b"abc")
+    assert (store.read("f/a"), store.sizes("f")) == (b"abc", {"f/a": 3})
+    store.delete("f/a")
+    assert not s3.files and "timed out" in notes[0]
+
+
+@pytest.mark.ci
+def test_a_slow_upload_gets_more_time(s3, monkeypatch):
+    monkeypatch.setattr(bucket, "SILENCE_S", 0.2)
+    s3.fault = lambda _: threading.Event().wait(0.6)
+    open_store(LOCATION).write("a", bytes(8 << 20))
+
+
+@pytest.mark.parametrize(
+    ("fault", "said"),
+    [
+        (refusal(403, "AccessDenied"), "s3://b: cannot list: it's so (AccessDenied, HTTP 403)"),
+        (refusal(507, "StorageFull"), "(StorageFull, HTTP 507)"),
+        (refusal(400, "AuthorizationHeaderMalformed", "<Region>far</Region>"), "set AWS_REGION=far"),
+        ((301, b""), "set AWS_REGION"),
+        ((401, b"<html>\nof a proxy</html>"), "answers 401 Unauthorized"),
+    ],
+)
+def test_a_lasting_refusal_is_named_at_once(s3, alone, fault, said):
+    s3.fault = lambda _: fault
+    done = alone("backup", "list", LOCATION)
+    assert done.code == exits.FAILED and done.err.endswith(f"{said}\n") and done.err.count("\n") == 1
+
+
+def test_missing_keys_are_named(s3, alone, monkeypatch):
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    s3.fault = lambda _: "drop"
+    assert "AWS_SECRET_ACCESS_KEY are not set" in alone("backup", "list", LOCATION).err
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("AWS_CA_BUNDLE", "/nonexistent"), ("AWS_CA_BUNDLE", __file__), ("AWS_ACCESS_KEY_ID", "a\n")],
+    ids=["no file", "no certificate", "line break"],
+)
+def test_a_wrong_variable_is_named(s3, alone, monkeypatch, name, value):
+    monkeypatch.setenv(name, value)
+    done = alone("backup", "list", LOCATION)
+    assert done.code == exits.USAGE and name in done.err
+
+
+def test_a_private_authority_is_trusted_only_with_its_bundle(s3, alone, monkeypatch, tmp_path):
+    authority, context = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(authority.issue().pem_file())
+    s3.get_request = lambda: (context.wrap_socket(s3.socket.accept()[0], server_side=True), ("", 0))
+    monkeypatch.setenv("AWS_ENDPOINT_URL", s3.url.replace("http", "https"))
+    assert "is not trusted" in alone("backup", "list", LOCATION).err
+    monkeypatch.setenv("AWS_CA_BUNDLE", authority.file)
+    assert "there is no backup" in alone("backup", "list", LOCATION).err
+
+
+def test_an_upload_has_a_checksum_unless_that_is_turned_off(s3, monkeypatch):
+    sent = []
+    s3.fault = lambda one: sent.append(one.headers["x-amz-checksum-sha256"])
+    open_store(LOCATION).write("a", b"a")
+    monkeypatch.setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "WHEN_REQUIRED")
+    open_store(LOCATION).write("a", b"a")
+    assert sent == [base64.b64encode(hashlib.sha256(b"a").digest()).decode(), None]
+
+
+def deny(*beginnings):
+    return lambda one: one.requestline.startswith(beginnings) and refusal(403, "Denied")
+
+
+@pytest.mark.ci
+def test_create_needs_no_right_to_delete_and_reading_none_to_write(s3, backup):
+    s3.fault = deny("DELETE", "PUT /b/records")
+    backup("create", code=exits.FAILED)
+    s3.fault = deny("DELETE")
+    assert backup("create").err == ""
+    assert "cannot delete" in backup("create", "--keep", "1", code=exits.FAILED).err
+    s3.fault = deny()
+    backup("prune", "--keep", "1")
+    assert not [name for name in s3.files if name.startswith("locks")]
+    s3.fault = deny("DELETE", "PUT")
+    assert states(backup) == ["complete"] and "intact" in backup("verify").out
+
+
+@pytest.mark.ci
+def test_prune_makes_room_in_a_full_location(s3, backup):
+    for _ in range(2):
+        backup("create")
+    s3.fault = deny("PUT /b/records")
+    backup("create", code=exits.FAILED)
+    s3.fault = deny("PUT")
+    backup("prune", "--keep", "1")
+    assert states(backup) == ["complete"] and "intact" in backup("verify").out
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("verb", ["create", "prune"])
+def test_a_command_that_has_lost_its_lock_fails(s3, backup, verb):
+    for _ in range(2):
+        backup("create")
+    before = dict(s3.files)
+
+    def take_over(one):
+        if one.path.endswith(".backup"):
+            s3.files = {name: data for name, data in s3.files.items() if not name.startswith("locks")}
+
+    s3.fault = take_over
+    assert "lost its lock" in backup(verb, "--keep", "1", code=exits.FAILED).err
+    assert s3.files == before
