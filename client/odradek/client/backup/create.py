@@ -85,9 +85,7 @@ async def _copy_all(calls: Calls, copier: _Copier, snapshot: ClusterSnapshot) ->
     for _ in range(PASSES_MAX):
         try:
             disturbed = await copier.copy(snapshot)
-        except OdradekError as error:
-            if error.reason == "UNAVAILABLE":  # no node answers
-                raise
+        except OdradekError:
             following = await calls.snapshot()
             if not (disturbed := _ids(following.offline_topics) & _ids(snapshot.topics)):
                 raise
