@@ -31,7 +31,7 @@ T = TypeVar("T")
 RETRY_S: Final = 60.0
 """For how long after its first failure a request is repeated."""
 SILENCE_S: Final = 30.0
-"""After so long without a byte of its response, a request has failed."""
+"""After so long without a byte of its response, a request has failed. After two such failures it gets twice as long."""
 PAUSES_S: Final = (0.2, 1.0, 2.0, 5.0)
 _UPLOAD_BYTES: Final = 8 * 1024 * 1024
 _SLOW_UPLOAD_BYTES: Final = 512 * 1024
@@ -41,6 +41,10 @@ _REQUEST_MAX: Final = timedelta(minutes=30)
 _ENDPOINTS: Final = ("AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
 _PASSING_CODES: Final = ("RequestTimeout", "OperationAborted", "SlowDown")
 _LASTING_STATUSES: Final = (501, 505, 507)
+_CERTIFICATE_ADVICE: Final = {
+    "UnknownIssuer": ": set AWS_CA_BUNDLE to the file of its authority",
+    "CaUsedAsEndEntity": ": a server's own certificate needs basicConstraints=CA:FALSE",
+}
 
 
 class Bucket:
@@ -56,7 +60,7 @@ class Bucket:
         config, options = _config(), _client_options()
 
         @cache
-        def client(silences: int = 1, retries: int = 0) -> S3Store:
+        def client(silences: int, retries: int = 0) -> S3Store:
             return S3Store(
                 bucket,
                 prefix=prefix or None,
@@ -68,23 +72,30 @@ class Bucket:
         self._client = client
 
     def read(self, name: str) -> bytes:
-        return self._send("read", name, lambda: bytes(self._client().get(name).bytes()))
+        return self._send("read", name, lambda silences: bytes(self._client(silences).get(name).bytes()))
 
     def write(self, name: str, data: bytes) -> None:
-        def put() -> None:
-            self._client(1 + round(len(data) / self._upload_bytes)).put(name, data, use_multipart=False)
+        def put(silences: int) -> None:
+            self._client(silences + round(len(data) / self._upload_bytes)).put(
+                name, data, use_multipart=False
+            )
 
         self._send("write", name, put)
 
     def delete(self, name: str) -> None:
         # The time counts from now, so that no attempt follows a pause in which the lock has expired.
         with suppress(FileNotFoundError):
-            self._send("delete", name, lambda: self._client().delete(name), time.monotonic() + RETRY_S)
+            self._send(
+                "delete",
+                name,
+                lambda silences: self._client(silences).delete(name),
+                time.monotonic() + RETRY_S,
+            )
 
     def sizes(self, folder: str) -> dict[str, int]:
-        def list_all() -> dict[str, int]:
+        def list_all(silences: int) -> dict[str, int]:
             # Only obstore can repeat a single page of a long listing.
-            pages = self._client(retries=3).list(folder, chunk_size=1000)
+            pages = self._client(silences, retries=3).list(folder, chunk_size=1000)
             return {one["path"]: one["size"] for page in pages for one in page}
 
         return self._send("list", "", list_all)
@@ -92,19 +103,20 @@ class Bucket:
     def close(self) -> None:
         self._closed.set()
 
-    def _send(self, verb: str, name: str, attempt: Callable[[], T], until_s: float | None = None) -> T:
-        attempts = 0
+    def _send(self, verb: str, name: str, attempt: Callable[[int], T], until_s: float | None = None) -> T:
+        attempts = timeouts = 0
         while True:
             try:
-                return attempt()
+                return attempt(1 if timeouts < 2 else 2)
             except Exception as error:
                 failure = _explain(error)
             text = f"cannot {verb}: {failure.text}"
             if not failure.may_pass:
                 break
-            if verb == "write" and failure.number == errno.ETIMEDOUT:
+            timeouts += failure.is_timeout
+            if verb == "write" and timeouts:
                 self._upload_bytes = _SLOW_UPLOAD_BYTES
-            if attempts or failure.number == errno.ETIMEDOUT:
+            if attempts or timeouts:
                 self._tell(f"{self._url}: {text}; trying again for {RETRY_S:g} s")
             until_s = until_s or time.monotonic() + RETRY_S
             pause_s = PAUSES_S[min(attempts, len(PAUSES_S) - 1)] * random.uniform(0.5, 1)
@@ -123,13 +135,16 @@ def _config() -> S3Config:
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"):
         if re.search(r"[\x00-\x20\x7f]", os.environ.get(name, "")):  # obstore would panic
             raise ValueError(f"{name} has a space, a line break or another control character")
+    if ("AWS_ACCESS_KEY_ID" in os.environ) != ("AWS_SECRET_ACCESS_KEY" in os.environ):
+        raise ValueError("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set")
     return config
 
 
 def _client_options() -> ClientConfig:
     endpoints = {name: os.environ[name] for name in _ENDPOINTS if name in os.environ}
     for name, url in endpoints.items():
-        if not re.fullmatch(r"https?://[\w.:\[\]-]+(/[\w./-]*)?", url, re.ASCII):  # obstore would panic
+        found = re.fullmatch(r"https?://(?:[\w.-]+|\[[\w:.]+\])(?::(\d{1,5}))?(/[\w./-]*)?", url, re.ASCII)
+        if not found or int(found[1] or 0) > 65535:  # obstore would panic
             raise ValueError(f"{name}={url!r} is not a URL such as https://HOST:PORT")
     is_plain = any(url.startswith("http://") for url in endpoints.values())
     options: ClientConfig = {"allow_http": is_plain, "timeout": _REQUEST_MAX}
@@ -154,12 +169,13 @@ class _S3Failure(NamedTuple):
     text: str
     may_pass: bool = False
     number: int = errno.EIO
+    is_timeout: bool = False
 
 
 def _explain(error: Exception) -> _S3Failure:
     """Find the cause in an error of obstore. That has only text: a summary, and a dump of the chain of causes."""
     summary, _, causes = str(error).partition("\n\nDebug source:")
-    url = _find(r"Error performing \w+ (\S+)", summary)
+    url = _find(r"Error performing [A-Z]+ (\S+)", summary)
     server = _find(r"(https?://[^/]+)", url) or "the server"
     if status := _find(r"status code: (\d{3}[^:]*)", summary):
         failure = _refusal(server, status, summary)
@@ -180,11 +196,11 @@ def _refusal(server: str, status: str, body: str) -> _S3Failure:
         " ".join(html.unescape(_find(f"<{tag}>(.*?)</{tag}>", body)).split())
         for tag in ("Code", "Message", "Region")
     )
-    text = (
-        f"{message or status} ({code}, HTTP {status[:3]})"
-        if code
-        else f"{server} answers {status} {message}".strip()
-    )
+    if code:
+        text = f"{message or status} ({code}, HTTP {status[:3]})"
+    else:  # from a proxy, whose text is shown unless it is a page
+        said = message or _find(r"status code: [^:]*: ([^<\r\n]{,200})", body)
+        text = f"{server} answers {status}: {said}".rstrip(": ")
     if region and code == "AuthorizationHeaderMalformed":
         text += f": set AWS_REGION={region}"
     number = int(status[:3])
@@ -199,16 +215,12 @@ def _refusal(server: str, status: str, body: str) -> _S3Failure:
 
 def _broken_connection(server: str, causes: str) -> _S3Failure:
     if fault := _find(r"InvalidCertificate\( (?:Other\w*\( )*(\w+?)(?:Context)?\b", causes):
-        advice = (
-            ": set AWS_CA_BUNDLE to the file of its authority"
-            if fault in ("UnknownIssuer", "BadSignature")
-            else ""
-        )
+        advice = _CERTIFICATE_ADVICE.get(fault, "")
         return _S3Failure(f"the certificate of {server} is not trusted ({fault}){advice}")
     if "InvalidContentType" in causes:
         return _S3Failure(f"{server} does not speak TLS: does its URL begin with http://?")
     if "TimedOut" in causes or "kind: Timeout" in causes:
-        return _S3Failure(f"the request to {server} timed out", True, errno.ETIMEDOUT)
+        return _S3Failure(f"the request to {server} timed out", True, is_timeout=True)
     if "Incomplete" in causes:
         return _S3Failure(f"{server} closed the connection before its response was complete", True)
     innermost = (

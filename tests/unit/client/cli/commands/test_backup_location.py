@@ -140,10 +140,11 @@ def test_a_request_that_hangs_is_repeated(s3, monkeypatch, fault):
 
 
 @pytest.mark.ci
-def test_a_slow_upload_gets_more_time(s3, monkeypatch):
+@pytest.mark.parametrize(("size", "delay_s"), [(8 << 20, 0.8), (1, 0.25)])
+def test_a_slow_upload_gets_more_time(s3, monkeypatch, size, delay_s):
     monkeypatch.setattr(bucket, "SILENCE_S", 0.2)
-    s3.fault = lambda _: threading.Event().wait(0.6)
-    open_store(LOCATION).write("a", bytes(8 << 20))
+    s3.fault = lambda _: threading.Event().wait(delay_s)
+    open_store(LOCATION).write("a", bytes(size))
 
 
 @pytest.mark.parametrize(
@@ -152,18 +153,24 @@ def test_a_slow_upload_gets_more_time(s3, monkeypatch):
         (refusal(403, "AccessDenied"), "s3://b: cannot list: it's so (AccessDenied, HTTP 403)"),
         (refusal(507, "StorageFull"), "(StorageFull, HTTP 507)"),
         (refusal(400, "AuthorizationHeaderMalformed", "<Region>far</Region>"), "set AWS_REGION=far"),
-        ((301, b""), "set AWS_REGION"),
+        ((301, b""), "region of {}: set AWS_REGION"),
+        ((400, b"use HTTPS\n"), "{} answers 400 Bad Request: use HTTPS"),
         ((401, b"<html>\nof a proxy</html>"), "answers 401 Unauthorized"),
     ],
 )
 def test_a_lasting_refusal_is_named_at_once(s3, alone, fault, said):
     s3.fault = lambda _: fault
     done = alone("backup", "list", LOCATION)
-    assert done.code == exits.FAILED and done.err.endswith(f"{said}\n") and done.err.count("\n") == 1
+    assert (
+        done.code == exits.FAILED
+        and done.err.endswith(f"{said.format(s3.url)}\n")
+        and done.err.count("\n") == 1
+    )
 
 
 def test_missing_keys_are_named(s3, alone, monkeypatch):
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    assert "only one of AWS_ACCESS_KEY_ID and" in alone("backup", "list", LOCATION).err
     monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
     s3.fault = lambda _: "drop"
     assert "AWS_SECRET_ACCESS_KEY are not set" in alone("backup", "list", LOCATION).err
@@ -171,8 +178,13 @@ def test_missing_keys_are_named(s3, alone, monkeypatch):
 
 @pytest.mark.parametrize(
     ("name", "value"),
-    [("AWS_CA_BUNDLE", "/nonexistent"), ("AWS_CA_BUNDLE", __file__), ("AWS_ACCESS_KEY_ID", "a\n")],
-    ids=["no file", "no certificate", "line break"],
+    [
+        ("AWS_CA_BUNDLE", "/nonexistent"),
+        ("AWS_CA_BUNDLE", __file__),
+        ("AWS_ACCESS_KEY_ID", "a\n"),
+        ("AWS_ENDPOINT_URL", "http://127.0.0.1:99999"),
+    ],
+    ids=["no file", "no certificate", "line break", "port"],
 )
 def test_a_wrong_variable_is_named(s3, alone, monkeypatch, name, value):
     monkeypatch.setenv(name, value)
