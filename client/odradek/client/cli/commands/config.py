@@ -134,13 +134,13 @@ async def _get(options: argparse.Namespace) -> int:
 
 
 async def _set(options: argparse.Namespace) -> int:
-    from odradek.client.cli.arguments.ignored_settings import warn_of_ignored
+    from odradek.client.cli.arguments.setting_warnings import update_and_warn, warn_of_ignored
     from odradek.client.descriptions import ConfigChange
 
     settings = parse_settings(options.settings)
     changes = [ConfigChange(name, value) for name, value in settings.items()]
     async with open_admin(options) as admin:
-        await admin.update_configs(_of(options), changes, validate_only=options.dry_run)
+        await update_and_warn(admin, _of(options), changes, options.dry_run)
         await warn_of_ignored(admin, _of(options), settings)
     for change in changes:
         say(f"{change.name}: {'could be set to' if options.dry_run else 'is now'} {change.value}")
@@ -148,12 +148,13 @@ async def _set(options: argparse.Namespace) -> int:
 
 
 async def _delete(options: argparse.Namespace) -> int:
+    from odradek.client.cli.arguments.setting_warnings import update_and_warn
     from odradek.client.descriptions import ConfigChange
 
     changes = [ConfigChange(name, operation="delete") for name in options.names]
     async with open_admin(options) as admin:
         unknown = await _unknown(admin, options)
-        await admin.update_configs(_of(options), changes, validate_only=options.dry_run)
+        await update_and_warn(admin, _of(options), changes, options.dry_run)
     for name in options.names:
         if name in unknown:
             complain(f"there is no setting {name} (`odradek config list` shows all)")

@@ -184,7 +184,7 @@ async def _list(options: argparse.Namespace) -> int:
 
 
 async def _create(options: argparse.Namespace) -> int:
-    from odradek.client.cli.arguments.ignored_settings import warn_of_ignored
+    from odradek.client.cli.arguments.setting_warnings import warn_of_ignored
     from odradek.client.descriptions import ConfigResource
 
     names = _names(options)
@@ -303,7 +303,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
 
 
 async def _alter_config(options: argparse.Namespace) -> int:
-    from odradek.client.cli.arguments.ignored_settings import warn_of_ignored
+    from odradek.client.cli.arguments.setting_warnings import update_and_warn, warn_of_ignored
     from odradek.client.descriptions import ConfigChange, ConfigResource
 
     names = _names(options)
@@ -318,7 +318,7 @@ async def _alter_config(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
 
         async def alter(name: str) -> str:
-            await admin.update_configs(ConfigResource.topic(name), changes, validate_only=options.dry_run)
+            await update_and_warn(admin, ConfigResource.topic(name), changes, options.dry_run)
             if name == names[0]:
                 await warn_of_ignored(
                     admin,

@@ -99,3 +99,11 @@ def test_a_subscription_to_client_metrics_is_set_and_removed(odradek):
     assert odradek("config", "set", "client-metrics:all", "metrics=*", "interval.ms=30s").code == 0
     assert "30000" in odradek("config", "get", "client-metrics:all", "interval.ms").out
     assert odradek("config", "delete", "client-metrics:all", "metrics", "interval.ms").code == 0
+
+
+def test_a_dry_run_warns_of_a_shorter_retention_and_a_script_is_not_disturbed(odradek):
+    odradek("topic", "create", "kept", "-c", "retention.ms=2h")
+    change = "config", "set", "topic:kept"
+    assert "from 7200000, records may be deleted" in odradek(*change, "retention.ms=1h", "--dry-run").err
+    assert not odradek(*change, "retention.ms=3h", "--dry-run").err
+    assert not odradek(*change, "retention.ms=1h").err

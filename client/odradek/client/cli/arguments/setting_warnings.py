@@ -1,0 +1,43 @@
+"""Warns of settings that the cluster accepts and ignores, and of those that may delete records."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from odradek.client.admin import Admin
+from odradek.client.cli.main import complain
+from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.client.errors import OdradekError
+from odradek.common.setting_rules import may_delete, warning_of_no_effect
+
+
+async def warn_of_ignored(admin: Admin, resource: ConfigResource, settings: Mapping[str, str]) -> None:
+    if not settings or resource.type not in ("topic", "group", "node"):
+        return
+    with suppress(OdradekError):  # a user may be allowed to change settings, but not to read them
+        if resource.type == "node":  # the one that was changed may be down
+            resource = ConfigResource.node((await admin.get_cluster()).answered_by)
+        async for config in admin.list_configs(resource, list(settings)):
+            if warning := warning_of_no_effect(
+                config.name, settings.get(config.name, ""), config.documentation
+            ):
+                complain(f"warning: {warning}")
+
+
+async def update_and_warn(
+    admin: Admin, resource: ConfigResource, changes: Sequence[ConfigChange], is_dry_run: bool
+) -> None:
+    """Change settings. At a terminal and in a dry run, warn of those that may delete records."""
+    new = {one.name: str(one.value) if one.operation == "set" else None for one in changes}
+    risky = [name for name in new if may_delete(name, None, new[name]) and (is_dry_run or os.isatty(0))]
+    old: dict[str, str | None] = {}
+    if risky:
+        with suppress(OdradekError):
+            old = {one.name: one.value async for one in admin.list_configs(resource, risky)}
+    await admin.update_configs(resource, changes, validate_only=is_dry_run)
+    for name in risky:
+        if may_delete(name, old.get(name), new[name]):
+            before = f" from {old[name]}" if old.get(name) else ""
+            complain(f"warning: with this change of {name}{before}, records may be deleted for good")
