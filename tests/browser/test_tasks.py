@@ -3,6 +3,7 @@
 from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot, submit
 
+from odradek.client import TopicPartition
 from odradek.client.sync import QueueConsumer
 
 
@@ -61,3 +62,19 @@ def test_a_node_has_both_addresses_with_labels(page, nodes):
     row = page.get_by_role("table", name="Nodes").get_by_role("row", name="Node 1")
     expect(row.locator("dt")).to_have_text(["Kafka", "gRPC"])
     expect(row.locator("dd").last).to_have_text(nodes.grpc.split(",")[0])
+
+
+def test_a_finding_leads_to_its_page(page, admin, producer):
+    admin.create_topic("lonely", assignments=[[1]], configs={"retention.ms": -1, "min.insync.replicas": 1})
+    producer.publish("lonely", b"old", timestamp_ms=1_700_000_000_000)
+    admin.set_group_offsets("a/b, c\u200b?", {TopicPartition("lonely", 0): 0})
+    for name in "lonely", "a/b, c\\u200b?":
+        page.goto("#/overview")
+        expect(page.locator(".health")).to_contain_text("Topic lonely has")
+        for button in page.get_by_role("button", name="Show all").all():
+            button.click()
+        assert_accessible(page)
+        screenshot(page, "findings", full_page=True)
+        page.get_by_role("list", name="Findings").get_by_role("link", name=name).first.click()
+        expect(page.locator("h1")).to_have_text(name)
+        expect(page.locator("tbody tr").first).to_be_visible()

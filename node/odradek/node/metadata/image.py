@@ -123,6 +123,17 @@ class PartitionImage(NamedTuple):
         return min(min_insync_replicas, len(self.replicas) - len(self.adding_replicas))
 
 
+def is_under_replicated(partition: PartitionImage) -> bool:
+    """Whether a replica is out of the ISR. As in Kafka, those that a reassignment adds do not count."""
+    if len(partition.isr) == len(partition.replicas):
+        return False
+    return any(
+        replica not in partition.isr
+        for replica in partition.replicas
+        if replica not in partition.adding_replicas
+    )
+
+
 def assigned_directory(partition_image: PartitionImage, node_id: int) -> bytes:
     """Return the id of the log directory that the metadata names for a node's replica of a partition."""
     if not partition_image.directories:

@@ -23,6 +23,7 @@ from odradek.node.api.console.calls import ELEMENTS_MAX, ApiCalls, ApiMethod, re
 from odradek.node.api.console.findings import Findings
 from odradek.node.api.console.from_json import to_protobuf
 from odradek.node.api.console.logins import HttpLogins
+from odradek.node.api.console.overview import verdict_of
 from odradek.node.api.console.protocol import HttpRefusalError
 from odradek.node.api.console.sites import OwnSite
 from odradek.node.api.console.typed_settings import preview_settings
@@ -32,9 +33,11 @@ from odradek.node.api.grpc.serving.message_memory import parse_request
 from odradek.node.api.http.security import challenges
 from odradek.node.node import Node
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.v1.cluster_service_pb2 import GetClusterRequest
 
 BODY_BYTES_MAX: Final = 32 * 1024 * 1024
 """JSON may be twice as large as the largest message of its method, up to this size."""
+_CLUSTER_TIMEOUT_S: Final = 10.0
 _INSTEAD_OF_STREAM: Final = {
     "PublishStream": "RecordService/Publish",
     "Consume": "RecordService/ReadRecords",
@@ -137,7 +140,12 @@ class ConsoleApp:
         return protocol.MessageResponse(call, answer, wanted)
 
     async def _find(self, request: Request) -> dict[str, Any]:
-        return await self._findings.of(await self._logins.admit(request))
+        context = await self._logins.admit(request)
+        found = await self._findings.of(context)
+        cluster = await self._calls.invoke(
+            context, "odradek.v1.ClusterService/GetCluster", GetClusterRequest(), _CLUSTER_TIMEOUT_S
+        )
+        return found | {"verdict": verdict_of(cluster, found["findings"])}
 
     async def _preview_settings(self, request: Request) -> dict[str, Any]:
         call = GrpcCall(self._node, await self._logins.admit(request), None)

@@ -19,7 +19,9 @@ from odradek.client.doctor.diagnosis import diagnose_in_steps
 from odradek.client.doctor.fact_finding import find_facts
 from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, OdradekError, from_status
+from odradek.client.wording import printable
 from odradek.common.slices import Limiter, run
+from odradek.node.api.console.overview import links_of
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX
 from odradek.node.api.grpc.refusal import StatusError, refused
 from odradek.node.node import Node
@@ -121,7 +123,10 @@ class Findings:
         if (more := len(found) - FINDINGS_MAX) > 0:
             problem, advice = f"There are more findings: {more}.", "`odradek doctor` lists all."
             found[FINDINGS_MAX:] = [DoctorFinding(found[FINDINGS_MAX].severity, "more", "-", problem, advice)]
-        return {"findings": [asdict(one) for one in found], "timeMs": cluster.time_ms}
+        ids = (*(one.group_id for one in facts.groups), *(one.name for one in facts.queues))
+        group_ids = {printable(one): one for one in ids}
+        linked = [asdict(one) | links_of(one.check, one.subject, group_ids) for one in found]
+        return {"findings": linked, "timeMs": cluster.time_ms}
 
     async def _clocks(self, context: RequestContext, cluster: Cluster) -> tuple[ClockFact, ...]:
         if not self._node.access.allows(context, Operation.DESCRIBE, Resource.CLUSTER):

@@ -18,9 +18,8 @@ from prometheus_client import Metric
 
 from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, release
-from odradek.node.api.http.partitions import is_under_replicated
 from odradek.node.api.http.text import Page, labels
-from odradek.node.metadata.image import MetadataImage, TopicImage
+from odradek.node.metadata.image import MetadataImage, TopicImage, is_under_replicated
 from odradek.node.node import Node
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.messages.between_nodes import ReportOffsetsRequest, ReportOffsetsResponse

@@ -13,7 +13,12 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.api.http.text import Page, labels
-from odradek.node.metadata.image import NO_LEADER, MetadataImage, PartitionImage, TopicImage
+from odradek.node.metadata.image import (
+    NO_LEADER,
+    MetadataImage,
+    TopicImage,
+    is_under_replicated,
+)
 from odradek.node.node import Node
 from odradek.storage.disk.port import DiskError
 
@@ -127,14 +132,3 @@ def _write_counts(page: Page, image: MetadataImage) -> Iterator[None]:
         ),
     ):
         page.gauge(_CONTROLLER + name, documentation).add(value)
-
-
-def is_under_replicated(partition: PartitionImage) -> bool:
-    """Whether a replica is out of the ISR. As in Kafka, those that a reassignment adds do not count."""
-    if len(partition.isr) == len(partition.replicas):
-        return False
-    return any(
-        replica not in partition.isr
-        for replica in partition.replicas
-        if replica not in partition.adding_replicas
-    )

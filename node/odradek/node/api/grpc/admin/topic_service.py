@@ -11,7 +11,13 @@ from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.gateway.admin import topic_creation
 from odradek.node.gateway.partition_requests import drained
-from odradek.node.metadata.image import NO_LEADER, PartitionImage, ResourceType, TopicImage
+from odradek.node.metadata.image import (
+    NO_LEADER,
+    PartitionImage,
+    ResourceType,
+    TopicImage,
+    is_under_replicated,
+)
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
@@ -80,6 +86,7 @@ async def list_partitions(call: GrpcCall, request: pb.ListPartitionsRequest) -> 
                 eligible_leader_replicas=partition_image.eligible_leader_replicas,
                 adding_replicas=partition_image.adding_replicas,
                 removing_replicas=partition_image.removing_replicas,
+                under_replicated=is_under_replicated(partition_image),
             )
             yield
 

@@ -11,17 +11,29 @@ import { Command, Failure, Name } from "../ui/parts.js";
 
 /** So few that the plots and the nodes stay in sight. The most severe come first. */
 const FINDINGS_AT_FIRST = 3;
+const UNKNOWN = { tone: "note", text: "The state of the cluster is not known" };
+const CHECKING = { tone: "note", text: "Checking the cluster…" };
 
-/** The findings of `odradek doctor`, and a verdict. */
-export function Health({ cluster, nodes }) {
-  const { data, error } = useLoad((options) => post("console/findings", {}, options), []);
+/** Without a quorum nobody fences a broker, so it also has to answer. */
+const countUp = (nodes) => nodes.filter((node) => node.alive && node.reachable !== false).length;
+
+/** Loads the `findings` of `odradek doctor` and the node's `verdict`, and at once again when something fails. */
+export function useFindings(cluster, nodes) {
+  const failing = cluster.leaderlessPartitionCount + cluster.underMinInSyncPartitionCount;
+  const keys = [countUp(nodes), cluster.controllerId, failing > 0];
+  const { data, outdated, error } = useLoad((options) => post("console/findings", {}, options), keys);
+  return { findings: (data ?? outdated)?.findings ?? [], verdict: data?.verdict ?? CHECKING, error };
+}
+
+/** `checkup` is the result of `useFindings`. With `isStale`, `cluster` could not be loaded again. */
+export function Health({ cluster, nodes, checkup, isStale }) {
   const [showsAll, setShowsAll] = useState(false);
-  const findings = data?.findings ?? [];
-  // Without a quorum nobody fences a broker, so it also has to answer.
-  const alive = nodes.filter((node) => node.alive && node.reachable !== false).length;
-  const [tone, verdict] = verdictOf(cluster, alive, data?.findings, error);
+  const { isGone } = useSession();
+  const { error } = checkup;
+  const isKnown = !isGone && !isStale && !error;
+  const { verdict, findings } = isKnown ? checkup : { verdict: UNKNOWN, findings: [] };
   const facts = [
-    `${alive} of ${plural(cluster.nodes.length, "broker")} up`,
+    `${countUp(nodes)} of ${plural(cluster.nodes.length, "broker")} up`,
     html`<${Name} text=${plural(cluster.topicCount, "topic")} to=${["topics"]} />`,
     plural(cluster.partitionCount, "partition"),
     cluster.underReplicatedPartitionCount > 0 && `${count(cluster.underReplicatedPartitionCount)} under-replicated`,
@@ -29,12 +41,12 @@ export function Health({ cluster, nodes }) {
   ];
   return html`
     <section class="card health">
-      <header class=${tone}>
-        <${Icon} name=${tone} />
-        <h2>${verdict}</h2>
-        <p class="muted push">${facts.filter(Boolean).map((fact, at) => [at > 0 && " · ", fact])}</p>
+      <header class=${verdict.tone}>
+        <${Icon} name=${verdict.tone} />
+        <h2>${verdict.text}</h2>
+        <p class="muted push">${isKnown && facts.filter(Boolean).map((fact, at) => [at > 0 && " · ", fact])}</p>
       </header>
-      ${error && error.code !== "unreachable" && html`<${Failure} error=${error} tone="warning" />`}
+      ${error && !isGone && html`<${Failure} error=${error} tone="warning" />`}
       ${
         findings.length > 0 &&
         html`<ul aria-label="Findings">
@@ -53,19 +65,7 @@ export function Health({ cluster, nodes }) {
   `;
 }
 
-function verdictOf(cluster, alive, findings, error) {
-  if (error?.code === "unreachable") return ["note", "The state of the cluster is not known"];
-  // The cluster's own numbers count too, because the findings may be some seconds older.
-  const has = (severity) => findings?.some((one) => one.severity === severity);
-  const failing = cluster.leaderlessPartitionCount + cluster.underMinInSyncPartitionCount;
-  if (has("critical") || failing > 0 || cluster.controllerId < 0)
-    return ["critical", "A part of the cluster does not work"];
-  if (has("warning") || alive < cluster.nodes.length) return ["warning", "The cluster works, but needs attention"];
-  if (error || findings?.some((one) => one.check === "unknown")) return ["note", "Not everything could be checked"];
-  return findings ? ["good", "The cluster is well"] : ["note", "Checking the cluster…"];
-}
-
-function Finding({ severity, subject, problem, advice }) {
+function Finding({ severity, subject, links, rest, problem, advice }) {
   const session = useSession();
   // The doctor writes commands in backquotes.
   const part = (text, at) =>
@@ -81,7 +81,10 @@ function Finding({ severity, subject, problem, advice }) {
         <p><span class="unseen">${severity}: </span><${Name} text=${problem} /></p>
         <p class="muted">${visible(advice).split("`").map(part)}</p>
       </div>
-      <span class="muted minor subject" title=${subject}><${Name} text=${subject} /></span>
+      <span class="muted subject" title=${subject}>
+        ${links.map(([text, to], at) => [at > 0 && ", ", html`<${Name} text=${text} to=${to} />`])}
+        <${Name} text=${rest} />
+      </span>
     </li>
   `;
 }

@@ -4,10 +4,9 @@ import { call, callEach } from "../lib/api.js";
 import { count, duration, hostAndPort, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
+import { useSession } from "../lib/session.js";
 import { Badge, Loaded, Name, Notice, Section } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
-
-const LITTLE_SPACE = 0.1;
 
 const NodeLink = ({ nodeId }) => html`<${Name} text="Node ${nodeId}" to=${["nodes", nodeId]} />`;
 
@@ -28,12 +27,17 @@ export function useNodes(cluster) {
   return [...byId.values()].map((parts) => Object.assign({}, ...parts)).sort((a, b) => a.nodeId - b.nodeId);
 }
 
-export function Nodes({ cluster, nodes }) {
+export function Nodes({ cluster, nodes, findings }) {
+  const { isGone } = useSession();
+  const disks = ({ nodeId, logDirs }) => {
+    const worst = findings.find((one) => one.check === "disk" && one.subject.startsWith(`node ${nodeId} `));
+    return logDirs && html`<${Disks} logDirs=${logDirs} tone=${worst?.severity} />`;
+  };
   const roles = (node) =>
     [(node.isBroker || node.listeners) && "broker", node.isController && "controller"].filter(Boolean).join(", ");
   const columns = [
     { title: "Node", value: (node) => node.nodeId, show: NodeLink },
-    { title: "State", show: (node) => html`<${State} node=${node} />` },
+    { title: "State", show: (node) => (isGone ? undefined : html`<${State} node=${node} />`) },
     {
       title: "Roles",
       value: roles,
@@ -55,7 +59,7 @@ export function Nodes({ cluster, nodes }) {
       value: (node) => node.replicaCount,
       show: (node) => count(node.replicaCount),
     },
-    { title: "Disks", show: ({ logDirs }) => logDirs && html`<${Disks} logDirs=${logDirs} />` },
+    { title: "Disks", show: disks },
     { title: "Version", isMinor: true, show: (node) => node.version || undefined },
   ];
   return html`<${Section} title="Nodes"><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>`;
@@ -79,7 +83,7 @@ function State({ node: { alive, reachable, cordoned } }) {
   return html`<${Badge} tone="good">up<//>${cordoned && html`<${Badge}>cordoned<//>`}`;
 }
 
-export function Disks({ logDirs }) {
+export function Disks({ logDirs, tone }) {
   const online = logDirs.filter((one) => !one.error);
   // The fullest one, because directories may share a disk, and the first full one stops writes.
   const [fullest] = online
@@ -90,11 +94,7 @@ export function Disks({ logDirs }) {
     ${
       fullest &&
       html`<span class="disk">
-        <progress
-          class=${free < LITTLE_SPACE ? "critical" : ""}
-          value=${1 - free}
-          aria-label="Disk in use"
-        />${size(fullest.usableBytes)} free
+        <progress class=${tone} value=${1 - free} aria-label="Disk in use" />${size(fullest.usableBytes)} free
       </span>`
     }
     ${online.length < logDirs.length && html`<${Badge} tone="critical">${logDirs.length - online.length} offline<//>`}

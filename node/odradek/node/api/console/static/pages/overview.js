@@ -7,7 +7,7 @@ import { html, useMemo } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Empty, Loaded, Name, Page } from "../ui/parts.js";
 import { Plot } from "../ui/plot.js";
-import { Health } from "./health.js";
+import { Health, useFindings } from "./health.js";
 import { Nodes, Quorum, protocolOf, useNodes } from "./nodes.js";
 import { CreateTopicButton } from "./topics.js";
 
@@ -18,7 +18,7 @@ export function Overview() {
   const state = useLoad((options) => call("ClusterService/GetCluster", {}, options), [], 2000);
   const cluster = state.data;
   const about = cluster && html`Cluster <span class="mono"><${Name} text=${cluster.clusterId} /></span>`;
-  const content = () => html`<${Cluster} cluster=${cluster} />`;
+  const content = () => html`<${Cluster} cluster=${cluster} isStale=${Boolean(state.error)} />`;
   return html`
     <${Page} title="Overview" about=${mayDescribeCluster && about}>
       ${
@@ -33,10 +33,11 @@ export function Overview() {
   `;
 }
 
-function Cluster({ cluster }) {
+function Cluster({ cluster, isStale }) {
   const nodes = useNodes(cluster);
+  const checkup = useFindings(cluster, nodes);
   return html`
-    <${Health} ...${{ cluster, nodes }} />
+    <${Health} ...${{ cluster, nodes, checkup, isStale }} />
     ${
       cluster.topicCount === 0 &&
       html`<${Empty} title="This cluster has no topics yet">
@@ -46,7 +47,7 @@ function Cluster({ cluster }) {
       <//>`
     }
     <${Traffic} />
-    <${Nodes} ...${{ cluster, nodes }} />
+    <${Nodes} ...${{ cluster, nodes }} findings=${checkup.findings} />
     <${Quorum} />
   `;
 }

@@ -71,9 +71,7 @@ const wholeSize = (sizes, partitions) => (sizes && Object.keys(sizes).length ===
 
 export function Trouble({ partitions = [] }) {
   if (partitions.some((one) => one.leaderId < 0)) return html`<${Badge} tone="critical">offline<//>`;
-  const isShort = (one) =>
-    one.replicas.some((node) => !one.inSyncReplicas.includes(node) && !one.addingReplicas.includes(node));
-  if (partitions.some(isShort)) return html`<${Badge} tone="warning">under-replicated<//>`;
+  if (partitions.some((one) => one.underReplicated)) return html`<${Badge} tone="warning">under-replicated<//>`;
   return (
     partitions.some((one) => one.addingReplicas.length + one.removingReplicas.length) &&
     html`<${Badge} tone="note">moving<//>`
