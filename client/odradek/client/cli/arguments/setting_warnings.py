@@ -29,9 +29,9 @@ async def warn_of_ignored(admin: Admin, resource: ConfigResource, settings: Mapp
 async def update_and_warn(
     admin: Admin, resource: ConfigResource, changes: Sequence[ConfigChange], is_dry_run: bool
 ) -> None:
-    """Change settings. At a terminal and in a dry run, warn of those that may delete records."""
+    """Change settings. At a terminal, warn of those that may delete records."""
     new = {one.name: str(one.value) if one.operation == "set" else None for one in changes}
-    risky = [name for name in new if may_delete(name, None, new[name]) and (is_dry_run or os.isatty(0))]
+    risky = [name for name in new if may_delete(name, None, new[name]) and os.isatty(0)]
     old: dict[str, str | None] = {}
     if risky:
         with suppress(OdradekError):
