@@ -65,7 +65,7 @@ export function Health({ cluster, nodes, checkup, isStale }) {
   `;
 }
 
-function Finding({ severity, subject, links, rest, problem, advice }) {
+function Finding({ severity, subject, links = [], rest = subject, problem, advice }) {
   const session = useSession();
   // The doctor writes commands in backquotes.
   const part = (text, at) =>

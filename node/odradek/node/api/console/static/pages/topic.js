@@ -35,7 +35,7 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
     topic.configs["cleanup.policy"]?.includes("compact") && "compacted",
   ];
   const actions = html`
-    <${ChangeButton} label="Purge" dialog=${PurgeTopic} topic=${name} policy=${topic?.configs["cleanup.policy"]} />
+    <${ChangeButton} label="Purge" dialog=${PurgeTopic} topic=${name} />
     <${ChangeButton} label="Delete" dialog=${DeleteTopic} topic=${name} />
     <${ChangeButton} label="Publish" kind="primary" icon="plus" dialog=${Publish} topic=${name} />
   `;
