@@ -7,6 +7,7 @@ A restored log has the backup's batches at their offsets, and differs only in th
   queue's state is that of the backup.
 * A transaction that is not there as a whole is aborted: its commit markers become abort markers, and one that is still
   open gets a marker after the last record.
+* If the operator keeps what would expire, the messages that are overdue lose their ttl.
 * Producer ids move to a range that the new cluster has set aside. Old batches of named producers lose their id, or
   the new cluster would remember the name, and drop its next records as duplicates.
 """
@@ -14,14 +15,14 @@ A restored log has the backup's batches at their offsets, and differs only in th
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import AsyncIterator, Collection, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.client.backup.archive import Archive, with_previous_ends
 from odradek.client.backup.calls import Progress, for_each
 from odradek.client.backup.history import common_end
-from odradek.client.backup.settings import effective
+from odradek.client.backup.settings import takes_dead_letters
 from odradek.proto.kafka.record_batch import (
     DELETE_HORIZON,
     HEADER_SIZE,
@@ -37,7 +38,8 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.schema import Buffer
-from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, OmittedDeadLetter
+from odradek.proto.queue_headers import EXPIRES_AT, TTL_MS
+from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, GroupSnapshot, OmittedDeadLetter
 
 _GAP_MAX: Final = 2**30
 _LETTER: Final = "__dlq.errors."
@@ -56,6 +58,8 @@ class PartitionPlan:
     open_epochs: dict[int, int] = field(default_factory=dict)
     """The epoch of each producer whose transaction is open at `cut_offset`."""
     newest_ms: int = -1
+    overdue: set[int] = field(default_factory=set)
+    """The offsets of waiting messages whose ttl has ended since the backup, or ends soon."""
 
     @property
     def end_offset(self) -> int:
@@ -63,13 +67,18 @@ class PartitionPlan:
         return max(self.cut_offset, max(self.letters, default=-1) + 1)
 
 
-class RestorePlan:
-    """The plan for some topics of a backup, or for all if `topics` is empty. `read` completes it."""
+OnBatch = Callable[[PartitionPlan, Buffer, BatchHeader, int], None]
+"""Is told each batch of a partition in order, with the number of its records that are restored."""
 
-    def __init__(self, archive: Archive, manifest: BackupManifest, topics: Collection[str] = ()) -> None:
+
+class RestorePlan:
+    """The plan for the topics of a manifest. `new_names` has those that were renamed in it. `read` completes it."""
+
+    def __init__(self, archive: Archive, manifest: BackupManifest, new_names: Mapping[str, str]) -> None:
+        self._new_names = new_names
         self._archive = archive
         self.snapshot = snapshot = manifest.snapshot
-        self.topics = [topic for topic in snapshot.topics if not topics or topic.name in topics]
+        self.topics = snapshot.topics
         self.partitions = {
             (topic.name, index): PartitionPlan(topic.name, index, one.log_start_offset, one.high_watermark)
             for topic in self.topics
@@ -78,6 +87,8 @@ class RestorePlan:
         for chunk in manifest.chunks:
             if partition := self.partitions.get((chunk.topic, chunk.partition)):
                 partition.chunks.append(chunk)
+        self.groups = list(filter(None, map(self.part_of, snapshot.groups)))
+        self.keeps_overdue = False
         self.size_bytes = sum(chunk.size_bytes for one in self.partitions.values() for chunk in one.chunks)
         self.omitted_letters: defaultdict[str, list[OmittedDeadLetter]] = defaultdict(list)
         """By queue."""
@@ -89,7 +100,15 @@ class RestorePlan:
         self.rolled_back: set[bytes] = set()
         """The ids of the topics in which records of the earlier backup were taken back."""
 
-    async def read(self, until_ms: int | None, earlier: BackupManifest | None, progress: Progress) -> None:
+    def part_of(self, group: GroupSnapshot) -> GroupSnapshot | None:
+        """Return a group with its state in the plan's topics. Without any, only a share group exists."""
+        known = [one for one in group.partitions if (one.topic, one.partition) in self.partitions]
+        kept = GroupSnapshot(group_id=group.group_id, is_share_group=group.is_share_group, partitions=known)
+        return kept if known or group.is_share_group else None
+
+    async def read(
+        self, until_ms: int | None, earlier: BackupManifest | None, progress: Progress, on_batch: OnBatch
+    ) -> None:
         """Check all chunks, and find where each partition ends. Raises BackupError.
 
         `earlier` is a backup from before `until_ms`. Its records count whatever their timestamps say."""
@@ -100,16 +119,15 @@ class RestorePlan:
             for chunk, previous_end in with_previous_ends(partition.chunks):
                 data = await self._archive.read_chunk(chunk, previous_end)
                 for batch, header in _batches(data, partition.start_offset):
+                    before = self.record_count
                     self._note(partition, batch, header, until_ms, floor)
+                    on_batch(partition, batch, header, self.record_count - before)
                 self._read_bytes += chunk.size_bytes
                 progress(self._read_bytes, self.size_bytes)
 
         await for_each(self.partitions.values(), scan)
         for topic in self.topics if until_ms is not None else ():
-            if (
-                effective(self.snapshot, topic)["errors.deadletterqueue.group.enable"].strip().lower()
-                == "true"
-            ):
+            if takes_dead_letters(self.snapshot, topic):
                 for index in range(len(topic.partitions)):
                     await self._sort_letters(self.partitions[topic.name, index])
 
@@ -168,20 +186,30 @@ class RestorePlan:
             data = await self._archive.read_chunk(chunk) if chunk.end_offset > partition.cut_offset else b""
             for batch, header in _batches(data, partition.cut_offset):
                 for record in () if header.is_transactional else iter_records(batch):
-                    if record.offset >= partition.cut_offset:
-                        self._sort_letter(partition, record)
+                    if record.offset >= partition.cut_offset and self._sort_letter(record):
+                        partition.letters.add(record.offset)
 
-    def _sort_letter(self, partition: PartitionPlan, record: Record) -> None:
+    async def omit_cut_letters(self, chunks: Iterable[BackupChunk]) -> None:
+        """Note the letters whose records are cut off, in dead-letter topics that are not part of the plan."""
+        for chunk in chunks:
+            for batch, _ in _batches(await self._archive.read_chunk(chunk), 0):
+                for record in iter_records(batch):
+                    self._sort_letter(record)
+
+    def _sort_letter(self, record: Record) -> bool:
+        """Return whether a letter's record is restored. If that is cut off, note the letter for its queue."""
         facts = {name.removeprefix(_LETTER): value or b"" for name, value in record.headers}
         try:
-            source = self.partitions.get((facts["topic"].decode(), int(facts["partition"])))
+            topic = facts["topic"].decode()
+            source = self.partitions.get((self._new_names.get(topic, topic), int(facts["partition"])))
             if source is not None and int(facts["offset"]) < source.cut_offset:
-                partition.letters.add(record.offset)
-            else:
+                return True
+            if source is not None:
                 omitted = OmittedDeadLetter(series=int(facts["series"]), offset=record.offset)
                 self.omitted_letters[facts["group"].decode()].append(omitted)
         except (KeyError, ValueError):
             pass  # no letter of a queue
+        return False
 
     async def batches(
         self, partition: PartitionPlan, offset: int, first_producer_id: int, forgotten_ms: int
@@ -214,7 +242,7 @@ class RestorePlan:
                 ):
                     for gap in _gaps(offset, header.base_offset):
                         yield gap
-                    yield renumbered(kept)
+                    yield renumbered(_without_ttls(kept, partition.overdue) if self.keeps_overdue else kept)
                     offset = (header if kept is batch else parse_header(kept)).last_offset + 1
         for gap in _gaps(offset, end):
             yield gap
@@ -264,6 +292,23 @@ def _abort(offset: int, producer_id: int, epoch: int, number: int, time_ms: int)
         coordinator_epoch=number,
         timestamp=time_ms,
         base_offset=offset,
+    )
+
+
+def _without_ttls(batch: Buffer, offsets: set[int]) -> Buffer:
+    header = parse_header(batch)
+    if not offsets or offsets.isdisjoint(range(header.base_offset, header.last_offset + 1)):
+        return batch
+    records = [
+        one._replace(headers=[its for its in one.headers if its[0].strip() not in (TTL_MS, EXPIRES_AT)])
+        if one.offset in offsets
+        else one
+        for one in iter_records(batch)
+    ]
+    built = _with_records(header, records)
+    # Compaction may have removed its last records before the topic got a queue.
+    return assemble(
+        parse_header(built)._replace(last_offset_delta=header.last_offset_delta), built[HEADER_SIZE:]
     )
 
 

@@ -8,25 +8,31 @@ from __future__ import annotations
 
 import zlib
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from odradek.client.backup.archive import CUT_OFF, Archive, Backup, BackupError
 from odradek.client.backup.calls import Calls, Progress, for_each
 from odradek.client.backup.create import is_continued
+from odradek.client.backup.expiry import TopicExpiry, expiries_of
+from odradek.client.backup.groups import RestoredGroups
 from odradek.client.backup.plan import PartitionPlan, RestorePlan
+from odradek.client.backup.selection import TopicSelection
 from odradek.client.backup.settings import (
+    QUEUE_ENABLE,
     RESTORE_ID,
-    effective,
+    UNLIMITED,
     filling_settings,
     has_policy,
     restored_settings,
 )
 from odradek.client.errors import OdradekError, TopicExistsError
+from odradek.client.wording import few
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import security_service_pb2 as security_pb
 from odradek.v1 import topic_service_pb2 as topic_pb
+from odradek.v1.cluster_service_pb2 import GetClusterRequest
 
 _REQUEST_BYTES: Final = 1024 * 1024
 _ACLS_AT_ONCE: Final = 200
@@ -36,11 +42,13 @@ _TOPIC: Final = 2
 
 
 class RestoreOptions(NamedTuple):
-    """What the operator has asked for. `only_topics` leaves out groups, users, ACLs and the cluster's settings."""
+    """What the operator has asked for."""
 
     backup_id: str
     until_ms: int | None = None
-    only_topics: bool = False
+    topics: Mapping[str, str] = {}
+    """The only topics to restore, each with its new name. Users, ACLs and cluster settings are then left out."""
+    skipped_groups: Collection[str] = ()
     replicas: int | None = None
     settings: Mapping[str, str] = {}
     """For every topic, in place of the backup's."""
@@ -81,6 +89,29 @@ async def choose_backup(
     return backup, earlier
 
 
+async def prepare_restore(
+    calls: Calls,
+    archive: Archive,
+    backup: Backup,
+    earlier: Backup | None,
+    options: RestoreOptions,
+    progress: Progress,
+) -> Restore:
+    """Check the cluster and the whole backup, and change nothing. Raises BackupError and OdradekError."""
+    target = await calls.snapshot()
+    selection = TopicSelection(calls, archive, backup.manifest, target)
+    selection.leave_out(options.skipped_groups)
+    if options.topics:
+        await selection.narrow(options.topics)
+    job = Restore(calls, RestorePlan(archive, selection.manifest, options.topics), target, options)
+    await job.check()
+    await job.read(earlier, progress)
+    if options.until_ms is not None:
+        await job.plan.omit_cut_letters(selection.present_letters)
+    job.notes += selection.notes
+    return job
+
+
 class Restore:
     """One restore into the cluster whose snapshot is `target`. Its methods raise BackupError and OdradekError."""
 
@@ -88,54 +119,104 @@ class Restore:
         self, calls: Calls, plan: RestorePlan, target: pb.ClusterSnapshot, options: RestoreOptions
     ) -> None:
         self._calls = calls
-        self._plan = plan
+        self.plan = plan
         self._source = plan.snapshot
         self._target = target
         self._options = options
         self._names = {topic.name for topic in plan.topics}
-        self.groups = [] if options.only_topics else list(filter(None, map(self._group, self._source.groups)))
-        content = zlib.crc32(b"".join(topic.topic_id for topic in plan.topics))
+        self._groups = RestoredGroups(calls, plan, target)
+        awaited = target.queue_notes.awaited_topics
+        self._awaited = [one for one in awaited if one.topic in self._names and QUEUE_ENABLE in one.configs]
+        self._replicas: dict[str, int] = {}
+        self._expiries: dict[str, TopicExpiry] = {}
+        self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
+        self.notes: list[str] = []
+        """What the restored cluster will have otherwise than the backup, for an operator."""
+        asked = set(options.topics.values()) or self._names
+        content = zlib.crc32(b"".join(topic.topic_id for topic in plan.topics if topic.name in asked))
         self._identity = (
             f"{options.backup_id} {'all' if options.until_ms is None else options.until_ms} {content:x}"
         )
         self._sent_bytes = 0
 
-    def _group(self, group: pb.GroupSnapshot) -> pb.GroupSnapshot | None:
-        known = [one for one in group.partitions if (one.topic, one.partition) in self._plan.partitions]
-        kept = pb.GroupSnapshot(
-            group_id=group.group_id, is_share_group=group.is_share_group, partitions=known
-        )
-        return kept if known or group.is_share_group else None
-
     async def check(self) -> None:
         """Refuse a restore that would meet topics or groups in use, or whose settings are invalid."""
         self._restore_id(self._target)
-        wanted = {group.group_id: group for group in self.groups}
-        for group in self._target.groups:
-            if group.group_id in wanted and group.has_members:
-                raise BackupError(f"group {group.group_id} has members: stop them first")
-            if group.group_id in wanted and group.is_share_group != wanted[group.group_id].is_share_group:
-                raise BackupError(f"group {group.group_id} exists, and is of another type: delete it first")
-        present = {topic.name for topic in self._target.topics}
+        names = self._options.topics
+        is_renamed = any(old != new for old, new in names.items())
+        await self._groups.check(allows_workers=bool(names), allows_consumers=is_renamed)
+        if names:
+            await self._groups.restore_settings(validate_only=True)
+        nodes = (await self._calls.send(GetClusterRequest())).nodes
+        hosts = len({min([one.node_id, *one.same_host_ids]) for one in nodes})  # also those that are down
+        present = {topic.name for topic in (*self._target.topics, *self._target.offline_topics)}
+        for topic in self.plan.topics:
+            self._replicas[topic.name] = self._options.replicas or min(topic.replication_factor, hosts)
+        await for_each((topic for topic in self.plan.topics if topic.name not in present), self._validate)
 
-        async def validate(topic: pb.TopicSnapshot) -> None:
+    async def _validate(self, topic: pb.TopicSnapshot) -> None:
+        """Have the controller check a topic, and settle on the most replicas that it places: none on cordoned nodes."""
+        while True:
             request = self._creation(topic, self._settings(topic))
             request.validate_only = True
-            await self._calls.send(request)
+            if not (refusal := await self._lack_of_room(request)):
+                break
+            if self._options.replicas or self._replicas[topic.name] <= 1:
+                raise refusal
+            self._replicas[topic.name] -= 1
+        if (count := self._replicas[topic.name]) < topic.replication_factor and not self._options.replicas:
+            # A cluster without room for its own default is not a smaller one: its nodes have yet to join.
+            request.ClearField("replication_factor")
+            if refusal := await self._lack_of_room(request):
+                raise BackupError(
+                    f"{refusal.message}: start the other nodes, or restore with --replicas {count}"
+                )
 
-        await for_each((topic for topic in self._plan.topics if topic.name not in present), validate)
+    async def _lack_of_room(self, request: topic_pb.CreateTopicRequest) -> OdradekError | None:
+        try:
+            await self._calls.send(request)
+        except OdradekError as error:
+            if error.reason != "INVALID_REPLICATION_FACTOR":
+                raise
+            return error
+        return None
+
+    async def read(self, earlier: Backup | None, progress: Progress) -> None:
+        """Read the whole backup, and find what the operator should know beforehand."""
+        settings = {
+            one.name: {**self._target.topic_defaults, **self._settings(one)} for one in self.plan.topics
+        }
+        self._expiries = expiries_of(self.plan, settings, self._target.time_ms)
+        await self.plan.read(
+            self._options.until_ms,
+            earlier.manifest if earlier else None,
+            progress,
+            lambda partition, *batch: self._expiries[partition.topic].add_batch(partition, *batch),
+        )
+        self.notes += self._notes(earlier)
+
+    def expiry_warnings(self) -> list[str]:
+        return [line for one in self._expiries.values() for line in one.warnings()]
+
+    def keep_expired(self) -> list[str]:
+        """Lift the limits and the ttls by which records would go, and return what that changes."""
+        self.plan.keeps_overdue = True
+        self._lifted = {name: dict.fromkeys(one.exceeded, "-1") for name, one in self._expiries.items()}
+        return [line for one in self._expiries.values() for line in one.remedies()]
 
     def _restore_id(self, snapshot: pb.ClusterSnapshot) -> str:
         """Return the id that an interrupted run has given to its topics, or "". Refuses topics that are not its own."""
         found = {
-            one.name: one.configs.get(RESTORE_ID, "") for one in snapshot.topics if one.name in self._names
+            one.name: one.configs.get(RESTORE_ID, "")
+            for one in (*snapshot.topics, *snapshot.offline_topics)
+            if one.name in self._names
         }
         for name, restore_id in found.items():
             if not restore_id:
                 others = f", and {len(found) - 1} more of the backup" if len(found) > 1 else ""
                 raise BackupError(
                     f"topic {name} exists{others}. A restore overwrites nothing: stop the clients and delete"
-                    " such topics, or choose others with --topic"
+                    " such topics, choose others with --topic, or restore beside one with --topic NAME --as NEW"
                 )
             if restore_id.rpartition(" ")[0] != self._identity or restore_id != next(iter(found.values())):
                 backup_id, until, *_ = *restore_id.split(), "all"
@@ -146,28 +227,27 @@ class Restore:
                 )
         return next(iter(found.values()), "")
 
-    def notes(self, earlier: Backup | None) -> list[str]:
-        """Return what the restored cluster will have less of than the backup, for an operator. Needs a read plan."""
+    def _notes(self, earlier: Backup | None) -> list[str]:
         source, target, notes = self._source, self._target, []
-        fewer = [one.name for one in self._plan.topics if one.replication_factor > target.host_count]
+        fewer = [one.name for one in self.plan.topics if one.replication_factor > self._replicas[one.name]]
         if fewer and not self._options.replicas:
             notes.append(
-                f"the cluster has room for only {target.host_count} of the replicas of {_some(fewer)}"
+                f"the cluster has room for only {self._replicas[fewer[0]]} of the replicas of {few(fewer)}"
             )
-        if expired := [one.name for one in self._plan.topics if self._is_expired(one, target.time_ms)]:
-            advice = "restore with -c retention.ms=-1 to keep them"
-            held = ", unless a queue holds them" if any(one.is_share_group for one in self.groups) else ""
-            notes.append(
-                f"retention will delete all records of {_some(expired)} within minutes{held}: {advice}"
-            )
+        restored = {(group.group_id, one.topic) for group in self.plan.groups for one in group.partitions}
+        notes += (
+            f"queue {one.queue} gets no state for {one.topic}, and delivers all its messages"
+            for one in self._awaited
+            if (one.queue, one.topic) not in restored
+        )
         if earlier and earlier.backup_id != self._options.backup_id:
             notes += self._notes_on_removals(earlier)
-        if self._options.only_topics:
+        if self._options.topics:
             return notes
         if source.acls and not target.has_authorizer:
             notes.append(f"{len(source.acls)} ACLs are left out, because the cluster has no authorizer")
         if kept := sorted({one.name for one in source.users} & {one.name for one in target.users}):
-            notes.append(f"users that the cluster has keep their passwords: {_some(kept)}")
+            notes.append(f"users that the cluster has keep their passwords: {few(kept)}")
         return notes
 
     def _notes_on_removals(self, earlier: Backup) -> Iterator[str]:
@@ -175,12 +255,12 @@ class Restore:
         later = {topic.topic_id: topic for topic in self._source.topics}
         removed = defaultdict(list)
         for topic in earlier.manifest.snapshot.topics:
-            if self._options.only_topics and topic.name not in self._names:
+            if self._options.topics and topic.name not in self._options.topics:
                 continue
             if (now := later.get(topic.topic_id)) is None:
                 is_offline = any(one.topic_id == topic.topic_id for one in self._source.offline_topics)
                 removed["topics went offline" if is_offline else "topics were deleted"].append(topic.name)
-            elif topic.topic_id in self._plan.rolled_back:
+            elif topic.topic_id in self.plan.rolled_back:
                 removed["records were rolled back"].append(topic.name)
             elif has_policy(self._source, now, "compact"):
                 removed["compaction may have removed values"].append(topic.name)
@@ -190,21 +270,17 @@ class Restore:
                 removed["the oldest records were deleted"].append(topic.name)
         for what, names in removed.items():
             advice = f"restore them with --backup {earlier.backup_id} --topic NAME"
-            yield f"{what} before this backup was made ({_some(names)}): {advice}"
+            yield f"{what} before this backup was made ({few(names)}): {advice}"
 
-    def _is_expired(self, topic: pb.TopicSnapshot, now_ms: int) -> bool:
-        settings = effective(self._source, topic) | dict(self._options.settings)
-        newest_ms = max(
-            self._plan.partitions[topic.name, one].newest_ms for one in range(len(topic.partitions))
-        )
-        is_deleted = "delete" in settings["cleanup.policy"] and newest_ms >= 0
-        return is_deleted and 0 <= int(settings["retention.ms"]) < now_ms - newest_ms
-
-    async def run(self, progress: Progress) -> None:
-        calls, topics = self._calls, self._plan.topics
-        if not self._options.only_topics:
+    async def run(self, progress: Progress, warn: Callable[[str], object]) -> None:
+        calls, topics = self._calls, self.plan.topics
+        if not self._options.topics:
             await self._restore_access()  # first, so that no record is ever there without its ACLs
-            await calls.send(pb.RestoreSettingsRequest(resources=self._source.settings))
+            await calls.send(
+                pb.RestoreSettingsRequest(resources=[one for one in self._source.settings if one.values])
+            )
+        else:
+            await self._groups.restore_settings()
         self._target = await calls.snapshot(self._names)
         if not (restore_id := self._restore_id(self._target)):
             reserved = await calls.send(pb.ReserveProducerIdsRequest(count=self._source.next_producer_id))
@@ -224,9 +300,15 @@ class Restore:
                 )
                 await calls.send(trim)
 
-        await for_each((one for one in self._plan.partitions.values() if one.end_offset), fill)
-        await self._set_topics({RESTORE_ID: restore_id})  # a queue's state needs the index of its topics
-        await for_each(self.groups, self._restore_group)
+        await for_each((one for one in self.plan.partitions.values() if one.end_offset), fill)
+        await self._set_topics(
+            UNLIMITED | {RESTORE_ID: restore_id}
+        )  # a queue's state needs the topic's index
+        await self._groups.restore_states()
+        if not await self._groups.restore_queue_notes():
+            warn(
+                "the ends of deleted queues, awaited topics and inherited limits are left out: they need data format 11"
+            )
         await self._set_topics({})
 
     async def _restore_access(self) -> None:
@@ -242,16 +324,18 @@ class Restore:
             await calls.send(pb.RestoreUsersRequest(users=source.users[first : first + _USERS_AT_ONCE]))
 
     def _settings(self, topic: pb.TopicSnapshot) -> dict[str, str]:
-        return restored_settings(self._source, topic, self._target.topic_defaults) | dict(
-            self._options.settings
-        )
+        settings = restored_settings(self._source, topic, self._target.topic_defaults)
+        settings |= {**self._options.settings, **self._lifted.get(topic.name, {})}
+        policy = settings.get("cleanup.policy", self._target.topic_defaults["cleanup.policy"])
+        if "compact" not in policy and any(one.topic == topic.name for one in self._awaited):
+            settings[QUEUE_ENABLE] = "true"  # it may have got its first queue after the backup
+        return settings
 
     def _creation(self, topic: pb.TopicSnapshot, settings: Mapping[str, str]) -> topic_pb.CreateTopicRequest:
         return topic_pb.CreateTopicRequest(
             name=topic.name,
             partition_count=min(len(topic.partitions), _PARTITIONS_AT_ONCE),
-            replication_factor=self._options.replicas
-            or min(topic.replication_factor, self._target.host_count),
+            replication_factor=self._replicas[topic.name],
             configs=settings,
         )
 
@@ -278,7 +362,7 @@ class Restore:
             )
             response = await self._calls.send_to_leader(partition.topic, partition.index, request)
             self._sent_bytes += len(data)
-            progress(self._sent_bytes, self._plan.size_bytes)
+            progress(self._sent_bytes, self.plan.size_bytes)
             data.clear()
             return int(response.log_end_offset)
 
@@ -286,7 +370,7 @@ class Restore:
         self._sent_bytes += sum(one.size_bytes for one in partition.chunks if one.end_offset <= offset)
         first_producer_id = int(restore_id.rpartition(" ")[2])
         forgotten_ms = self._target.time_ms - self._source.producer_expiration_ms
-        async for batch in self._plan.batches(partition, offset, first_producer_id, forgotten_ms):
+        async for batch in self.plan.batches(partition, offset, first_producer_id, forgotten_ms):
             if len(data) >= _REQUEST_BYTES:
                 await send()
             data += batch
@@ -295,20 +379,8 @@ class Restore:
                 f"{partition.topic}/{partition.index} ends at {end}: delete the topic, and restore again"
             )
 
-    async def _restore_group(self, group: pb.GroupSnapshot) -> None:
-        omitted = self._plan.omitted_letters.get(group.group_id, ())
-        try:
-            await self._calls.send(pb.RestoreGroupRequest(group=group, omitted_letters=omitted))
-        except OdradekError as error:
-            error.message = f"group {group.group_id[:200]!r}: {error.message}"
-            raise
-
     async def _set_topics(self, more: dict[str, str]) -> None:
         request = pb.RestoreSettingsRequest()
-        for topic in self._plan.topics:
+        for topic in self.plan.topics:
             request.resources.add(resource_type=_TOPIC, name=topic.name, values=self._settings(topic) | more)
         await self._calls.send(request)
-
-
-def _some(names: list[str]) -> str:
-    return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")

@@ -1,14 +1,18 @@
-"""Derives the settings of a restored topic: while it is being filled, and for good."""
+"""Reads the settings in a snapshot, and derives those of a restored topic: while it is being filled, and for good."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, MutableMapping
 from typing import Final
 
+from odradek.proto.kafka.config_types import split_list
+from odradek.proto.queue_configs import BINDINGS
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 RESTORE_ID: Final = "internal.restore.id"
-_QUEUE: Final = "odradek.queue.enable"
+QUEUE_ENABLE: Final = "odradek.queue.enable"
+UNLIMITED: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
+_GROUP: Final = 32
 _MIN_ISR: Final = "min.insync.replicas"
 _OF_RECORDS: Final = (
     "cleanup.policy",
@@ -26,14 +30,32 @@ _OF_RECORDS: Final = (
 _OF_NODES: Final = ("follower.replication.throttled.replicas", "leader.replication.throttled.replicas")
 
 
+def is_true(settings: Mapping[str, str], name: str) -> bool:
+    return settings.get(name, "").strip().lower() == "true"
+
+
+def group_settings(snapshot: ClusterSnapshot) -> dict[str, MutableMapping[str, str]]:
+    return {one.name: one.values for one in snapshot.settings if one.resource_type == _GROUP}
+
+
+def bindings_of(settings: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return the topic and the pattern of each binding in a queue's settings."""
+    parts = (one.partition(":") for one in split_list(settings.get(BINDINGS, "")))
+    return [(topic.strip(), pattern) for topic, _, pattern in parts]
+
+
 def effective(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> dict[str, str]:
     """Return all settings of a topic, with those that it has from its cluster."""
-    is_queue = topic.configs.get(_QUEUE, "").strip().lower() == "true"
+    is_queue = is_true(topic.configs, QUEUE_ENABLE)
     return {**snapshot.topic_defaults, **({"cleanup.policy": "delete"} if is_queue else {}), **topic.configs}
 
 
 def has_policy(snapshot: ClusterSnapshot, topic: TopicSnapshot, policy: str) -> bool:
     return policy in effective(snapshot, topic)["cleanup.policy"]
+
+
+def takes_dead_letters(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> bool:
+    return is_true(effective(snapshot, topic), "errors.deadletterqueue.group.enable")
 
 
 def restored_settings(
@@ -49,10 +71,5 @@ def restored_settings(
 
 def filling_settings(settings: Mapping[str, str], restore_id: str) -> dict[str, str]:
     """Return settings under which a log only grows, can be trimmed, and does not index the gap before its start."""
-    kept = {name: value for name, value in settings.items() if name != _QUEUE}
-    return kept | {
-        "cleanup.policy": "delete",
-        "retention.ms": "-1",
-        "retention.bytes": "-1",
-        RESTORE_ID: restore_id,
-    }
+    kept = {name: value for name, value in settings.items() if name != QUEUE_ENABLE}
+    return kept | UNLIMITED | {"cleanup.policy": "delete", RESTORE_ID: restore_id}

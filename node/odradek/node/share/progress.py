@@ -12,6 +12,8 @@ from odradek.storage.queue.skipped import Skipped
 CANCELLED_BASE: Final = 1 << 62
 """A stored range from here on is a page of `Skipped.cancelled`, with its bits in `due_ms`. As ranges, the pages are
 written only when they change, and coordinators and backups keep them without knowing them."""
+REMOVED_MAX: Final = 10_000
+"""The most holes among the letters of a partition. Each write of its state has all of them."""
 _DEATHS_PER_RETENTION: Final = 8
 """Deaths within such a part of `retention.ms` share a pair, because each write of the state has all pairs."""
 

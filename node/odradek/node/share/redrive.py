@@ -17,7 +17,7 @@ from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.share.acknowledgements import ShareError
 from odradek.node.share.dead_letters import PREFIX, publish
 from odradek.node.share.partition import SharePartition
-from odradek.node.share.progress import DeadLetterPlace
+from odradek.node.share.progress import REMOVED_MAX, DeadLetterPlace
 from odradek.node.share.queue import ShareQueue
 from odradek.node.share.reader import decode_batches
 from odradek.proto.kafka.compression import ZSTD
@@ -38,8 +38,6 @@ _REDRIVE_MS: Final = 10_000
 _LETTERS_AT_ONCE: Final = 500
 """Also the most copies that the death of a leader can double."""
 _FETCH_BYTES: Final = 256 * 1024
-_REMOVED_MAX: Final = 10_000
-"""The most holes among the letters of a partition. Each write of its state has all of them."""
 _EARLIEST: Final = -2
 _REFUSALS: Final = (ErrorCode.INVALID_RECORD, ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 
@@ -178,9 +176,9 @@ async def remove_letter(
 ) -> None:
     """Redrive or drop the letter of the record at `offset`. Raises ShareError."""
     place, letter, is_first = await _find_letter(share, queue, offset)
-    if not is_first and sum(len(one.removed) for one in queue.progress.letters) >= _REMOVED_MAX:
+    if not is_first and sum(len(one.removed) for one in queue.progress.letters) >= REMOVED_MAX:
         message = (
-            f"{_REMOVED_MAX} dead letters of its partition have left out of order: redrive or drop the oldest"
+            f"{REMOVED_MAX} dead letters of its partition have left out of order: redrive or drop the oldest"
         )
         raise ShareError(ErrorCode.POLICY_VIOLATION, message)
     if redrives and _is_lane_unknown(share, offset):

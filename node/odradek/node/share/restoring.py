@@ -8,7 +8,7 @@ from copy import copy
 from random import Random
 
 from odradek.node.metadata.image import TopicImage
-from odradek.node.share.progress import CANCELLED_BASE, ShareProgress
+from odradek.node.share.progress import CANCELLED_BASE, REMOVED_MAX, ShareProgress
 from odradek.node.share.queue import ShareQueue
 from odradek.node.share.settings import ShareSettings
 from odradek.proto.kafka.codec import DecodeError, decode
@@ -47,10 +47,15 @@ def restored_state(
     # The log may have letters that the state does not count yet, and the next ones must not share their series.
     progress.leader_epoch, progress.series, progress.has_streams = -1, 0, False
     for place, letter_topic in zip(progress.letters, letter_topics):
-        place.count -= sum(place.first <= one < place.end for one in omitted_letters.get(place.series, ()))
+        omitted = {one for one in omitted_letters.get(place.series, ()) if place.first <= one < place.end}
+        omitted.difference_update(place.removed)
+        place.count -= len(omitted)
         if letter_topic is not None:  # else the partition's leader counts the letters as lost
             place.topic_id = letter_topic.topic_id
             place.end = min(place.end, end_offsets.get((letter_topic.name, place.partition), place.end))
+        # A dead-letter topic that was not restored still has the omitted letters.
+        holes = (*place.removed, *sorted(omitted)[:REMOVED_MAX])
+        place.removed = sorted(one for one in holes if one < place.end)
     progress.letters = [place for place in progress.letters if place.count > 0]
     queue = ShareQueue(topic.name, progress, settings, Random(0))
     pages = {one.first - CANCELLED_BASE: one.due_ms for one in state.ranges if one.first >= CANCELLED_BASE}

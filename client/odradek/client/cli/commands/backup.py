@@ -23,6 +23,7 @@ from odradek.client.cli.main import (
     show_rows,
     target_of,
 )
+from odradek.client.cli.output.confirming import offer
 from odradek.client.cli.output.progress import ProgressBar
 from odradek.client.quantities import format_size
 from odradek.client.wording import counted
@@ -57,12 +58,30 @@ def fill(parser: CommandParser) -> None:
     _add_location(verb)
     verb.add_argument("--backup", metavar="ID", help="only this one")
     examples = "  odradek backup restore /mnt/backups/orders --until 2026-01-31T08:00:00Z"
-    verb = verbs.add("restore", restore, "fill a cluster from a backup", examples=examples)
+    examples += "\n  odradek backup restore /mnt/backups/orders --topic orders --as orders-restored"
+    _fill_restore(verbs.add("restore", restore, "fill a cluster from a backup", examples=examples))
+
+
+def _fill_restore(verb: CommandParser) -> None:
     _add_location(verb)
     verb.add_argument("--backup", metavar="ID", help="default: the newest, or the first one after --until")
     verb.add_argument("--until", type=argument(_time_ms), metavar="TIME", help="leave out later records")
     verb.add_argument(
-        "--topic", action="append", default=[], metavar="NAME", help="only this topic, and no groups or users"
+        "--topic",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="only this topic, with its groups and queues",
+    )
+    verb.add_argument("--as", dest="new_name", metavar="NAME", help="another name for the one --topic")
+    verb.add_argument(
+        "--skip-group", action="append", default=[], metavar="NAME", help="leave out this group or queue"
+    )
+    verb.add_argument("--no-groups", action="store_true", help="leave out all groups and queues")
+    verb.add_argument(
+        "--keep-expired",
+        action="store_true",
+        help="lift the retention and ttls that would remove records at once",
     )
     verb.add_argument(
         "--replicas",
@@ -74,7 +93,7 @@ def fill(parser: CommandParser) -> None:
     verb.add_argument(
         "-c", "--config", action="append", default=[], metavar="KEY=VALUE", help="a setting for every topic"
     )
-    verb.add_argument("-y", "--yes", action="store_true", help="has no effect: a restore deletes nothing")
+    verb.add_argument("-y", "--yes", action="store_true", help="do not ask whether to keep expired records")
     verb.add_argument(
         "--dry-run", action="store_true", help="check the backup and the cluster, and change nothing"
     )
@@ -203,43 +222,62 @@ async def verify(options: argparse.Namespace) -> int:
 
 
 async def restore(options: argparse.Namespace) -> int:
-    from odradek.client.backup.plan import RestorePlan
-    from odradek.client.backup.restore import Restore, RestoreOptions, choose_backup
+    from odradek.client.backup.restore import RestoreOptions, choose_backup, prepare_restore
 
     settings = parse_settings(options.config)
+    topics = {name: options.new_name or name for name in options.topic}
+    if options.new_name is not None and (len(topics) != 1 or not options.new_name):
+        raise exits.usage("--as needs a name, and exactly one --topic")
     with _archive(options) as archive:
         backup, earlier = await choose_backup(
             archive, await _ids(archive, options), options.backup, options.until
         )
         snapshot = backup.manifest.snapshot
         await _check_topics(archive, backup, options.topic)
-        plan = RestorePlan(archive, backup.manifest, options.topic)
-        asked = RestoreOptions(
-            backup.backup_id, options.until, bool(options.topic), options.replicas, settings
-        )
+        skipped = _skipped_groups(backup, options)
+        asked = RestoreOptions(backup.backup_id, options.until, topics, skipped, options.replicas, settings)
         async with _cluster(options) as calls:
-            job = Restore(calls, plan, await calls.snapshot(), asked)
-            await job.check()
             with _progress("checking") as progress:
-                await plan.read(options.until, earlier.manifest if earlier else None, progress)
+                job = await prepare_restore(calls, archive, backup, earlier, asked, progress)
+            plan = job.plan
             if plan.size_bytes and options.until is not None and not plan.record_count:
                 raise CommandError(
                     f"backup {backup.backup_id} has no record from before {format_time_ms(options.until)}"
                 )
-            for note in job.notes(earlier):
+            for note in job.notes:
                 complain(note)
+            _settle_expiry(job, options)
             if not options.dry_run:
                 await _run(job)
     counts = [
         counted(len(plan.topics), "topic"),
         counted(plan.record_count, "record"),
-        counted(len(job.groups), "group"),
+        counted(len(plan.groups), "group"),
     ]
     counts += [] if options.topic else [counted(len(snapshot.users), "user")]
     until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
     done = "can be restored" if options.dry_run else "restored"
     say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(counts)})")
     return exits.OK if options.topic else _report_missing(backup)
+
+
+def _skipped_groups(backup: Backup, options: argparse.Namespace) -> set[str]:
+    saved = {group.group_id for group in backup.manifest.snapshot.groups}
+    if unknown := sorted(set(options.skip_group) - saved):
+        raise CommandError(f"backup {backup.backup_id} has no group {unknown[0]}", exits.NOT_FOUND)
+    return saved if options.no_groups else set(options.skip_group)
+
+
+def _settle_expiry(job: Restore, options: argparse.Namespace) -> None:
+    """Say which unread records would expire right after the restore, and keep them if the operator wants that."""
+    warnings = [] if options.keep_expired else job.expiry_warnings()
+    for line in warnings:
+        complain(line)
+    if options.keep_expired or (warnings and not options.dry_run and offer(options, "Keep them?")):
+        for line in job.keep_expired():
+            complain(line)
+    elif warnings:
+        complain("restore with --keep-expired to keep them")
 
 
 async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> None:
@@ -256,7 +294,7 @@ async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> N
 async def _run(job: Restore) -> None:
     try:
         with _progress("restoring") as progress:
-            await job.run(progress)
+            await job.run(progress, complain)
     except BaseException:
         complain("the restore is not complete: the same command continues it")
         raise

@@ -44,6 +44,11 @@ def confirm(options: argparse.Namespace, lost: Table, question: str) -> None:
         raise CommandError("not confirmed: nothing was changed")
 
 
+def offer(options: argparse.Namespace, question: str) -> bool:
+    """Ask whether to do more than the command says. The answer is no with --yes, or unless a person sees the output."""
+    return not options.yes and os.isatty(0) and os.isatty(2) and _agrees(f"{question} [y/N] ")
+
+
 def _agrees(question: str) -> bool:
     # With asyncio's SIGINT handler, Ctrl-C would take effect only after Enter.
     on_interrupt = signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -81,7 +81,7 @@ async def find_start(
 
 
 def _had_queue(call: ClientCall, name: str) -> bool:
-    """Whether both topics of a queue are left. Its end is not known if 0.3.0 deleted it, or after a restore."""
+    """Whether both topics of a queue are left. Its end is not known if 0.3.0 deleted it, or made the backup."""
     letters = call.ports.log_config(queues.default_dead_letter_topic(call, name))
     return call.ports.log_config(name).queue_enable and letters.dead_letter_group_enable
 

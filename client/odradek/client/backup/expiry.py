@@ -1,0 +1,145 @@
+"""Finds the unread records that would expire right after a restore: by retention, or by their own ttl.
+
+The counts are upper bounds. Retention deletes whole segments, and a queue may have finished messages after its oldest
+unfinished one.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from odradek.client.backup.plan import PartitionPlan, RestorePlan
+from odradek.client.backup.settings import QUEUE_ENABLE, group_settings, is_true
+from odradek.client.wording import counted, few
+from odradek.proto.kafka.codec import decode_exactly
+from odradek.proto.kafka.messages.between_nodes import RestoreShareGroupRequest
+from odradek.proto.kafka.record_batch import BatchHeader, iter_records
+from odradek.proto.kafka.schema import Buffer
+from odradek.proto.queue_configs import is_queue
+from odradek.proto.queue_headers import valid_queue_headers
+
+_SOON_MS: Final = 3_600_000
+"""The time that consumers get to start and catch up, but at most half of a record's life."""
+_BY_TIME: Final = "retention.ms"
+_BY_SIZE: Final = "retention.bytes"
+
+
+@dataclass(slots=True)
+class _Scan:
+    """How far retention reaches in one partition. It deletes only from the oldest record on."""
+
+    left_bytes: int
+    is_old: bool = True
+
+
+class TopicExpiry:
+    """What expires in one topic, which has all of `settings` after the restore."""
+
+    def __init__(self, name: str, settings: Mapping[str, str], saved_ms: int, now_ms: int) -> None:
+        self._name = name
+        self._saved_ms, self._now_ms = saved_ms, now_ms
+        is_deleted = "delete" in settings["cleanup.policy"]
+        self._limits = {one: int(settings[one]) if is_deleted else -1 for one in (_BY_TIME, _BY_SIZE)}
+        self._has_ttls = is_true(settings, QUEUE_ENABLE)
+        self._waits_for_queues = self._has_ttls and is_true(settings, "odradek.queue.keep.unfinished")
+        self._positions: defaultdict[str, dict[int, int]] = defaultdict(dict)  # by group and partition
+        self._share_groups: set[str] = set()
+        self._holders: set[str] = set()  # the queues whose unfinished messages outlast `retention.ms`
+        self._scans: dict[int, _Scan] = {}
+        self._behind: set[str] = set()
+        self._counts: Counter[str] = Counter()
+        self.exceeded: set[str] = set()
+        """The settings by which retention deletes records, read or not."""
+
+    def add_reader(self, group_id: str, index: int, offset: int, *, shares: bool, is_queue: bool) -> None:
+        self._positions[group_id][index] = offset
+        if shares:
+            self._share_groups.add(group_id)
+        if shares and is_queue and self._waits_for_queues:
+            self._holders.add(group_id)
+
+    def add_batch(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader, count: int) -> None:
+        """Take the next batch of a partition, of which `count` records are restored."""
+        if partition.index not in self._scans:
+            self._scans[partition.index] = _Scan(sum(one.size_bytes for one in partition.chunks))
+        scan, life_ms = self._scans[partition.index], self._limits[_BY_TIME]
+        scan.left_bytes -= header.size
+        scan.is_old &= min(life_ms, header.written_ms) >= 0 and self._ends_soon(header.written_ms, life_ms)
+        is_excess = 0 <= self._limits[_BY_SIZE] <= scan.left_bytes
+        self._counts["all"] += count
+        if count and (scan.is_old or is_excess):
+            self.exceeded.update([_BY_TIME] * scan.is_old + [_BY_SIZE] * is_excess)
+            self._counts["expired"] += count
+            end = min(header.last_offset + 1, partition.cut_offset)
+            unread = {
+                group: end - offsets.get(partition.index, 0)
+                for group, offsets in self._positions.items()
+                if offsets.get(partition.index, 0) < end and (is_excess or group not in self._holders)
+            }
+            self._behind.update(unread)
+            self._counts["unread"] += (
+                min(count, max(unread.values(), default=0)) if self._positions else count
+            )
+        if count and self._has_ttls and self._share_groups:
+            self._add_ttls(partition, batch, header)
+
+    def _add_ttls(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader) -> None:
+        start = min(self._positions[one].get(partition.index, 0) for one in self._share_groups)
+        waiting = range(max(start, partition.start_offset), partition.cut_offset)
+        for record in iter_records(batch) if header.last_offset >= start else ():
+            if record.headers and record.offset in waiting:
+                arrival_ms = header.arrival_ms or record.timestamp
+                expiry_ms = valid_queue_headers(record.headers).expiry_ms(arrival_ms)
+                # One that had expired by the time of the backup is dead already.
+                if expiry_ms > self._saved_ms and self._ends_soon(arrival_ms, expiry_ms - arrival_ms):
+                    partition.overdue.add(record.offset)
+                    self._counts["overdue"] += 1
+
+    def _ends_soon(self, born_ms: int, life_ms: int) -> bool:
+        return born_ms + life_ms < self._now_ms + min(_SOON_MS, life_ms // 2)
+
+    def warnings(self) -> Iterator[str]:
+        counts = self._counts
+        why = ", ".join(f"{one}={self._limits[one]}" for one in sorted(self.exceeded))
+        by = f", unread by {few(sorted(self._behind))}" if self._behind else ""
+        if 0 < counts["expired"] == counts["all"] and not self._holders:
+            yield f"retention will delete all records of {self._name} soon after the restore ({why}){by}"
+        elif counts["unread"]:
+            lost = counted(counts["unread"], "record")
+            yield f"retention will delete up to {lost} of {self._name} soon after the restore ({why}){by}"
+        if counts["overdue"]:
+            lost = counted(counts["overdue"], "waiting message")
+            yield f"up to {lost} of {self._name} will expire soon after the restore (ttl)"
+
+    def remedies(self) -> Iterator[str]:
+        """Say what it takes to keep the records, and how to undo it."""
+        if self.exceeded:
+            limits = " ".join(f"{one}={self._limits[one]}" for one in sorted(self.exceeded))
+            command = f"odradek config set topic:{self._name} {limits}"
+            yield f"{self._name} keeps its records, and grows, until you run: {command}"
+        if count := self._counts["overdue"]:
+            yield f"{self._name} gets {counted(count, 'message')} without the ttl"
+
+
+def expiries_of(
+    plan: RestorePlan, settings: Mapping[str, Mapping[str, str]], now_ms: int
+) -> dict[str, TopicExpiry]:
+    """Return a `TopicExpiry` with its readers for each topic. `settings` has all those of each topic."""
+    found = {name: TopicExpiry(name, its, plan.snapshot.time_ms, now_ms) for name, its in settings.items()}
+    queues = {name for name, own in group_settings(plan.snapshot).items() if is_queue(own)}
+    for group in plan.groups:
+        for one in group.partitions:
+            offset = one.offset
+            if group.is_share_group:
+                offset = decode_exactly(RestoreShareGroupRequest, 0, one.share_state).states[0].start_offset
+            found[one.topic].add_reader(
+                group.group_id,
+                one.partition,
+                offset,
+                shares=group.is_share_group,
+                is_queue=group.group_id in queues,
+            )
+    return found

@@ -1,0 +1,116 @@
+"""Restores the state and the settings of groups and queues, for the topics of a plan.
+
+A running consumer has its position in memory: it would ignore a restored offset, and commit over it. So its group must
+be stopped, unless the topic has a new name that it does not read. A queue's workers have no position, and may run.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import Any
+
+from odradek.client.backup.archive import BackupError
+from odradek.client.backup.calls import Calls, for_each
+from odradek.client.backup.plan import RestorePlan
+from odradek.client.backup.settings import bindings_of, group_settings
+from odradek.client.errors import OdradekError
+from odradek.proto.queue_configs import BINDINGS, is_queue
+from odradek.v1 import backup_service_pb2 as pb
+from odradek.v1 import config_service_pb2 as config_pb
+
+
+class RestoredGroups:
+    """The groups of one restore into the cluster of `target`. Its methods raise BackupError and OdradekError."""
+
+    def __init__(self, calls: Calls, plan: RestorePlan, target: pb.ClusterSnapshot) -> None:
+        self._calls = calls
+        self._plan = plan
+        self._target = target
+        self._present = {one.group_id: one for one in target.groups}
+
+    async def check(self, *, allows_workers: bool, allows_consumers: bool) -> None:
+        """Refuse groups whose state the cluster would not take."""
+        running = []
+        for group in self._plan.groups:
+            if (found := self._present.get(name := group.group_id)) is None:
+                continue
+            if found.is_share_group != group.is_share_group:
+                raise BackupError(
+                    f"group {name} exists, and is of another type: delete it first, {_or_skip(name)}"
+                )
+            if found.has_members and not (allows_workers if group.is_share_group else allows_consumers):
+                running.append(name)
+            elif found.has_members and group.is_share_group:
+                # This changes nothing. A coordinator of 0.3.0 refuses it, as it would refuse the state.
+                empty = pb.GroupSnapshot(group_id=name, is_share_group=True)
+                await self._send(name, pb.RestoreGroupRequest(group=empty))
+        if running:
+            raise _in_use(*sorted(running))
+
+    async def restore_settings(self, *, validate_only: bool = False) -> None:
+        await for_each(self._updates(validate_only), lambda one: self._send(one.resource.name, one))
+
+    def _updates(self, validate_only: bool) -> Iterator[config_pb.UpdateConfigsRequest]:
+        """A group that exists keeps its settings, which apply to its other topics too. Bindings belong to one topic."""
+        of_source, of_target = group_settings(self._plan.snapshot), group_settings(self._target)
+        for group in self._plan.groups:
+            saved, own = of_source.get(group.group_id, {}), of_target.get(group.group_id, {})
+            request = config_pb.UpdateConfigsRequest(validate_only=validate_only)
+            request.resource.type, request.resource.name = (
+                config_pb.CONFIG_RESOURCE_TYPE_GROUP,
+                group.group_id,
+            )
+            # The workers of a deleted queue make a plain share group of its name.
+            if group.group_id not in self._present or (is_queue(saved) and not is_queue(own)):
+                for name in sorted(set(saved) - {*own, BINDINGS}):
+                    request.changes.add(
+                        name=name, operation=config_pb.CONFIG_OPERATION_SET, value=saved[name]
+                    )
+            bound = dict(bindings_of(own))
+            if added := ",".join(f"{topic}:{its}" for topic, its in bindings_of(saved) if topic not in bound):
+                request.changes.add(name=BINDINGS, operation=config_pb.CONFIG_OPERATION_APPEND, value=added)
+            if request.changes:
+                yield request
+
+    async def restore_states(self) -> None:
+        async def restore(group: pb.GroupSnapshot) -> None:
+            omitted = self._plan.omitted_letters.get(group.group_id, ())
+            await self._send(group.group_id, pb.RestoreGroupRequest(group=group, omitted_letters=omitted))
+
+        await for_each(self._plan.groups, restore)
+
+    async def restore_queue_notes(self) -> bool:
+        """Restore deleted queues, awaited topics and inherited limits. False if a node is too old for them."""
+        saved, partitions = self._plan.snapshot.queue_notes, self._plan.partitions
+        notes = pb.QueueNotes(awaited_topics=saved.awaited_topics)
+        notes.inherited_limits.extend(one for one in saved.inherited_limits if (one.name, 0) in partitions)
+        notes.deleted_queues.extend(filter(None, map(self._plan.part_of, saved.deleted_queues)))
+        for one in (one for queue in notes.deleted_queues for one in queue.partitions):
+            one.offset = min(one.offset, partitions[one.topic, one.partition].end_offset)
+        try:
+            if notes.ByteSize():
+                await self._calls.send(pb.RestoreQueueNotesRequest(notes=notes))
+        except OdradekError as error:
+            if error.status == "UNIMPLEMENTED" or error.reason == "UNSUPPORTED_VERSION":
+                return False
+            raise
+        return True
+
+    async def _send(self, group_id: str, request: Any) -> None:
+        try:
+            await self._calls.send(request)
+        except OdradekError as error:
+            if error.reason == "NON_EMPTY_GROUP":
+                raise _in_use(group_id) from None
+            error.message = f"group {group_id[:200]!r}: {error.message} (--skip-group leaves a group out)"
+            raise
+
+
+def _in_use(first: str, *others: str) -> BackupError:
+    also = f" (also {', '.join(others)})" if others else ""
+    return BackupError(f"group {first} has members{also}: stop them first, {_or_skip(first)}")
+
+
+def _or_skip(group_id: str) -> str:
+    return f"or leave its state out with --skip-group {shlex.quote(group_id)}"

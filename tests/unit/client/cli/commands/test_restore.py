@@ -1,0 +1,293 @@
+"""`odradek backup restore` into a broker in use: the state of groups and queues, new names, and what would expire."""
+
+import asyncio
+import time
+from contextlib import closing
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+from tests.support.waiting import wait_until
+
+from odradek.client.backup.calls import Calls
+from odradek.client.backup.groups import RestoredGroups
+from odradek.client.cli import exits
+from odradek.client.cli.output import confirming
+from odradek.testing import BrokerThread
+
+SETTINGS = {"group.initial.rebalance.delay.ms": 0, "num.partitions": 1, "log.retention.ms": 604_800_000}
+DAY_MS = 86_400_000
+ci = pytest.mark.ci
+
+
+@pytest.fixture
+def broker():
+    with BrokerThread(grpc=True, settings=SETTINGS) as broker:
+        yield broker
+
+
+@pytest.fixture
+def admin(broker):
+    with broker.admin() as admin:
+        yield admin
+
+
+@pytest.fixture
+def run(alone, broker, tmp_path):
+    """Runs commands that must end with `code`, and returns the last stderr. `save` and `restore` use a folder."""
+    short = {"save": ["backup", "create", str(tmp_path)], "restore": ["backup", "restore", str(tmp_path)]}
+
+    def run(*lines, code=0, at=broker):
+        for first, *rest in map(str.split, lines):
+            done = alone(*short.get(first, [first]), *rest, "-s", at.grpc_servers)
+            assert done.code == code, done.err
+        return done.err
+
+    return run
+
+
+def put(broker, topic, *values, days_ago=0, **more):
+    with broker.producer() as by:
+        for value in values:
+            by.publish(topic, value, timestamp_ms=round(time.time() * 1000 - days_ago * DAY_MS), **more)
+
+
+def consumer(broker):
+    settings = {"group.id": "g", "enable.auto.commit": False, "fetch.wait.max.ms": 10}
+    return closing(Consumer({"bootstrap.servers": broker.bootstrap_servers, **settings}))
+
+
+def commit(broker, **offsets):
+    with consumer(broker) as by:
+        by.commit(offsets=[TopicPartition(name, 0, at) for name, at in offsets.items()], asynchronous=False)
+
+
+def join(member, topic):
+    member.subscribe([topic])
+    wait_until(lambda: member.poll(0.01) or member.assignment(), 20, "an assignment")
+
+
+def committed(admin):
+    return {one.topic: one.offset for one in admin.list_group_offsets("g")}
+
+
+def counts(admin):
+    found = admin.describe_queue("q").counts
+    return found.ready, found.dead
+
+
+def work(broker, count):
+    with broker.queue_consumer("q", credit=9) as worker:
+        messages = [worker.receive(20_000) for _ in range(count)]
+        for one in messages:
+            (worker.reject if one.value == b"dead" else worker.accept)(one)
+    return sorted(one.value for one in messages)
+
+
+def before_states(monkeypatch, action):
+    """Run `action` once, when a restore has written the records."""
+    real = RestoredGroups.restore_states
+
+    async def restore_states(self):
+        monkeypatch.setattr(RestoredGroups, "restore_states", real)
+        await asyncio.to_thread(action)
+        await real(self)
+
+    monkeypatch.setattr(RestoredGroups, "restore_states", restore_states)
+
+
+@pytest.fixture
+def _saved_queue(broker, admin, run):
+    """A backup in which queue q has finished a message of topic t, rejected one, and has one waiting."""
+    run("queue create q --topic t --bind mine --max-deliveries 7")
+    put(broker, "t", b"done", b"dead", route="mine")
+    work(broker, 2)
+    put(broker, "t", b"unbound", route="other")
+    put(broker, "t", b"waits", route="mine")
+    wait_until(lambda: counts(admin) == (1, 1), 10, "the letter")
+    run("save")
+
+
+def test_state_comes_back_for_the_topic_and_stays_for_others(broker, admin, run, alone):
+    run("queue create q --topic t", "queue create q --topic u -c share.heartbeat.interval.ms=6000")
+    put(broker, "t", b"t")
+    put(broker, "u", b"u")
+    commit(broker, t=1, u=0)
+    run("save", "queue purge q", "config delete group:q share.heartbeat.interval.ms")
+    commit(broker, u=1)
+    assert run("topic delete t", "restore --topic t") == ""
+    assert (committed(admin), counts(admin), work(broker, 1)) == ({"t": 1, "u": 1}, (1, 0), [b"t"])
+    assert "6000" not in alone("config", "list", "group:q", "-s", broker.grpc_servers).out.split()
+
+
+@ci
+@pytest.mark.usefixtures("_saved_queue")
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["restore --topic t"],
+        ["queue delete q", "topic delete dlq.q", "restore --topic t", "restore --topic dlq.q"],
+        ["topic delete dlq.q", "restore --topic dlq.q", "restore --topic t"],
+        ["topic create t", "restore --topic t --as old"],
+    ],
+    ids=["topic", "all deleted", "letters first", "beside"],
+)
+def test_a_queue_has_its_settings_bindings_and_dead_letters(broker, admin, run, lines):
+    run("topic delete t", *lines)
+    assert (counts(admin), admin.describe_queue("q").max_deliveries) == ((1, 1), 7)
+    assert admin.redrive_queue("q").redriven == 1
+    assert work(broker, 2) == [b"dead", b"waits"]
+
+
+@ci
+@pytest.mark.usefixtures("_saved_queue")
+def test_letters_are_not_counted_in_a_topic_that_was_made_again(broker, admin, run):
+    run("topic delete t dlq.q", "topic create dlq.q")
+    put(broker, "dlq.q", b"another")
+    assert "dlq.q lacks the backup's dead letters" in run("restore --topic t")
+    assert counts(admin) == (1, 0)
+
+
+@ci
+@pytest.mark.usefixtures("_saved_queue")
+def test_a_copy_beside_the_original_doubles_no_message(broker, admin, run):
+    assert "--as NEW" in run("restore --topic t", code=exits.FAILED)
+    assert "t still exists" in run("restore --topic t --as copy")
+    assert (len(broker.records("copy")), counts(admin)) == (4, (1, 1))
+
+
+@ci
+@pytest.mark.usefixtures("_saved_queue")
+def test_a_running_worker_gets_only_what_waited(broker, admin, run, monkeypatch):
+    limits = admin.get_topic("dlq.q").configs
+    run("topic delete t")
+    with broker.queue_consumer("q") as worker:
+        before_states(
+            monkeypatch, lambda: wait_until(lambda: admin.describe_queue("q").partitions, 20, "a fetch")
+        )
+        worker.joined()
+        run("restore --topic t")
+        assert worker.receive(20_000).value == b"waits"
+    assert admin.get_topic("dlq.q").configs == limits
+
+
+@ci
+@pytest.mark.usefixtures("_saved_queue")
+def test_the_letter_of_a_message_that_the_time_cuts_off_is_not_redriven(broker, admin, run):
+    stop = round(time.time() * 1000)
+    broker.advance_clock(60)
+    put(broker, "t", b"dead", route="mine")
+    work(broker, 2)
+    wait_until(lambda: counts(admin) == (0, 2), 10, "the letter")
+    run("save", "topic delete t", f"restore --topic t --as old --until {stop}")
+    assert (counts(admin), admin.redrive_queue("q").redriven) == ((0, 1), 1)
+
+
+@ci
+def test_a_queue_that_is_newer_than_the_backup_keeps_its_topic(broker, admin, run):
+    put(broker, broker.create_topic("t"), b"a")
+    assert "queue q gets no state" in run(
+        "save", "queue create q --topic t", "topic delete t", "restore --topic t"
+    )
+    wait_until(lambda: counts(admin) == (1, 0), 10, "the queue's start")
+
+
+@ci
+def test_a_running_consumer_stops_a_restore_of_the_topic_that_it_reads(broker, admin, run, monkeypatch):
+    put(broker, broker.create_topic("t"), b"a", b"b")
+    commit(broker, t=1)
+    run("save", "topic delete t")
+    with consumer(broker) as member:
+        before_states(monkeypatch, lambda: join(member, "t"))
+        said = run("restore --topic t", code=exits.FAILED)
+        assert "not complete" in said and "--skip-group g" in said
+        assert "group g has members" in run("restore --topic t --dry-run", code=exits.FAILED)
+        run("restore --topic t --skip-group g --dry-run", "restore --topic t --as bare --no-groups")
+        run("restore --topic t --as old")
+        assert committed(admin) == {"old": 1}
+    run("restore --topic t")
+    assert committed(admin) == {"old": 1, "t": 1}
+
+
+@ci
+def test_a_new_cluster_remembers_deleted_queues_awaited_topics_and_inherited_limits(broker, admin, run):
+    def retention(admin):
+        return int(admin.get_topic("dlq.limited").configs.get("retention.ms", 0)) // DAY_MS
+
+    run("queue create q --topic t", "queue create waiting", "topic delete waiting", "queue create limited")
+    put(broker, "t", b"before")
+    run("queue delete q", "config set topic:limited retention.ms=20d")
+    put(broker, "t", b"after")
+    wait_until(lambda: retention(admin) == 20, 10, "the inherited limit")
+    run("config set topic:limited retention.ms=10d", "save")
+    with BrokerThread(grpc=True, settings=SETTINGS) as new, new.admin() as other:
+        run("restore", "queue create q --topic t", "topic create waiting", at=new)
+        assert (counts(other), work(new, 1)) == ((1, 0), [b"after"])
+        assert other.get_topic("waiting").configs["odradek.queue.enable"] == "true"
+        run("config set topic:limited retention.ms=30d", at=new)
+        wait_until(lambda: retention(other) == 30, 10, "the inherited limit")
+
+
+def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admin, run, monkeypatch):
+    for topic in "t", "read":
+        put(broker, broker.create_topic(topic, 1, {"retention.ms": -1}), b"a", b"b", days_ago=8)
+        put(broker, topic, b"new")
+    commit(broker, t=1, read=2)
+    run("save", "topic delete t read")
+    said = run("restore -c retention.ms=7d --dry-run")
+    assert "up to 1 record of t " in said and "unread by g" in said and "--keep-expired" in said
+    assert "of read" not in said
+    assert "up to 2 records of read" in run("restore -c retention.ms=7d --no-groups --dry-run")
+    assert "1 record of t soon after the restore (retention.bytes=1)" in run(
+        "restore -c retention.bytes=1 --dry-run"
+    )
+    assert run("restore -c retention.ms=7d -c cleanup.policy=compact --dry-run") == ""
+
+    monkeypatch.setattr(confirming.os, "isatty", lambda _: True)
+    monkeypatch.setattr(confirming, "_agrees", lambda _: True)
+    assert "config set topic:t retention.ms=604800000" in run("restore --topic t -c retention.ms=7d")
+    run("restore --topic t --as unasked -c retention.ms=7d --yes")
+    assert [admin.get_topic(one).configs["retention.ms"] for one in ("t", "unasked")] == ["-1", "604800000"]
+
+
+@ci
+def test_a_queue_holds_its_messages_and_their_ttl_can_be_lifted(broker, admin, run):
+    run("queue create q")
+    put(broker, "q", b"plain")
+    put(broker, "q", b"overdue", ttl=3600)
+    put(broker, "q", b"in time", ttl=30 * 86_400)
+    run("save", "topic delete q")
+    broker.advance_clock(8 * 86_400)
+    said = run("restore --topic q --dry-run")
+    assert "1 waiting message of q will expire" in said and "retention" not in said
+    assert "retention" in run("restore --topic q -c odradek.queue.keep.unfinished=false --dry-run")
+    run("restore --topic q --keep-expired")
+    assert work(broker, 3) == [b"in time", b"overdue", b"plain"]
+    assert [len(one.headers) for one in broker.records("q")] == [0, 0, 1]
+
+
+@ci
+@pytest.mark.usefixtures("_saved_queue")
+def test_a_restore_of_a_topic_continues_after_each_step(broker, admin, run, monkeypatch):
+    real, steps = Calls._call_at, ["RestoreGroupRequest", "RestoreSettingsRequest", "RestoreRecordsRequest"]
+
+    async def call_at(self, address, request):
+        response = await real(self, address, request)
+        if steps[-1:] == [request.DESCRIPTOR.name]:
+            raise OSError(steps.pop())
+        return response
+
+    run("queue delete q", "topic delete t dlq.q")
+    monkeypatch.setattr(Calls, "_call_at", call_at)
+    for _ in range(3):
+        run("restore --topic t --as old", code=exits.FAILED)
+    run("restore --topic t --as old")
+    assert counts(admin) == (1, 1)
+
+
+def test_wrong_names_change_nothing(admin, run):
+    run("topic create t u", "save")
+    run("restore --as x", "restore --topic t --topic u --as x", "restore --topic t --as=", code=exits.USAGE)
+    assert "has no group g" in run("restore --topic t --as x --skip-group g", code=exits.NOT_FOUND)
+    assert "topic u exists" in run("restore --topic t --as u", code=exits.FAILED)
+    assert "a/b" in run("restore --topic t --as a/b", code=exits.FAILED)
+    assert [one.name for one in admin.list_topics()] == ["t", "u"]
