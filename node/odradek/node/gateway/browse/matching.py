@@ -17,7 +17,7 @@ _NEEDLE_BYTES_MAX: Final = 256
 TEXT_LENGTH_MAX: Final = 256
 """RE2's automaton for a text such as "aaa...b" grows with the square of its length. If that does not fit into
 `_PATTERN_BYTES_MAX`, RE2 uses another method, and one step takes seconds."""
-_PATTERN_BYTES_MAX: Final = 8 << 20
+_PATTERN_BYTES_MAX: Final = 12 << 20
 _SPELLING_BYTES_MAX: Final = len(r"\ud83d\ude00")
 _SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
 _THIRD_CASES: Final = (
