@@ -1,5 +1,6 @@
 // The messages of a topic: the newest, or from a position, with a search and a live tail.
 
+import { events } from "../lib/api.js";
 import { fromBase64, download, toBase64, utf8 } from "../lib/bytes.js";
 import { helloCommand } from "../lib/command.js";
 import { count, duration, plural } from "../lib/format.js";
@@ -224,7 +225,12 @@ function NoMessages({ request, isLive }) {
   `;
 }
 
-/** Saves the listed messages in full, as the lines of JSON that `odradek produce -f json` reads. */
+const isCommitted = ({ transaction }) => /_(COMMITTED|UNSPECIFIED)$/.test(transaction);
+
+/**
+ * Saves the listed messages in full, as the lines of JSON that `odradek produce -f json` reads.
+ * It leaves out those that are not committed, because in a copy they would be.
+ */
 function DownloadAll({ topic, items }) {
   const [{ isBusy, error }, setState] = useState({});
   const field = (name, base64) => {
@@ -232,8 +238,10 @@ function DownloadAll({ topic, items }) {
     return text === undefined ? { [`${name}_base64`]: base64 } : { [name]: text };
   };
   const lineOf = async (item) => {
-    const whole = item.isCut ? await readOne(topic, item.partition, item.record.offset, 0) : item;
+    const mayHaveEnded = item.transaction === "RECORD_OUTCOME_OPEN";
+    const whole = item.isCut || mayHaveEnded ? await readOne(topic, item.partition, item.record.offset, 0) : item;
     if (!whole) throw new Error(`the record at offset ${item.record.offset} was deleted meanwhile`);
+    if (!isCommitted(whole)) return undefined;
     const { offset, timestampMs, key, value, headers } = whole.record;
     const named = headers.map((one) => ({ name: one.key, ...field("value", one.value) }));
     const rest = JSON.stringify({ ...field("key", key), ...field("value", value), headers: named });
@@ -248,7 +256,13 @@ function DownloadAll({ topic, items }) {
       // In the order of the offsets, so that a copy has the newest value of each key last.
       for (const item of items.toSorted((a, b) => a.partition - b.partition || a.record.offset - b.record.offset))
         lines.push(await lineOf(item));
-      download(`${topic}.jsonl`, lines);
+      const kept = lines.filter(Boolean);
+      download(`${topic}.jsonl`, kept);
+      if (kept.length < lines.length) {
+        const saved = `${count(kept.length)} of ${plural(lines.length, "message")}`;
+        const detail = `Saved ${saved}, without the aborted and uncommitted ones.`;
+        events.dispatchEvent(new CustomEvent("result", { detail }));
+      }
       setState({});
     } catch (error) {
       setState({ error });
