@@ -1,6 +1,6 @@
 """Maps a record key to a partition with murmur2, as Apache Kafka's Java client does.
 
-Records with one key must reach one partition whichever client writes them. Source: `Utils.murmur2` and
+librdkafka and sarama use other hashes by default. Source: `Utils.murmur2` and
 `BuiltInPartitioner.partitionForKey` of kafka-clients.
 """
 

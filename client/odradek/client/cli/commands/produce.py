@@ -84,9 +84,7 @@ def fill(parser: CommandParser) -> None:
     parser.add_argument(
         "-f", "--format", type=argument(input_format), help="how to read records from the input; see below"
     )
-    parser.add_argument(
-        "-p", "--partition", type=int, metavar="N", help="of every record; default: chosen by the key"
-    )
+    _add_partition_flags(parser)
     parser.add_argument(
         "-T", "--timestamp", type=argument(parse_timestamp), metavar="TIME",
         help=f"the timestamp of every record: {TIMES} (ms if below 1000000000); -1: none; default: now",
@@ -99,7 +97,9 @@ def fill(parser: CommandParser) -> None:
         help="wait for all in-sync replicas (default), or only for the leader",
     )
     parser.add_argument(
-        "--tombstone", action="store_true", help="write one record with the key of -k and no value"
+        "--tombstone",
+        action="store_true",
+        help="write the key of -k without a value, to each partition that has it",
     )
     parser.add_argument(
         "--empty-is-tombstone", action="store_true", help="write records with an empty value as tombstones"
@@ -118,6 +118,15 @@ def fill(parser: CommandParser) -> None:
     )
     _add_csv_flags(parser)
     _add_queue_flags(parser)
+
+
+def _add_partition_flags(parser: CommandParser) -> None:
+    add = parser.add_mutually_exclusive_group().add_argument
+    add("-p", "--partition", type=int, metavar="N", help="of every record; default: chosen by the key")
+    add(
+        "--partitioner", choices=("murmur2", "crc32", "fnv1a"),
+        help="the hash of keys: that of Java's client (default), of librdkafka and kcat, or of sarama",
+    )  # fmt: skip
 
 
 def _add_csv_flags(parser: CommandParser) -> None:
@@ -263,7 +272,9 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
 async def _produce(options: argparse.Namespace) -> int:
     from odradek.client.cli.output.progress import ProgressBar
     from odradek.client.cli.records.input_reader import feed, only
+    from odradek.client.cli.records.key_placement import tombstone_partitions
     from odradek.client.cli.records.named_partitions import PartitionChecker, check_topic
+    from odradek.client.cli.records.partitioners import PARTITIONERS
 
     written = _Written(options.verbose)
     cut = _cut(options, written.on_bad)
@@ -273,10 +284,17 @@ async def _produce(options: argparse.Namespace) -> int:
         raise exits.usage("--delivery-timeout must be at least 1 ms")
     options.for_queue = _queue_options(options)
     servers, client_id, security = target_of(options)
-    if options.topic != "-":
-        is_compacted = await check_topic(options, options.topic, options.partition)
-        if is_compacted and options.key_delimiter is not None:
-            cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
+    topic = None if options.topic == "-" else await check_topic(options, options.topic, options.partition)
+    if topic and "compact" in topic.configs.get("cleanup.policy", "") and options.key_delimiter is not None:
+        cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
+    tombstones = [InputRecord(None)]
+    # The number of partitions among which the command has to guess where the topic's producers put a key.
+    choices = topic.partition_count if topic and options.partition is None and not options.partitioner else 1
+    if options.tombstone and choices > 1:
+        partitions = await tombstone_partitions(
+            options, options.key.encode(errors="surrogateescape"), choices
+        )
+        tombstones = [InputRecord(None, partition=one) for one in partitions]
     if options.format == "csv":
         await _check_csv(options)
     from odradek.client.producer import Producer
@@ -292,16 +310,17 @@ async def _produce(options: argparse.Namespace) -> int:
             done_bytes += count
             progress.update(done_bytes, f"{written.count} records")
 
-        batches = only(InputRecord(None)) if options.tombstone else feed(options.files, cut, on_read)
+        batches = only(tombstones) if options.tombstone else feed(options.files, cut, on_read)
         async with Producer(
             servers,
             client_id=client_id,
             security=security,
             acks=options.acks,
+            partitioner=PARTITIONERS[options.partitioner or "murmur2"],
             compression=options.compression,
             delivery_timeout_ms=options.delivery_timeout,
         ) as producer:
-            await _send_all(options, producer, batches, checker, written)
+            await _send_all(options, producer, batches, checker, written, choices)
     checker.tell_of_created()
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
@@ -360,12 +379,14 @@ async def _send_all(
     batches: AsyncIterator[list[InputRecord]],
     checker: PartitionChecker,
     written: _Written,
+    choices: int,
 ) -> None:
     """Send the input records until the input ends or a record is rejected."""
+    from odradek.client.cli.records.key_placement import warn_of_other_partitioner
     from odradek.client.errors import OdradekError
 
     key = None if options.key is None else options.key.encode(errors="surrogateescape")
-    headers = tuple(options.header)
+    headers, may_warn = tuple(options.header), choices > 1
     try:
         async for batch in batches:
             for read in batch:
@@ -374,6 +395,9 @@ async def _send_all(
                     raise exits.usage(
                         "TOPIC is -, but the input does not name a topic: use %t or json in -f, or name a topic"
                     )
+                if may_warn and record.partition is None and (record.key or key):
+                    may_warn = False
+                    await warn_of_other_partitioner(options, choices)
                 future = await producer.send(
                     record.topic or options.topic,
                     None if options.empty_is_tombstone and not record.value else record.value,

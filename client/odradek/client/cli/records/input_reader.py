@@ -117,6 +117,6 @@ def whole(read: Read) -> Iterator[InputRecord]:
     yield InputRecord(b"".join(chunks))
 
 
-async def only(record: InputRecord) -> AsyncIterator[list[InputRecord]]:
-    """Yield a list of just this record, which replaces the input when --tombstone is given."""
-    yield [record]
+async def only(records: list[InputRecord]) -> AsyncIterator[list[InputRecord]]:
+    """Yield just these records, which replace the input when --tombstone is given."""
+    yield records

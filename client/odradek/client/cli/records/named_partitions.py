@@ -9,19 +9,19 @@ from odradek.client.cli import exits
 from odradek.client.cli.arguments.resolving import partitions_of
 from odradek.client.cli.main import complain, open_admin
 from odradek.client.cli.records.input_format import InputRecord
-from odradek.client.descriptions import ConfigResource
+from odradek.client.descriptions import ConfigResource, Topic
 from odradek.client.errors import AccessDeniedError, InvalidRequestError, TopicExistsError, UnknownTopicError
 from odradek.client.wording import counted
 
 
-async def check_topic(options: argparse.Namespace, topic: str, partition: int | None) -> bool:
-    """Check that the topic and partition exist or will be auto-created, and return whether the topic is compacted.
+async def check_topic(options: argparse.Namespace, topic: str, partition: int | None) -> Topic | None:
+    """Check that the topic and partition exist or will be auto-created, and return the topic if it exists.
     Raises CommandError otherwise, because the producer would keep waiting for them."""
     setting = "auto.create.topics.enable"
     async with open_admin(options) as admin:
         try:
             await partitions_of(admin, topic, [] if partition is None else [partition])
-            return "compact" in (await admin.get_topic(topic)).configs.get("cleanup.policy", "")
+            return await admin.get_topic(topic)
         except UnknownTopicError:
             values = []
             with suppress(AccessDeniedError):  # a producer may lack permission to read broker configs
@@ -33,7 +33,7 @@ async def check_topic(options: argparse.Namespace, topic: str, partition: int | 
                     f" ({setting}=false): `odradek topic create {topic}`",
                     exits.NOT_FOUND,
                 ) from None
-            return False
+            return None
 
 
 class PartitionChecker:

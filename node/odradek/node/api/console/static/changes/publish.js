@@ -1,6 +1,5 @@
 // Publishes one message.
 
-import { call } from "../lib/api.js";
 import { toBase64 } from "../lib/bytes.js";
 import { command } from "../lib/command.js";
 import { size } from "../lib/format.js";
@@ -8,36 +7,43 @@ import { html } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Change, Check, Field, pairs, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
+import { TombstoneEffect, publish, usePartitionsOf } from "./keys.js";
 
 export function Publish({ topic }) {
   const [form, bind] = useForm({ value: "", key: "", partition: "", headers: "", isTombstone: false });
   const headers = pairs(form.headers);
   const value = form.isTombstone ? undefined : form.value;
-  const partition = form.partition ? Number(form.partition) : undefined;
+  const key = form.key ? toBase64(form.key) : undefined;
+  const sought = form.partition ? undefined : key;
+  const search = usePartitionsOf(topic, sought, form.isTombstone);
+  const partitions = form.partition ? [Number(form.partition)] : (search?.partitions ?? []);
+  const failure = search?.error && `The search for the key has failed (${search.error.message}).`;
   const problem =
     (!headers && "Write each header on a line, as NAME=VALUE.") ||
-    (form.isTombstone && !form.key && "A tombstone needs a key.");
-  const run = async () => {
+    (form.isTombstone && !key && "A tombstone needs a key.") ||
+    (sought && !search && "Searching for the partition that has this key…") ||
+    (form.isTombstone && failure && `${failure} Enter its partition.`);
+  const run = () => {
     const record = {
-      key: form.key ? toBase64(form.key) : undefined,
+      key,
       value: value && toBase64(value),
       headers: headers.map(([key, text]) => ({ key, value: toBase64(text) })),
-      partition,
     };
-    // Publish would create a topic that was deleted while this dialog was open.
-    await call("TopicService/GetTopic", { name: topic });
-    const { partitions, offsets } = await call("RecordService/Publish", { topic, records: [record] });
-    return `Published at offset ${offsets[0]} of partition ${partitions[0]}.`;
+    return publish(topic, partitions.length ? partitions.map((partition) => ({ ...record, partition })) : [record]);
   };
+  const what = form.isTombstone ? "a tombstone" : `a value of ${size(new Blob([value]).size)}`;
+  const where = partitions.length ? `partition ${partitions.join(" and ")} of ` : "";
+  const note = partitions.length
+    ? form.isTombstone && html`<${TombstoneEffect} topic=${topic} />`
+    : key &&
+      `${failure ?? "No record has this key."} Its partition is chosen as by Java's client, not as by librdkafka.`;
   const effect = html`
-    Writes ${form.isTombstone ? "a tombstone" : `a value of ${size(new Blob([value]).size)}`} to
-    <${Name} text=${topic} />.
-    ${form.isTombstone && "If the topic is compacted, that deletes the earlier records of the key."}
+    Writes ${what} to ${where}<${Name} text=${topic} />${search?.isFound && ", where the key is"}. ${note}
   `;
   const options = {
     "-k": form.key,
     "-H": headers?.map((pair) => pair.join("=")),
-    "-p": partition,
+    "-p": partitions.length === 1 && partitions[0], // for a tombstone, the command finds several itself
     [form.isTombstone ? "--tombstone" : "--whole-files"]: true,
   };
   return html`

@@ -1,10 +1,12 @@
 // One message in full: on a page of its own, or below its row in the list.
 
+import { DeleteKey } from "../changes/keys.js";
 import { download, fromBase64 } from "../lib/bytes.js";
 import { useLoad } from "../lib/load.js";
 import { html, useState } from "../lib/preact.js";
 import { readOne } from "../lib/reading.js";
 import { link } from "../lib/route.js";
+import { ChangeButton } from "../ui/change.js";
 import { Icon } from "../ui/icons.js";
 import { Empty, Failure, Loaded } from "../ui/parts.js";
 import { Record, isMarker } from "../ui/records.js";
@@ -21,7 +23,7 @@ export function Message({ topic, partition, offset }) {
       ? html`<div class="card padded">
           <${Record}
             item=${item}
-            actions=${html`<${Download} ...${{ topic, item }} /><a class="button" href=${around}>List from here</a>`}
+            actions=${html`<${Actions} ...${{ topic, item }} /><a class="button" href=${around}>List from here</a>`}
           />
         </div>`
       : html`<${Empty} title="Partition ${partition} has no record at offset ${offset}">
@@ -37,8 +39,20 @@ export function Unfolded({ topic, item: listed }) {
   const own = link(["topics", topic, "messages", partition, record.offset]);
   return html`<${Record}
     item=${item}
-    actions=${html`<${Download} ...${{ topic, item }} /><a class="button" href=${own}><${Icon} name="link" />Link</a>`}
+    actions=${html`<${Actions} ...${{ topic, item }} /><a class="button" href=${own}><${Icon} name="link" />Link</a>`}
   />`;
+}
+
+function Actions({ topic, item }) {
+  const { key, value } = item.record;
+  return html`
+    <${Download} ...${{ topic, item }} />
+    ${
+      key !== undefined &&
+      value !== undefined &&
+      html`<${ChangeButton} label="Delete this key" dialog=${DeleteKey} ...${{ topic, item }} />`
+    }
+  `;
 }
 
 /** Saves the bytes of the value as they are. */

@@ -1,0 +1,59 @@
+"""`odradek produce` on topics whose keys another client has placed."""
+
+import pytest
+from confluent_kafka import Producer
+
+from odradek.client.cli.records import key_placement
+from odradek.proto.kafka.partitioner import partition_for
+from odradek.testing import BrokerThread
+
+KEYS = [f"customer-{number}" for number in range(20)]
+
+
+@pytest.fixture(scope="module")
+def broker():
+    with BrokerThread(grpc=True) as broker:
+        yield broker
+
+
+@pytest.fixture
+def server(broker):
+    return broker.grpc_servers
+
+
+def places(odradek, topic, length):
+    """Return the key and the partition of the records whose values have this length."""
+    rows = map(str.split, odradek("consume", topic, "-e", "-f", "%k %p %S\\n").out.splitlines())
+    return sorted((key, int(partition)) for key, partition, size in rows if int(size) == length)
+
+
+@pytest.mark.parametrize(
+    ("name", "settings"),
+    [("crc32", {}), ("fnv1a", {"partitioner": "fnv1a"}), ("murmur2", {"partitioner": "murmur2_random"})],
+)
+def test_the_partitioner_of_librdkafka_is_named_and_followed(odradek, broker, tmp_path, name, settings):
+    odradek("topic", "create", name, "-p", "6")
+    producer = Producer({"bootstrap.servers": broker.bootstrap_servers, **settings})
+    producer.list_topics(name, timeout=30)
+    for key in KEYS:
+        producer.produce(name, "x", key)
+    assert producer.flush(30) == 0
+    (tmp_path / "in").write_text("".join(f"{key}:xx\n" for key in KEYS))
+    assert not odradek("produce", name, "-K:", "--partitioner", name, str(tmp_path / "in")).err
+    assert places(odradek, name, 2) == places(odradek, name, 1)
+    warning = odradek("produce", name, "-K:", str(tmp_path / "in")).err
+    assert not warning if name == "murmur2" else warning.count(f"--partitioner {name} fits") == 1
+
+
+def test_a_tombstone_goes_to_each_partition_with_the_key_or_warns(odradek, tmp_path, monkeypatch):
+    odradek("topic", "create", "spread", "-p", "4")
+    by_hash = partition_for(b"k", 4)
+    first, second, third = sorted({0, 1, 2, 3} - {by_hash})
+    (tmp_path / "in").write_text(f"{first} 1 k x\n{third} 1 kk x\n" + f"{second} 2 k x\n" * 150)
+    odradek("produce", "spread", "-f", "%p %T %k %s\\n", str(tmp_path / "in"))
+    assert f"partition {first}, {second}," in odradek("produce", "spread", "-k", "k", "--tombstone").err
+    assert not odradek("produce", "spread", "-k", "new", "--tombstone").err
+    assert places(odradek, "spread", -1) == [("k", first), ("k", second), ("new", partition_for(b"new", 4))]
+    monkeypatch.setattr(key_placement, "SEARCH_S", 0)
+    late = odradek("produce", "spread", "-k", "k", "--tombstone", "-v")
+    assert f"only in partition {by_hash}" in late.err and late.out.startswith(f"spread/{by_hash}@")
