@@ -169,18 +169,20 @@ tests:
               runbook_url: docs/operate/alerts.md#odradekcompactionfails
       - {alertname: OdradekCompactionFails, eval_time: 65m, exp_alerts: []}
 
-  - name: a group that is behind and reads, or is only behind a marker, is not stalled
+  - name: a group that is behind and reads, or has nothing to read, is not stalled
     interval: 1m
     input_series:
-      - {series: 'odradek_cluster_unknown_shards{instance="a"}', values: 0x30}
-      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="stalled",topic="t",partition="0"}', values: 0+10x30}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="stalled",topic="t",partition="0"}', values: 0 1x29}
       - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="stalled",topic="t",partition="0"}', values: 5x30}
-      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="slow",topic="t",partition="0"}', values: 900x30}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="slow",topic="t",partition="0"}', values: 1x30}
       - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="slow",topic="t",partition="0"}', values: 0+10x30}
-      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="done",topic="t",partition="0"}', values: 1x30}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="done",topic="t",partition="0"}', values: 0x30}
+      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="done",topic="t",partition="0"}', values: 990x30}
       - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="done",topic="t",partition="0"}', values: 5x30}
-      - {series: 'kafka_consumergroup_lag{instance="kafka",consumergroup="other",topic="t",partition="0"}', values: 9x30}
-      - {series: 'kafka_consumergroup_current_offset{instance="kafka",consumergroup="other",topic="t",partition="0"}', values: 5x30}
+      - {series: 'kafka_consumergroup_lag{instance="a",consumergroup="moved-on",topic="t",partition="0"}', values: 9x30}
+      - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="moved-on",topic="t",partition="0"}', values: 5x30}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="deleted",topic="t",partition="0"}', values: 1x9 stale}
+      - {series: 'kafka_consumergroup_current_offset{instance="a",consumergroup="deleted",topic="t",partition="0"}', values: 5x9 stale}
     alert_rule_test:
       - {alertname: OdradekGroupStalled, eval_time: 15m, exp_alerts: []}
       - alertname: OdradekGroupStalled
@@ -189,6 +191,39 @@ tests:
           - exp_labels: {severity: warning, consumergroup: stalled, topic: t}
             exp_annotations:
               summary: "Group stalled has unread records in t, and commits nothing."
+              runbook_url: docs/operate/alerts.md#odradekgroupstalled
+
+  - name: a group without a commit is stalled, also after its member has left
+    interval: 1m
+    input_series:
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="hung",topic="t",partition="0"}', values: 1x60}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="left",topic="t",partition="0"}', values: 1x4 stale}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="latest",topic="t",partition="0"}', values: 0x60}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="brief",topic="t",partition="0"}', values: 1x1 stale}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="console-consumer-7",topic="t",partition="0"}', values: 1x60}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="late",topic="t",partition="0"}', values: 1x9 stale}
+      - {series: 'kafka_consumergroup_current_offset{instance="b",consumergroup="late",topic="t",partition="0"}', values: _x10 5x50}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="emptied",topic="t",partition="0"}', values: 1x9 0x50}
+      - {series: 'odradek_group_lag_records{instance="a",consumergroup="emptied",topic="t"}', values: 9x9 0x50}
+    alert_rule_test:
+      - {alertname: OdradekGroupStalled, eval_time: 17m, exp_alerts: []}
+      - alertname: OdradekGroupStalled
+        eval_time: 19m
+        exp_alerts:
+          - exp_labels: {severity: warning, consumergroup: hung, topic: t}
+            exp_annotations:
+              summary: "Group hung has unread records in t, and commits nothing."
+              runbook_url: docs/operate/alerts.md#odradekgroupstalled
+          - exp_labels: {severity: warning, consumergroup: left, topic: t}
+            exp_annotations:
+              summary: "Group left has unread records in t, and commits nothing."
+              runbook_url: docs/operate/alerts.md#odradekgroupstalled
+      - alertname: OdradekGroupStalled
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, consumergroup: hung, topic: t}
+            exp_annotations:
+              summary: "Group hung has unread records in t, and commits nothing."
               runbook_url: docs/operate/alerts.md#odradekgroupstalled
 
   - name: a rebalance does not end

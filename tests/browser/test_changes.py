@@ -110,7 +110,7 @@ def test_a_partition_without_a_committed_offset_is_shown_and_reset_too(page, nod
     with Consumer(nodes.grpc, topics=["half"], group_id="audit") as consumer:
         consumer.poll(1)
         page.goto("#/groups/audit")
-        expect(page.locator(".figures")).to_contain_text("Lag in records at least 1")
+        expect(page.locator(".figures")).to_contain_text("Lag in records up to 2")
         expect(page.get_by_role("table", name="Offsets").locator("tbody tr")).to_have_count(3)
     admin.delete_group_offsets("audit", [TopicPartition("half", 0)])
     expect(page.locator("main")).to_contain_text("No members")

@@ -52,6 +52,7 @@ from odradek.client.descriptions import (
     value_of,
 )
 from odradek.client.errors import OdradekError, from_proto, from_reason
+from odradek.client.lag import GroupLag, group_lag_of, lag_of_commits
 from odradek.client.queue_descriptions import (
     BoundQueue,
     CreatedQueue,
@@ -260,6 +261,28 @@ class Admin:
         async for page in self._pages(request):
             for message in page.offsets:
                 yield group_offset_of(message)
+
+    async def list_group_lags(
+        self, *group_ids: str, topic: str = "", include_partitions: bool = False, include_ages: bool = False
+    ) -> AsyncIterator[GroupLag]:
+        """Yield the lag of these groups or else of all, by name. Partitions and ages need `group_ids`.
+
+        `topic` selects its groups, and their lag in it. Nodes before 0.4.0 need `group_ids`, and no `topic`."""
+        request = group_pb.ListGroupLagsRequest(
+            group_ids=group_ids, topic=topic, include_partitions=include_partitions, include_ages=include_ages
+        )
+        try:
+            async for page in self._pages(request):
+                if page.errors:
+                    raise from_proto(page.errors[0])
+                for message in page.groups:
+                    yield group_lag_of(message)
+        except OdradekError as error:
+            if error.status != "UNIMPLEMENTED" or topic or not group_ids:
+                raise
+            for name in sorted(set(group_ids)):
+                offsets = self.list_group_offsets(name, include_lag_ms=include_ages)
+                yield lag_of_commits(name, [one async for one in offsets])
 
     async def set_group_offsets(
         self, group_id: str, positions: Mapping[TopicPartition, Position | int]

@@ -229,14 +229,18 @@ class _GroupOffsetItems(NamedTuple):
 
 
 class GroupOffset(ExtendedTuple, _GroupOffsetItems):
-    """The committed offset of a group in one partition, with the high watermark for computing the lag."""
+    """The committed offset of a group in one partition, with its lag."""
 
     #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
     lag_ms: int | None = None
+    #: The lag as the node has computed it. Use `lag`, which also works with nodes before 0.4.0.
+    lag_records: int | None = None
 
     @property
     def lag(self) -> int | None:
         """How many records are left to read, if that is known."""
+        if self.lag_records is not None:
+            return self.lag_records
         return None if self.high_watermark < 0 else max(0, self.high_watermark - self.offset)
 
 
@@ -528,7 +532,10 @@ def _rebalance_of(message: Any) -> GroupRebalance:
 
 
 def group_offset_of(message: Any) -> GroupOffset:
-    return value_of(GroupOffset, message, lag_ms=message.lag_ms if message.HasField("lag_ms") else None)
+    lags = {
+        name: getattr(message, name) if message.HasField(name) else None for name in ("lag_ms", "lag_records")
+    }
+    return value_of(GroupOffset, message, **lags)
 
 
 def transaction_of(message: Any) -> Transaction:

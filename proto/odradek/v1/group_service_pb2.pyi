@@ -223,7 +223,7 @@ class DeleteGroupResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class GroupOffset(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "leader_epoch", "metadata", "high_watermark", "lag_ms")
+    __slots__ = ("topic", "partition", "offset", "leader_epoch", "metadata", "high_watermark", "lag_ms", "lag_records")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -231,6 +231,7 @@ class GroupOffset(_message.Message):
     METADATA_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -238,7 +239,8 @@ class GroupOffset(_message.Message):
     metadata: str
     high_watermark: int
     lag_ms: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., metadata: _Optional[str] = ..., high_watermark: _Optional[int] = ..., lag_ms: _Optional[int] = ...) -> None: ...
+    lag_records: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., metadata: _Optional[str] = ..., high_watermark: _Optional[int] = ..., lag_ms: _Optional[int] = ..., lag_records: _Optional[int] = ...) -> None: ...
 
 class ListGroupOffsetsRequest(_message.Message):
     __slots__ = ("group_id", "page_size", "page_token", "include_lag_ms")
@@ -259,6 +261,84 @@ class ListGroupOffsetsResponse(_message.Message):
     offsets: _containers.RepeatedCompositeFieldContainer[GroupOffset]
     next_page_token: str
     def __init__(self, offsets: _Optional[_Iterable[_Union[GroupOffset, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class Lag(_message.Message):
+    __slots__ = ("records", "uncertain_records", "unknown_partitions", "age_ms", "certain_age_ms")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    UNCERTAIN_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    UNKNOWN_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    CERTAIN_AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    records: int
+    uncertain_records: int
+    unknown_partitions: int
+    age_ms: int
+    certain_age_ms: int
+    def __init__(self, records: _Optional[int] = ..., uncertain_records: _Optional[int] = ..., unknown_partitions: _Optional[int] = ..., age_ms: _Optional[int] = ..., certain_age_ms: _Optional[int] = ...) -> None: ...
+
+class PartitionLag(_message.Message):
+    __slots__ = ("partition", "lag", "committed_offset", "high_watermark", "first_unread_offset")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    LAG_FIELD_NUMBER: _ClassVar[int]
+    COMMITTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
+    FIRST_UNREAD_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    lag: Lag
+    committed_offset: int
+    high_watermark: int
+    first_unread_offset: int
+    def __init__(self, partition: _Optional[int] = ..., lag: _Optional[_Union[Lag, _Mapping]] = ..., committed_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., first_unread_offset: _Optional[int] = ...) -> None: ...
+
+class TopicLag(_message.Message):
+    __slots__ = ("topic", "lag", "partitions", "is_abandoned")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    LAG_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    IS_ABANDONED_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    lag: Lag
+    partitions: _containers.RepeatedCompositeFieldContainer[PartitionLag]
+    is_abandoned: bool
+    def __init__(self, topic: _Optional[str] = ..., lag: _Optional[_Union[Lag, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionLag, _Mapping]]] = ..., is_abandoned: _Optional[bool] = ...) -> None: ...
+
+class GroupLag(_message.Message):
+    __slots__ = ("group_id", "lag", "topics", "member_count")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    LAG_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_COUNT_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    lag: Lag
+    topics: _containers.RepeatedCompositeFieldContainer[TopicLag]
+    member_count: int
+    def __init__(self, group_id: _Optional[str] = ..., lag: _Optional[_Union[Lag, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[TopicLag, _Mapping]]] = ..., member_count: _Optional[int] = ...) -> None: ...
+
+class ListGroupLagsRequest(_message.Message):
+    __slots__ = ("page_size", "page_token", "group_ids", "topic", "include_partitions", "include_ages")
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    GROUP_IDS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_AGES_FIELD_NUMBER: _ClassVar[int]
+    page_size: int
+    page_token: str
+    group_ids: _containers.RepeatedScalarFieldContainer[str]
+    topic: str
+    include_partitions: bool
+    include_ages: bool
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., group_ids: _Optional[_Iterable[str]] = ..., topic: _Optional[str] = ..., include_partitions: _Optional[bool] = ..., include_ages: _Optional[bool] = ...) -> None: ...
+
+class ListGroupLagsResponse(_message.Message):
+    __slots__ = ("groups", "next_page_token", "errors")
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ERRORS_FIELD_NUMBER: _ClassVar[int]
+    groups: _containers.RepeatedCompositeFieldContainer[GroupLag]
+    next_page_token: str
+    errors: _containers.RepeatedCompositeFieldContainer[_error_pb2.Error]
+    def __init__(self, groups: _Optional[_Iterable[_Union[GroupLag, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., errors: _Optional[_Iterable[_Union[_error_pb2.Error, _Mapping]]] = ...) -> None: ...
 
 class SetGroupOffsetsRequest(_message.Message):
     __slots__ = ("group_id", "positions")

@@ -40,6 +40,11 @@ class GroupServiceStub:
                 request_serializer=odradek_dot_v1_dot_group__service__pb2.ListGroupOffsetsRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_group__service__pb2.ListGroupOffsetsResponse.FromString,
                 _registered_method=True)
+        self.ListGroupLags = channel.unary_unary(
+                '/odradek.v1.GroupService/ListGroupLags',
+                request_serializer=odradek_dot_v1_dot_group__service__pb2.ListGroupLagsRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_group__service__pb2.ListGroupLagsResponse.FromString,
+                _registered_method=True)
         self.SetGroupOffsets = channel.unary_unary(
                 '/odradek.v1.GroupService/SetGroupOffsets',
                 request_serializer=odradek_dot_v1_dot_group__service__pb2.SetGroupOffsetsRequest.SerializeToString,
@@ -95,6 +100,14 @@ class GroupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListGroupLags(self, request, context):
+        """The lag of groups, by name. It leaves out groups and topics that the caller may not describe. PERMISSION_DENIED:
+        the request names one. Pages as in TopicService.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def SetGroupOffsets(self, request, context):
         """Sets committed offsets of a group. FAILED_PRECONDITION (NON_EMPTY_GROUP): it has members.
         """
@@ -139,6 +152,11 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     servicer.ListGroupOffsets,
                     request_deserializer=odradek_dot_v1_dot_group__service__pb2.ListGroupOffsetsRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_group__service__pb2.ListGroupOffsetsResponse.SerializeToString,
+            ),
+            'ListGroupLags': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListGroupLags,
+                    request_deserializer=odradek_dot_v1_dot_group__service__pb2.ListGroupLagsRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_group__service__pb2.ListGroupLagsResponse.SerializeToString,
             ),
             'SetGroupOffsets': grpc.unary_unary_rpc_method_handler(
                     servicer.SetGroupOffsets,
@@ -268,6 +286,33 @@ class GroupService:
             '/odradek.v1.GroupService/ListGroupOffsets',
             odradek_dot_v1_dot_group__service__pb2.ListGroupOffsetsRequest.SerializeToString,
             odradek_dot_v1_dot_group__service__pb2.ListGroupOffsetsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListGroupLags(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.GroupService/ListGroupLags',
+            odradek_dot_v1_dot_group__service__pb2.ListGroupLagsRequest.SerializeToString,
+            odradek_dot_v1_dot_group__service__pb2.ListGroupLagsResponse.FromString,
             options,
             channel_credentials,
             insecure,

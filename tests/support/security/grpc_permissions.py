@@ -106,6 +106,7 @@ ROWS = [
     ("ListGroups", "", {}),
     ("GetGroup", "DESCRIBE GROUP g", G),
     ("DeleteGroup", "DELETE GROUP g", G),
+    ("ListGroupLags", "DESCRIBE GROUP g, DESCRIBE TOPIC t", {"group_ids": ["g"], "topic": "t"}),
     ("ListGroupOffsets", "DESCRIBE GROUP g", G),
     ("SetGroupOffsets", f"{READ_G}, {READ_T}", G | {"positions": [START]}),
     ("DeleteGroupOffsets", f"DELETE GROUP g, {READ_T}", G | {"partitions": [T]}),

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.client.doctor.facts import DoctorFinding, Facts, GroupSample, Severity
 from odradek.client.quantities import format_duration_ms, format_size
-from odradek.client.wording import few, printable
+from odradek.client.wording import counted, few, printable
 from odradek.common.addresses import format_address, is_loopback, is_wildcard, split_address
 from odradek.common.slices import Steps, finish
 
@@ -479,12 +479,24 @@ def _lags(facts: Facts) -> _Found:
     has_members = {sample.group_id: bool(sample.members) for sample in facts.groups}
     for one in facts.lags:
         yield None
+        name, is_running = printable(one.group_id), has_members.get(one.group_id, False)
+        if is_running and one.behind_ms < GROUP_BEHIND_MS <= one.uncertain_behind_ms:
+            yield DoctorFinding(
+                "note", "lag", name,
+                f"Group {name} has no commit in partitions of {one.topic} that hold"
+                f" {counted(one.uncertain_records, 'record')}, the first"
+                f" {format_duration_ms(one.uncertain_behind_ms)} old. The node cannot tell whether its consumers hang,"
+                " or began at the end.",
+                "With auto.offset.reset=latest they need not read these records. Otherwise see why they commit"
+                f" nothing: {_command('group describe', one.group_id)} names the member of each partition.",
+                "OdradekGroupStalled",
+            )  # fmt: skip
         if one.behind_ms < GROUP_BEHIND_MS:
             continue
-        name, is_running = printable(one.group_id), has_members.get(one.group_id, False)
+        lag = f"up to {one.records}" if one.uncertain_records else one.records
         yield DoctorFinding(
             "warning" if is_running else "note", "lag", name,
-            f"Group {name} has a lag of {one.records} in {one.topic}, and its first unread record is"
+            f"Group {name} has a lag of {lag} in {one.topic}, and its first unread record is"
             f" {format_duration_ms(one.behind_ms)} old.",
             f"{_command('group describe', one.group_id)} names the member of each partition: see whether it hangs,"
             " fails or is too slow." if is_running else

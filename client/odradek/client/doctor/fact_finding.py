@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -176,19 +175,19 @@ async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
 
 async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, ...]:
     """Look up how far behind the watched groups are in each of their topics."""
-
-    async def look_up(name: str) -> list[LagFact]:
-        topics = defaultdict(list)
-        for one in await all_of(admin.list_group_offsets(name, include_lag_ms=True)):
-            topics[one.topic].append(one)
-        lags = (
-            LagFact(name, topic, sum(one.lag or 0 for one in some), max(one.lag_ms or 0 for one in some))
-            for topic, some in topics.items()
-        )
-        return await run(collect(lags))
-
     names = sorted({one.group_id for one in samples if one.type != "share"})
-    return tuple(chain(*await _for_each(names, look_up)))
+    groups = await all_of(admin.list_group_lags(*names, include_ages=True)) if names else []
+    lags = (
+        (group.group_id, one.topic, one.lag)
+        for group in groups
+        for one in group.topics
+        if not one.is_abandoned
+    )
+    facts = (
+        LagFact(name, topic, lag.records, lag.certain_age_ms or 0, lag.uncertain_records, lag.age_ms or 0)
+        for name, topic, lag in lags
+    )
+    return tuple(await run(collect(facts)))
 
 
 async def _queues(admin: Admin) -> tuple[Queue, ...]:

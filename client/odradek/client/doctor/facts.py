@@ -92,7 +92,11 @@ class LagFact:
     group_id: str
     topic: str
     records: int
+    #: Only of records that are certain to be unread.
     behind_ms: int
+    #: The records in partitions without a commit, and the age if they are all unread.
+    uncertain_records: int = 0
+    uncertain_behind_ms: int = 0
 
 
 @dataclass(frozen=True)

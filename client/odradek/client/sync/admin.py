@@ -35,6 +35,7 @@ class Admin(BlockingClient[admin.Admin]):
     list_groups = blocking(admin.Admin.list_groups)
     get_group = blocking(admin.Admin.get_group)
     delete_group = blocking(admin.Admin.delete_group)
+    list_group_lags = blocking(admin.Admin.list_group_lags)
     list_group_offsets = blocking(admin.Admin.list_group_offsets)
     set_group_offsets = blocking(admin.Admin.set_group_offsets)
     delete_group_offsets = blocking(admin.Admin.delete_group_offsets)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Any, Final, TypeVar, cast
 
@@ -44,31 +44,18 @@ async def list_offsets(
     image: MetadataImage,
     timestamps: Iterable[tuple[tuple[str, int], int]],
     isolation_level: int = 0,
-    unread_from: Mapping[tuple[str, int], int] | None = None,
 ) -> dict[tuple[str, int], ListedOffset]:
     """Look up each partition's offset at its leader, in one attempt. The offset is -1 if there is an error.
 
     `ask(leader, request)` may raise NoAnswerError, which affects only the partitions of that leader.
-    `unread_from` has an offset for each partition, and asks for the first record from there on.
     """
 
     def leader_of(topic: str, index: int) -> int | None:
         partition_image = image.partition(topic, index)
         return None if partition_image is None else partition_image.leader
 
-    asked = (
-        (
-            key[0],
-            AskedOffset(
-                partition_index=key[1],
-                timestamp=timestamp,
-                unread_from=unread_from[key] if unread_from else -1,
-            ),
-        )
-        for key, timestamp in timestamps
-    )
-    partitions_max = SEARCHES_MAX if unread_from else PARTITIONS_MAX
-    return await ask_leaders(ask, leader_of, asked, isolation_level, partitions_max)
+    asked = ((key[0], AskedOffset(partition_index=key[1], timestamp=time)) for key, time in timestamps)
+    return await ask_leaders(ask, leader_of, asked, isolation_level, PARTITIONS_MAX)
 
 
 async def ask_leaders(

@@ -144,14 +144,16 @@ async def _list(options: argparse.Namespace) -> int:
 
 async def _describe(options: argparse.Namespace) -> int:
     from odradek.client.cli.output.group_views import group_data, group_text
+    from odradek.client.lag import GroupLag
 
     described, codes = [], []
     async with open_admin(options) as admin:
         for group_id in options.groups:
             try:
                 group = await admin.get_group(group_id)
-                offsets = [one async for one in admin.list_group_offsets(group_id, include_lag_ms=True)]
-                described.append((group, group_data(group, offsets)))
+                listing = admin.list_group_lags(group_id, include_partitions=True, include_ages=True)
+                (lag,) = [one async for one in listing] or [GroupLag(group_id)]
+                described.append((group, group_data(group, lag)))
                 codes.append(exits.OK)
             except Exception as error:
                 codes.append(report(error, group_id))

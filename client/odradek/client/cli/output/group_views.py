@@ -14,7 +14,8 @@ from odradek.client.quantities import format_duration_ms
 from odradek.client.wording import counted, printable
 
 if TYPE_CHECKING:
-    from odradek.client.descriptions import Group, GroupMember, GroupOffset, GroupRebalance, GroupTask
+    from odradek.client.descriptions import Group, GroupMember, GroupRebalance, GroupTask
+    from odradek.client.lag import GroupLag
 
 _AWAY: Final = -2
 _PARTITION_COLUMNS: Final = (
@@ -28,9 +29,9 @@ _MEMBER_COLUMNS: Final = {
 }
 
 
-def group_data(group: Group, offsets: Iterable[GroupOffset]) -> dict[str, Any]:
+def group_data(group: Group, lag: GroupLag) -> dict[str, Any]:
     # A share group has neither one offset nor one owner for a partition.
-    rows = [] if group.type == "share" else _partition_rows(group, offsets)
+    rows = [] if group.type == "share" else _partition_rows(group, lag)
     return {
         "group": group.group_id,
         "state": group.state,
@@ -38,8 +39,10 @@ def group_data(group: Group, offsets: Iterable[GroupOffset]) -> dict[str, Any]:
         "assignor": group.assignor,
         "coordinator": group.coordinator_id,
         "generation": group.generation,
-        "lag": None if group.type == "share" else sum(row["lag"] or 0 for row in rows),
-        "lag_ms": max((row["lag_ms"] for row in rows if row["lag_ms"] is not None), default=None),
+        "lag": None if group.type == "share" else lag.lag.records,
+        "lag_ms": lag.lag.age_ms,
+        "uncertain_lag": lag.lag.uncertain_records,
+        "abandoned_topics": [one.topic for one in lag.topics if one.is_abandoned],
         "type": group.type,
         "assignment_epoch": None if group.type == "classic" else group.assignment_epoch,
         "topology_epoch": group.topology_epoch if group.type == "streams" else None,
@@ -54,25 +57,25 @@ def group_data(group: Group, offsets: Iterable[GroupOffset]) -> dict[str, Any]:
     }
 
 
-def _partition_rows(group: Group, offsets: Iterable[GroupOffset]) -> list[dict[str, Any]]:
-    commits = {(one.topic, one.partition): one for one in offsets}
+def _partition_rows(group: Group, lag: GroupLag) -> list[dict[str, Any]]:
+    lags = {(topic.topic, one.partition): one for topic in lag.topics for one in topic.partitions}
     owners = {tp: member for member in group.members for tp in member.partitions}
     targets = {tp: member.member_id for member in group.members for tp in member.target_partitions}
     rows = []
-    for key in sorted(commits.keys() | owners.keys() | targets.keys()):
-        commit, owner = commits.get(key), owners.get(key)
+    for key in sorted(lags.keys() | owners.keys() | targets.keys()):
+        one, owner = lags.get(key), owners.get(key)
         rows.append(
             {
                 "topic": key[0],
                 "partition": key[1],
-                "offset": commit.offset if commit else None,
-                "high_watermark": commit.high_watermark if commit and commit.high_watermark >= 0 else None,
-                "lag": commit.lag if commit else None,
+                "offset": one.committed_offset if one else None,
+                "high_watermark": one.high_watermark if one else None,
+                "lag": one.lag.records if one and not one.lag.unknown_partitions else None,
                 "member": owner.member_id if owner else None,
                 "instance": owner.instance_id or None if owner else None,
                 "client": owner.client_id if owner else None,
                 "host": owner.client_host if owner else None,
-                "lag_ms": commit.lag_ms if commit else None,
+                "lag_ms": one.lag.age_ms if one else None,
                 "target_member": targets.get(key),
             }
         )
@@ -101,7 +104,8 @@ def _member_data(member: GroupMember) -> dict[str, Any]:
 
 def group_text(group: Group, data: Mapping[str, Any]) -> str:
     """Render a group for a terminal. `data` is its `group_data`."""
-    lag = "" if data["lag"] is None else f" lag {data['lag']},"
+    up_to = "up to " if data["uncertain_lag"] else ""
+    lag = "" if data["lag"] is None else f" lag {data['lag']}{' or less' if up_to else ''},"
     head = (
         f"{group.group_id}: {group.state}, {counted(len(group.members), 'member')},{lag}"
         f" coordinator {group.coordinator_id}, assignor {group.assignor or '-'},"
@@ -110,7 +114,7 @@ def group_text(group: Group, data: Mapping[str, Any]) -> str:
     if unknown := sum(row["lag"] is None for row in data["partitions"]):
         head += f", lag unknown in {counted(unknown, 'partition')}"
     if data["lag_ms"]:
-        head += f", {format_duration_ms(data['lag_ms'])} behind"
+        head += f", {up_to}{format_duration_ms(data['lag_ms'])} behind"
     rows = [
         row | {"behind": None if row["lag_ms"] is None else format_duration_ms(row["lag_ms"])}
         for row in data["partitions"]
@@ -132,7 +136,17 @@ def group_text(group: Group, data: Mapping[str, Any]) -> str:
         )
     clients = {member.member_id: member.client_id for member in group.members}
     stories = ("".join(f"{printable(line)}\n" for line in _story(one, clients)) for one in group.rebalances)
-    return "\n".join([render(None, tables, "table"), *stories])
+    return "\n".join([render(None, tables, "table"), *_lag_notes(data), *stories])
+
+
+def _lag_notes(data: Mapping[str, Any]) -> Iterator[str]:
+    if data["uncertain_lag"]:
+        yield (
+            f"The lag includes {counted(data['uncertain_lag'], 'record')} of partitions without a commit."
+            " A consumer that began at the end does not read those from before its start.\n"
+        )
+    if topics := ", ".join(data["abandoned_topics"]):
+        yield f"The group's lag leaves out what no member subscribes to: {topics}.\n"
 
 
 def _member_row(member: GroupMember) -> dict[str, Any]:

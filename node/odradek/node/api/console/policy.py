@@ -15,7 +15,7 @@ READING: Final = frozenset(
     for service, methods in {
         "Cluster": "GetCluster GetHistory GetQuorum ListFeatures ListLogDirs ListNodes ListReassignments",
         "Config": "ListConfigs",
-        "Group": "GetGroup ListGroupOffsets ListGroups",
+        "Group": "GetGroup ListGroupLags ListGroupOffsets ListGroups",
         "Log": "Fetch ListOffsets Metadata",
         "Queue": "DescribeQueue ListQueues PeekQueue",
         "Record": "ReadRecords",

@@ -1,6 +1,6 @@
-"""Collects and writes the series of kafka_exporter for the whole cluster: brokers, topics, offsets and lag.
+"""Collects and writes the series of the whole cluster: those of kafka_exporter, and the lag of `history/lag`.
 
-Its dashboards select one instance and sum over partitions, so a page has all partitions of a topic or none: a part
+Dashboards select one instance and sum over partitions, so a page has all partitions of a topic or none: a part
 would look like a smaller lag. The metadata comes from this node's image. The offsets come from the leaders of the
 partitions and of the coordinator shards, which each scrape asks with ReportOffsets.
 
@@ -9,61 +9,93 @@ Source: kafka_exporter's `collect`, for names, labels and meanings.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from prometheus_client import Metric
 
 from odradek.common.addresses import format_address
-from odradek.common.slices import Steps, release
+from odradek.common.slices import Steps, release, run
 from odradek.node.api.http.text import Page, labels
+from odradek.node.gateway.admin.unread_records import SearchResults, UnreadSearch, certain_search, find_unread
+from odradek.node.history.lag import (
+    HeldOffsets,
+    ReportedGroup,
+    TopicProgress,
+    ask_nodes,
+    progress_of,
+    take_groups,
+    take_offsets,
+)
 from odradek.node.metadata.image import MetadataImage, TopicImage, is_under_replicated
 from odradek.node.node import Node
-from odradek.node.requests.router import NoAnswerError, after
-from odradek.proto.kafka.messages.between_nodes import ReportOffsetsRequest, ReportOffsetsResponse
+from odradek.node.requests.router import after
+from odradek.proto.kafka.messages.between_nodes import ReportOffsetsRequest
 
 WAIT_S: Final = 3.0
 """How long a scrape waits for a node. Prometheus gives up after 10 s by default."""
+SEARCH_S: Final = 0.5
+"""How long a scrape lets the leaders search for unread records."""
 
-Reports = Mapping[int, ReportOffsetsResponse]
-"""The responses of the nodes that have answered, by node id."""
+
+class ClusterOffsets(NamedTuple):
+    """What a scrape has learned. `read` has the topics that groups read and whose leaders have all answered."""
+
+    image: MetadataImage
+    held: Mapping[bytes, HeldOffsets]
+    groups: list[ReportedGroup]
+    unknown_shards: int
+    read: list[TopicProgress]
+    unread: SearchResults
 
 
-async def collect_reports(node: Node) -> Reports:
+async def collect_offsets(node: Node) -> ClusterOffsets:
     """Ask all live brokers and all leaders of shards for their offsets."""
-    reports, deadline = {}, after(WAIT_S)
+    asked = [*(broker.broker_id for broker in node.image.live_brokers), *node.coordinators.leaders()]
+    reports = await ask_nodes(node.router, asked, ReportOffsetsRequest(), after(WAIT_S))
+    image = node.image
+    groups, unknown = take_groups(reports, node.coordinators.leaders())
+    held = await run(take_offsets(reports, image, image.topics_by_id))
+    read: list[TopicProgress] = []
 
-    async def ask(node_id: int) -> None:
-        with suppress(NoAnswerError):
-            request = ReportOffsetsRequest()
-            reports[node_id] = await node.router.attempt(node.router.own, request, deadline, to=node_id)
+    def find_read() -> Steps[None]:
+        for group in groups:
+            topics = yield from progress_of(group, image, held)
+            read.extend(one for one in topics if _is_whole(one.topic, one.held) and not one.is_abandoned)
 
-    asked = {broker.broker_id for broker in node.image.live_brokers}
-    asked.update(leader for leader in node.coordinators.leaders() if leader is not None)
-    await asyncio.gather(*map(ask, sorted(asked)))
-    return reports
+    await run(find_read())
+    searches = (
+        (one for progress in read for one in _searches(progress))
+        if node.config.http_metrics_partitions
+        else ()
+    )
+    unread = await find_unread(node.router, node.router.own, image, searches, after(WAIT_S), SEARCH_S)
+    return ClusterOffsets(image, held, groups, len(unknown), read, unread)
 
 
-def write_cluster(page: Page, node: Node, reports: Reports) -> Iterator[None]:
-    image, per_partition = node.image, node.config.http_metrics_partitions
+def _is_whole(topic: TopicImage, held: HeldOffsets) -> bool:
+    return len(held.partitions) == len(topic.partitions)
+
+
+def _searches(progress: TopicProgress) -> Iterator[UnreadSearch | None]:
+    for index in progress.commits if progress.assigned_ms < 0 else progress.held.partitions:
+        yield certain_search(progress, index)
+
+
+def write_cluster(page: Page, node: Node, offsets: ClusterOffsets) -> Iterator[None]:
+    image, per_partition = offsets.image, node.config.http_metrics_partitions
     _write_brokers(page, image)
     yield from _write_replicas(page, image, per_partition)
-    high_watermarks = yield from _write_offsets(page, image, reports, per_partition)
-    groups = _GroupFamilies(page, image, high_watermarks, per_partition)
-    unknown = dict(enumerate(node.coordinators.leaders()))
-    for node_id, report in reports.items():
-        for shard in report.shards:
-            if unknown.get(shard.number) == node_id:  # a replaced leader may not know of it yet
-                del unknown[shard.number]
-                for group in shard.groups:
-                    yield from groups.write(group)
-            yield from release(shard.groups)
+    yield from _write_offsets(page, image, offsets.held, per_partition)
+    groups = _GroupFamilies(page, image, offsets.held, per_partition)
+    for group in offsets.groups:
+        yield from groups.write(group)
+    yield from release(offsets.groups)
+    yield from _write_lag(page, offsets, per_partition)
     page.gauge(
         "odradek_cluster_unknown_shards",
         "Coordinator shards whose groups are left out, because no leader answered",
-    ).add(len(unknown))
+    ).add(offsets.unknown_shards)
 
 
 def _write_brokers(page: Page, image: MetadataImage) -> None:
@@ -103,19 +135,9 @@ def _write_replicas(page: Page, image: MetadataImage, per_partition: bool) -> It
 
 
 def _write_offsets(
-    page: Page, image: MetadataImage, reports: Reports, per_partition: bool
-) -> Steps[dict[bytes, dict[int, int]]]:
-    """Write the offsets of the topics whose leaders have all answered. Return their high watermarks by topic id."""
-    starts: dict[bytes, dict[int, int]] = {}
-    ends: dict[bytes, dict[int, int]] = {}
-    for node_id, report in reports.items():
-        for led in report.topics:
-            topic = image.topics_by_id.get(led.topic_id)
-            for index, start, end in zip(led.partitions, led.log_start_offsets, led.high_watermarks):
-                if _leader(topic, index) == node_id:
-                    starts.setdefault(led.topic_id, {})[index] = start
-                    ends.setdefault(led.topic_id, {})[index] = end
-                yield
+    page: Page, image: MetadataImage, held: Mapping[bytes, HeldOffsets], per_partition: bool
+) -> Iterator[None]:
+    """Write the offsets of the topics whose leaders have all answered."""
     current = page.gauge("kafka_topic_partition_current_offset", "High watermark of a partition")
     oldest = page.gauge("kafka_topic_partition_oldest_offset", "Log start offset of a partition")
     unknown = page.gauge(
@@ -123,34 +145,55 @@ def _write_offsets(
         "Partitions for which no leader answered. While a topic has some, its offsets and lag are left out",
     )
     for topic_id, topic in image.topics_by_id.items():
-        of_topic, missing = labels(topic=topic.name), len(topic.partitions) - len(ends.get(topic_id, ()))
+        known = held[topic_id].partitions
+        of_topic, missing = labels(topic=topic.name), len(topic.partitions) - len(known)
         unknown.add(missing, of_topic)
-        if missing:
-            ends.pop(topic_id, None)
         for index in range(len(topic.partitions) if per_partition and not missing else 0):
-            current.add(ends[topic_id][index], f'partition="{index}",{of_topic}')
-            oldest.add(starts[topic_id][index], f'partition="{index}",{of_topic}')
+            current.add(known[index].stop, f'partition="{index}",{of_topic}')
+            oldest.add(known[index].start, f'partition="{index}",{of_topic}')
             yield
         yield
-    return ends
 
 
-def _leader(topic: TopicImage | None, index: int) -> int | None:
-    return topic.partitions[index].leader if topic is not None and index < len(topic.partitions) else None
+def _write_lag(page: Page, offsets: ClusterOffsets, per_partition: bool) -> Iterator[None]:
+    records = page.gauge(
+        "odradek_group_lag_records",
+        "Lag of a group in a topic that it reads, with the partitions without a commit",
+    )
+    uncertain = page.gauge(
+        "odradek_group_lag_uncertain_records", "The part of that lag in partitions without a commit"
+    )
+    has_unread = page.gauge(
+        "odradek_group_has_unread",
+        "1 if a partition has a record that a group must read and has not committed",
+    )
+    for progress in offsets.read:
+        of_topic = labels(consumergroup=progress.group_id, topic=progress.topic.name)
+        lag = yield from progress.lag()
+        records.add(lag.records, of_topic)
+        uncertain.add(lag.uncertain_records, of_topic)
+        for search in filter(None, _searches(progress) if per_partition else ()):
+            if first := offsets.unread.get(search):
+                is_unread = first.offset >= 0
+            else:  # there was no time to look, and a transaction's marker leaves a lag of 1
+                is_unread = search.partition in progress.commits and len(search.offsets) > 1
+            has_unread.add(int(is_unread), f'{of_topic},partition="{search.partition}"')
+            yield
+    yield from release(offsets.read)
 
 
 class _GroupFamilies:
-    """The members, committed offsets and lag of the groups on one page."""
+    """The members, committed offsets and lag of the groups on one page, as kafka_exporter defines them."""
 
     def __init__(
         self,
         page: Page,
         image: MetadataImage,
-        high_watermarks: Mapping[bytes, Mapping[int, int]],
+        held: Mapping[bytes, HeldOffsets],
         per_partition: bool,
     ) -> None:
         prefix = "kafka_consumergroup_"
-        self._image, self._high_watermarks, self._per_partition = image, high_watermarks, per_partition
+        self._image, self._held, self._per_partition = image, held, per_partition
         self._members = page.gauge(prefix + "members", "Members of a group")
         self._offsets = page.gauge(prefix + "current_offset", "Committed offset of a group in a partition")
         self._lags = page.gauge(prefix + "lag", "Records between the committed offset and the high watermark")
@@ -160,17 +203,18 @@ class _GroupFamilies:
         )
         self._lag_sums = page.family(Metric(prefix + "lag_sum", "Sum of a group's lag in a topic", "unknown"))
 
-    def write(self, group: ReportOffsetsResponse.Group) -> Iterator[None]:
+    def write(self, group: ReportedGroup) -> Iterator[None]:
         self._members.add(group.members, labels(consumergroup=group.group_id))
         yield
         for committed in group.topics:
             if (topic := self._image.topics_by_id.get(committed.topic_id)) is None:
                 continue
             of_topic = labels(consumergroup=group.group_id, topic=topic.name)
-            ends, total_lag = self._high_watermarks.get(topic.topic_id, {}), 0
-            has_lag = max(committed.partitions) < len(ends)
+            held, total_lag = self._held[topic.topic_id], 0
+            has_lag = _is_whole(topic, held) and max(committed.partitions) < len(held.partitions)
             for index, offset in zip(committed.partitions, committed.offsets):
-                lag = max(0, ends.get(index, 0) - offset)  # the commit may be newer than the leader's answer
+                # The commit may be newer than the leader's answer.
+                lag = max(0, held.partitions[index].stop - offset) if has_lag else 0
                 total_lag += lag
                 if self._per_partition:
                     self._offsets.add(offset, f'{of_topic},partition="{index}"')

@@ -14,7 +14,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import Steps, release, run, spawn
-from odradek.node.api.http.cluster import collect_reports, write_cluster
+from odradek.node.api.http.cluster import collect_offsets, write_cluster
 from odradek.node.api.http.connection import response_headers
 from odradek.node.api.http.families import write_node
 from odradek.node.api.http.partitions import ReplicaMetrics
@@ -118,14 +118,14 @@ class Scrapes:
                 yield from write_node(page, self._sources)
                 yield from self._replicas.write(page)
                 yield from self._queues.write(page)
-            if Content.CLUSTER in content:
-                yield from write_cluster(page, node, reports)
+            if offsets is not None:
+                yield from write_cluster(page, node, offsets)
             return (yield from page.chunks())
 
         node = self._sources.node
         if Content.NODE in content:
             await self._queues.refresh()
-        reports = await collect_reports(node) if Content.CLUSTER in content else {}
+        offsets = await collect_offsets(node) if Content.CLUSTER in content else None
         async with self._scraping:
             # A page is about as large as the one before.
             await claim.reserved(self._page_bytes.get(content, 0), "metrics")

@@ -350,6 +350,8 @@ class ReportOffsetsRequest(Message, key=10007, versions="0", flexible="0+"):
     omits_topics: bool = boolean("0+", tag=1)
     topic_ids: list[bytes] = array(uuid, "0+", tag=2)
     """Only the partitions of these topics. Empty: all."""
+    group_ids: list[str] = array(string, "0+", tag=3)
+    """Only these groups. Empty: all. 0.3.0 sends all."""
 
 
 class ReportOffsetsResponse(Message, key=10007, versions="0", flexible="0+"):
@@ -371,6 +373,11 @@ class ReportOffsetsResponse(Message, key=10007, versions="0", flexible="0+"):
         group_id: str = string("0+")
         members: int = int32("0+")
         topics: list[ReportOffsetsResponse.CommittedTopic] = array("CommittedTopic", "0+")
+        is_subscribed: bool = boolean("0+", tag=0)
+        """Whether it has members, and their topics are known. False for a share group, and from 0.3.0."""
+        subscribed_ids: list[bytes] = array(uuid, "0+", tag=1)
+        assigned_ms: int = int64("0+", default=-1, tag=2)
+        """The wall time at which they got their partitions. -1 during a rebalance, or if it is not known."""
 
     class LedShard(Struct):
         number: int = int32("0+")

@@ -13,6 +13,7 @@ from odradek.client.descriptions import (
     RebalanceMove,
     Subtopology,
 )
+from odradek.client.lag import lag_of_commits
 
 ORDERS = tuple(("orders", index) for index in range(4))
 MOVES = RebalanceMove("orders", (0, 1, 2, 7), "", "m1"), RebalanceMove("vat", (1,), "gone", "b-2")
@@ -32,7 +33,7 @@ def made(cls, *values, **more):
 
 
 def text(group, offsets=()):
-    return group_text(group, group_data(group, offsets))
+    return group_text(group, group_data(group, lag_of_commits("g", offsets)))
 
 
 def test_a_share_group_has_members_and_neither_offsets_nor_owners():
@@ -84,7 +85,7 @@ def test_a_consumer_group_that_migrates():
         "  cause   b-2 joined",
         "  waits   700 ms for m1 (a at /h)",
     ]
-    data = group_data(group, offsets)
+    data = group_data(group, lag_of_commits("g", offsets))
     assert json.loads(render(data, [], "json")) == yaml.safe_load(render(data, [], "yaml")) == data
     assert [row["target_member"] for row in data["partitions"]] == ["m1", "m1", "b-2", "b-2"]
 

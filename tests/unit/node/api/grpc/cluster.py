@@ -119,7 +119,7 @@ class Staged:
     """
 
     def __init__(self, node):
-        self._node, self.router, self.owner = node, self, node.router.owner
+        self._node, self.router, self.owner, self.own = node, self, node.router.owner, node.router.own
         self.call_ports = node.call_ports._replace(router=self, image=lambda: self.image)
         self.edits, self.asked = {}, []
 

@@ -81,6 +81,7 @@ async def test_listings_have_only_what_the_client_may_describe(node):
         ("Metadata", {}, '"t"', "secret"),
         ("GetTopic", {"name": "t"}, '"t"', "987654"),
         ("ListGroups", {}, '"g"', "secret"),
+        ("ListGroupLags", {}, '"t"', "secret"),
         ("ListGroupOffsets", G, '"t"', "secret"),
         ("ListTransactions", {}, '"y"', "secret"),
         ("GetTransaction", {"transactional_id": "y"}, '"y"', "secret"),

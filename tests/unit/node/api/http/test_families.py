@@ -14,7 +14,7 @@ from tests.support.in_process.group_members import ConsumerMember
 
 from odradek.common.durations import SUM, new_durations
 from odradek.common.slices import finish
-from odradek.node.api.http.cluster import collect_reports, write_cluster
+from odradek.node.api.http import cluster
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.node.api.http.text import Page
 from odradek.node.groups.records import OffsetCommitRecord
@@ -241,12 +241,15 @@ async def test_a_topic_has_the_offsets_and_lag_of_all_its_partitions_or_of_none(
     assert found["kafka_consumergroup_current_offset_sum"] == {"g t": 8, "g whole": 0}
 
 
-async def test_only_the_present_leaders_are_believed(node):
+async def test_only_the_present_leaders_are_believed(server, node, monkeypatch):
     commit(node, "g", {0: 4})
-    (report,) = (await collect_reports(node)).values()
-    written = Page("")
-    finish(write_cluster(written, node, {2: report}))
-    found = parse(finish(written.chunks()))
+    ask_nodes = cluster.ask_nodes
+
+    async def from_another(*arguments):
+        return {2: (await ask_nodes(*arguments))[1]}
+
+    monkeypatch.setattr(cluster, "ask_nodes", from_another)
+    found = await scrape(server, Content.CLUSTER)
     assert found["odradek_cluster_unknown_partitions"] == {"t": 3}
     assert found["odradek_cluster_unknown_shards"] == {"": node.coordinators.shard_count}
     assert not [name for name in found if "offset" in name or "consumergroup" in name]

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, release, run
 from odradek.node.api.grpc.admin.group_descriptions import DESCRIBING, STATES, TYPES, describe_group
+from odradek.node.api.grpc.admin.group_lags import list_lags
 from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of, required
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
@@ -15,11 +16,12 @@ from odradek.node.api.grpc.records.log_service import timestamp_of
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, invalid, is_retriable, refused
 from odradek.node.gateway.admin.leader_offsets import RETRY_S, look_up, look_up_deadline_s
 from odradek.node.gateway.admin.queue_deletion import delete_queue
+from odradek.node.gateway.admin.unread_records import UnreadSearch, find_unread
 from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
-from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained, list_offsets
+from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained
+from odradek.node.history.lag import unread_offsets
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.coordinator_proxy import proxy_of
-from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
     DeleteGroupsRequest,
@@ -27,7 +29,6 @@ from odradek.proto.kafka.messages.classic_group import (
     LeaveGroupRequest,
     ListGroupsRequest,
 )
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
 from odradek.proto.kafka.messages.share import ShareGroupHeartbeatRequest
 from odradek.proto.kafka.messages.streams import StreamsGroupHeartbeatRequest
@@ -198,11 +199,21 @@ async def list_group_offsets(
     check(group.error_code, group_id=group_id)
     page, token = await run(paging.take_partitions(group.topics))
     ends = await look_up(call, (((topic, index), LATEST) for topic, index, _ in page))
-    lags_ms = await _lags_ms(call, page, ends) if request.include_lag_ms else {}
+    starts = await look_up(call, ((key, EARLIEST) for key, end in ends.items() if end.offset >= 0))
+    searches = {
+        key: UnreadSearch(
+            *key, unread_offsets(range(starts[key].offset, ends[key].offset), one.committed_offset)
+        )
+        for topic, index, one in page
+        if (key := (topic, index)) in starts and starts[key].offset >= 0
+    }
+    asked, deadline_s = searches.values() if request.include_lag_ms else (), look_up_deadline_s(call)
+    found = await find_unread(call.node.router, call.context, call.node.image, asked, deadline_s)
     answer = pb.ListGroupOffsetsResponse(next_page_token=token)
 
     def describe() -> Steps[None]:
         for topic, index, one in page:
+            search = searches.get((topic, index))
             answer.offsets.add(
                 topic=topic,
                 partition=index,
@@ -210,7 +221,8 @@ async def list_group_offsets(
                 leader_epoch=one.committed_leader_epoch,
                 metadata=one.metadata,
                 high_watermark=ends[topic, index].offset,
-                lag_ms=lags_ms.get((topic, index)),
+                lag_ms=found[search].age_ms(call.node.wall_ms()) if search in found else None,
+                lag_records=None if search is None else len(search.offsets),
             )
             yield
 
@@ -218,28 +230,8 @@ async def list_group_offsets(
     return answer
 
 
-async def _lags_ms(
-    call: GrpcCall, page: list[tuple[str, int, Any]], ends: dict[tuple[str, int], ListedOffset]
-) -> dict[tuple[str, int], int]:
-    """Return the age of the first unread record of each partition, as far as the leaders find them in time."""
-    deadline_s = look_up_deadline_s(call)
-
-    async def ask(leader: int, request: ListOffsetsRequest) -> Any:
-        if call.now_s() >= deadline_s:
-            raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, "no time is left for more partitions")
-        return await call.node.router.attempt(call.context, request, deadline_s, to=leader)
-
-    commits = {(topic, index): max(0, one.committed_offset) for topic, index, one in page}
-    lags_ms = {key: 0 for key, offset in commits.items() if 0 <= ends[key].offset <= offset}
-    behind = ((key, LATEST) for key, offset in commits.items() if offset < ends[key].offset)
-    unread = await list_offsets(ask, call.node.image, behind, unread_from=commits)
-    now_ms = call.node.wall_ms()
-    for key, first in unread.items():
-        if not first.error_code and first.offset < 0:
-            lags_ms[key] = 0
-        elif not first.error_code and first.timestamp >= 0:
-            lags_ms[key] = max(0, now_ms - first.timestamp)
-    return lags_ms
+async def list_group_lags(call: GrpcCall, request: pb.ListGroupLagsRequest) -> pb.ListGroupLagsResponse:
+    return await list_lags(call, request)
 
 
 async def set_group_offsets(call: GrpcCall, request: pb.SetGroupOffsetsRequest) -> pb.SetGroupOffsetsResponse:

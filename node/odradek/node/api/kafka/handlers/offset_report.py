@@ -1,4 +1,4 @@
-"""Handles ReportOffsets, with which a node collects offsets and lag of the cluster (`api/http/cluster`, `history`).
+"""Handles ReportOffsets, with which a node collects offsets and lag of the cluster (`history/lag`).
 
 The response has only what is certain. Kafka's APIs would need a request for each type of group, and ListOffsets loads
 every log that it is asked about.
@@ -7,6 +7,7 @@ every log that it is asked about.
 from __future__ import annotations
 
 from odradek.common.slices import Steps
+from odradek.node.groups.group import SHARE, AnyGroup
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.node import Node
@@ -23,7 +24,7 @@ def report_offsets(
     # Commits come first, so that none of this node is ahead of its high watermarks.
     for shard in () if request.omits_groups else node.coordinators.state_machines():
         if shard.is_leading:
-            groups = yield from _groups(node, shard.machine(GroupShard))
+            groups = yield from _groups(node, shard.machine(GroupShard), request.group_ids)
             if shard.is_leading:
                 response.shards.append(response.LedShard(number=shard.index, groups=groups))
     if request.omits_topics or not node.config.is_broker:
@@ -43,11 +44,15 @@ def report_offsets(
     return response
 
 
-def _groups(node: Node, machine: GroupShard) -> Steps[list[ReportOffsetsResponse.Group]]:
+def _groups(node: Node, machine: GroupShard, only: list[str]) -> Steps[list[ReportOffsetsResponse.Group]]:
     groups = []
-    for group_id in list(machine.stored.groups.keys() | machine.groups):
+    for group_id in only or list(machine.stored.groups.keys() | machine.groups):
         live = machine.groups.get(group_id)
+        if live is None and group_id not in machine.stored.groups:
+            continue
         group = ReportOffsetsResponse.Group(group_id=group_id, members=0 if live is None else live.size)
+        if live is not None and live.size and live.TYPE != SHARE:
+            yield from _add_subscription(node, live, group)
         for name, commits in machine.committed_offsets(group_id).items():
             if (topic := node.image.topic(name)) is None:
                 continue
@@ -64,6 +69,17 @@ def _groups(node: Node, machine: GroupShard) -> Steps[list[ReportOffsetsResponse
         groups.append(group)
         yield
     return groups
+
+
+def _add_subscription(node: Node, live: AnyGroup, group: ReportOffsetsResponse.Group) -> Steps[None]:
+    yield from live.read_subscriptions()
+    group.is_subscribed = bool(live.subscribed_topics)
+    if group.is_subscribed and live.rebalances and live.rebalance is None:
+        group.assigned_ms = live.rebalances[-1].started_ms + live.rebalances[-1].duration_ms
+    for topic in map(node.image.topic, live.subscribed_topics or ()):
+        if topic is not None:
+            group.subscribed_ids.append(topic.topic_id)
+        yield
 
 
 def _offsets(node: Node, topic: str, index: int, image: PartitionImage) -> Steps[tuple[int, int] | None]:

@@ -139,7 +139,7 @@ async def test_a_leader_that_does_not_answer_affects_only_its_partitions(cluster
     staged.edits[ListOffsetsRequest], staged.asked = unreachable(2), []
     answer = await client.ask("ListGroupOffsets", group_id=name)
     assert [one.high_watermark for one in answer.offsets] == [1, -1, 1]
-    assert [type(one) for one in staged.asked].count(ListOffsetsRequest) == 2
+    assert [type(one) for one in staged.asked].count(ListOffsetsRequest) == 3
     with giving_up_early():
         await client.refusal("SetGroupOffsets", "UNAVAILABLE.*leader of partition 1", **setting)
 
@@ -161,11 +161,12 @@ async def test_lag_in_time_is_the_age_of_the_first_unread_record(cluster, client
     assert await lags_ms(client, name) == [3, None, 0, 0, None]
 
     def as_an_earlier_release(response, _):
-        for topic in response.topics:
-            topic.partitions[0].offset, topic.partitions[0].timestamp = 5, -1
+        for (one,) in (topic.partitions for topic in response.topics):
+            if one.timestamp >= 0:
+                one.offset, one.timestamp = 5, -1
 
     staged.edits[ListOffsetsRequest] = as_an_earlier_release
-    assert await lags_ms(client, name) == [None, None, None, 0, None]
+    assert await lags_ms(client, name) == [None, None, None, 0, 0]
 
 
 async def test_lag_in_time_is_left_out_when_the_time_for_it_is_over(cluster, client, staged, monkeypatch):

@@ -1,12 +1,12 @@
-// Resets the offsets of a group, and deletes a group.
+// Resets the offsets of a group, skips a record, and deletes a group.
 
 import { call, offsetsAt } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { plural, sum, visible } from "../lib/format.js";
 import { partitionKey } from "../lib/lag.js";
 import { useLoad } from "../lib/load.js";
-import { html } from "../lib/preact.js";
-import { go } from "../lib/route.js";
+import { html, useState } from "../lib/preact.js";
+import { go, link } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
 import { offsetRanges } from "../lib/sizes.js";
 import { Change, Field, useForm } from "../ui/change.js";
@@ -22,13 +22,14 @@ const TARGETS = [
 const hasMembers = (group) =>
   group.members.length > 0 && `The group has ${plural(group.members.length, "member")}. Stop its consumers first.`;
 
-export function ResetOffsets({ group, offsets }) {
+/** Resets all partitions of the topics in `offsets`, or `only` one. */
+export function ResetOffsets({ group, offsets, only }) {
   const [form, bind] = useForm({ topic: "", to: "start", time: "", offset: "" });
   const topics = [...new Set(offsets.map((one) => one.topic))];
   const chosen = form.topic ? [form.topic] : topics;
   const { position, word } = targetOf(form);
-  const load = (options) => position && movesTo(position, chosen, offsets, options);
-  const { data: moves, error } = useLoad(load, [position, chosen, offsets.map((one) => one.offset)]);
+  const load = (options) => position && movesTo(position, chosen, only, offsets, options);
+  const { data: moves, error } = useLoad(load, [position, chosen, offsets.map((one) => one.committedOffset)]);
   const stuck = moves?.find((one) => one.problem);
   const problem =
     hasMembers(group) ||
@@ -48,7 +49,8 @@ export function ResetOffsets({ group, offsets }) {
   const parts = [again && `read ${plural(again, "record")} again`, skipped && `skip ${plural(skipped, "record")}`];
   const effect = html`The group <${Name} text=${group.groupId} /> will
     ${parts.filter(Boolean).join(" and ") || "continue where it is"}.`;
-  const same = command(useSession(), "group seek", [group.groupId], { "--to": word, "-t": chosen });
+  const flags = { "--to": word, "-t": only ? partitionKey(only) : chosen };
+  const same = command(useSession(), "group seek", [group.groupId], flags);
   const columns = [
     { title: "Topic", show: (one) => html`<${Name} text=${one.topic} />` },
     { title: "Partition", isNumber: true, show: (one) => one.partition },
@@ -57,24 +59,28 @@ export function ResetOffsets({ group, offsets }) {
   ];
   return html`
     <${Change}
-      title="Reset the offsets"
+      title=${only ? "Reset one partition" : "Reset the offsets"}
       verb="Reset"
       command=${same}
       destroys=${skipped && !problem ? group.groupId : undefined}
       ...${{ effect, problem, run }}
     >
       <div class="fields">
-        <${Field}
-          label="Topic"
-          choices=${[["", "All of its topics"], ...topics.map((topic) => [topic, topic])]}
-          ...${bind("topic")}
-        />
+        ${
+          only
+            ? html`<${Field} label="Partition" readonly value=${partitionKey(only)} />`
+            : html`<${Field}
+                label="Topic"
+                choices=${[["", "All of its topics"], ...topics.map((topic) => [topic, topic])]}
+                ...${bind("topic")}
+              />`
+        }
         <${Field} label="Continue at" choices=${TARGETS} ...${bind("to")} />
       </div>
       ${form.to === "time" && html`<${Field} label="Local time" type="datetime-local" step="1" ...${bind("time")} />`}
       ${
         form.to === "offset" &&
-        html`<${Field} label="Offset" hint="in each partition" type="number" min="0" ...${bind("offset")} />`
+        html`<${Field} label="Offset" hint=${!only && "in each partition"} type="number" min="0" ...${bind("offset")} />`
       }
       ${!problem && html`<${Table} label="New offsets" columns=${columns} rows=${moves} isSearchable=${false} />`}
     <//>
@@ -93,12 +99,12 @@ function targetOf({ to, time, offset }) {
  * Returns for each partition of the topics its committed `offset`, and the new one as `to`, or a `problem`.
  * `from` is where the group would continue without the reset: at the oldest record, at worst, if it has no offset.
  */
-async function movesTo(position, topics, offsets, options) {
+async function movesTo(position, topics, only, offsets, options) {
   const metadata = await call("LogService/Metadata", { topics }, options);
-  const partitions = metadata.topics.flatMap(({ name, partitions }) =>
-    partitions.map(({ partition }) => ({ topic: name, partition })),
-  );
-  const committed = new Map(offsets.map((one) => [partitionKey(one), one.offset]));
+  const partitions = metadata.topics
+    .flatMap(({ name, partitions }) => partitions.map(({ partition }) => ({ topic: name, partition })))
+    .filter((one) => !only || one.partition === only.partition);
+  const committed = new Map(offsets.map((one) => [partitionKey(one), one.committedOffset]));
   // The ends come first: no record with the time means that the group continues at an end, and that must skip none.
   const ranges = await offsetRanges(partitions, options);
   const found = position.offset
@@ -117,6 +123,27 @@ async function movesTo(position, topics, offsets, options) {
       problem: isOutside && `has only the offsets ${start} to ${end}`,
     };
   });
+}
+
+export function SkipRecord({ group, only }) {
+  const { topic, partition } = only;
+  // The record that the user has seen, even if a consumer commits while it stops.
+  const [skipped] = useState(only.firstUnreadOffset);
+  const offset = String(BigInt(skipped) + 1n);
+  const run = async () => {
+    const positions = [{ topic, partition, position: { offset } }];
+    await call("GroupService/SetGroupOffsets", { groupId: group.groupId, positions });
+    return `The group ${visible(group.groupId)} skips offset ${skipped} of ${partitionKey(only)}.`;
+  };
+  const problem =
+    hasMembers(group) ||
+    (only.firstUnreadOffset !== skipped && `Offset ${skipped} is no longer the next record. Open this dialog again.`);
+  const to = link(["topics", topic, "messages", partition, skipped]);
+  const record = html`<a href=${to}>the record at offset ${skipped}</a>`;
+  const effect = html`The group <${Name} text=${group.groupId} /> will skip ${record} of ${partitionKey(only)}, and
+    continue at ${offset}. The record stays in the topic.`;
+  const same = command(useSession(), "group seek", [group.groupId], { "--to": offset, "-t": partitionKey(only) });
+  return html`<${Change} title="Skip one record" verb="Skip" command=${same} ...${{ effect, problem, run }} />`;
 }
 
 export function DeleteGroup({ group }) {

@@ -1,38 +1,26 @@
-// Finds how far a group is behind.
+// Loads and shows the lag of groups, which the node computes.
 
 import { list } from "./api.js";
-import { UNKNOWN, count, duration, sum } from "./format.js";
-import { offsetRanges } from "./sizes.js";
+import { UNKNOWN, count, duration } from "./format.js";
 
 export const partitionKey = ({ topic, partition }) => `${topic}/${partition}`;
 
-/**
- * Returns {topic, partition, offset, end, lag, lagMs} for each partition in which a group has an offset or a reader.
- * What is not known is undefined. Without a committed offset, the lag is known only in an empty partition.
- */
-export async function loadOffsets({ groupId, members }, { signal }) {
-  const offsets = await list("GroupService/ListGroupOffsets", "offsets", { groupId, includeLagMs: true }, { signal });
-  const committed = offsets.map((one) => {
-    const end = one.highWatermark < 0 ? undefined : Number(one.highWatermark);
-    return { ...one, end, lag: end === undefined ? undefined : Math.max(0, end - one.offset) };
-  });
-  const known = new Set(offsets.map(partitionKey));
-  const others = members.flatMap((member) => member.partitions).filter((one) => !known.has(partitionKey(one)));
-  const uncommitted = (await offsetRanges(others, { signal })).map(({ start, end }, at) => {
-    const lag = end !== undefined && start === end ? 0 : undefined;
-    return { ...others[at], end, lag, lagMs: lag };
-  });
-  return [...committed, ...uncommitted].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition);
+export const listLags = (request, { signal }) => list("GroupService/ListGroupLags", "groups", request, { signal });
+
+/** Returns a group's `lag`, and its `partitions`, each with its `topic` and `isAbandoned`. */
+export async function loadLag(groupId, options) {
+  const [group] = await listLags({ groupIds: [groupId], includePartitions: true, includeAges: true }, options);
+  const partitions = (group?.topics ?? []).flatMap(({ topic, isAbandoned, partitions }) =>
+    partitions.map((one) => ({ ...one, topic, isAbandoned })),
+  );
+  return { lag: group?.lag, partitions };
 }
 
-/** The lag of all partitions, as texts. It has "at least" before it if that of some partitions is not known. */
-export function totalLag(offsets = []) {
-  const total = (field, format) => {
-    const values = offsets.map((one) => one[field]).filter((one) => one !== undefined);
-    return values.length ? `${values.length < offsets.length ? "at least " : ""}${format(values)}` : UNKNOWN;
-  };
-  return {
-    records: total("lag", (values) => count(sum(values))),
-    time: total("lagMs", (values) => duration(values.reduce((a, b) => Math.max(a, b)))),
-  };
+export const lagInRecords = (lag) => bounded(lag, lag?.records, lag?.uncertainRecords > 0, count);
+export const lagInTime = (lag) => bounded(lag, lag?.ageMs, lag?.ageMs > Number(lag?.certainAgeMs ?? 0), duration);
+
+function bounded(lag, value, isUpperBound, format) {
+  if (value === undefined) return UNKNOWN;
+  if (!lag.unknownPartitions) return `${isUpperBound ? "up to " : ""}${format(value)}`;
+  return value > 0 && !isUpperBound ? `at least ${format(value)}` : UNKNOWN;
 }

@@ -1,17 +1,17 @@
 // One group of any protocol: its lag, its members and its last rebalances.
 
-import { DeleteGroup, ResetOffsets } from "../changes/groups.js";
+import { DeleteGroup, ResetOffsets, SkipRecord } from "../changes/groups.js";
 import { call } from "../lib/api.js";
 import { count, duration, partitionList, plural, ranges, time, visible, words } from "../lib/format.js";
-import { partitionKey, loadOffsets, totalLag } from "../lib/lag.js";
+import { lagInRecords, lagInTime, loadLag, partitionKey } from "../lib/lag.js";
 import { useLoad } from "../lib/load.js";
-import { html, useRef } from "../lib/preact.js";
+import { html } from "../lib/preact.js";
 import { link } from "../lib/route.js";
 import { ChangeButton } from "../ui/change.js";
 import { Badge, Empty, Figures, Loaded, Name, Page, Section, Tabs } from "../ui/parts.js";
 import { Settings } from "../ui/settings.js";
 import { Table } from "../ui/table.js";
-import { GroupState, isShare, typeOf } from "./groups.js";
+import { Abandoned, GroupState, isShare, typeOf } from "./groups.js";
 
 const TABS = { status: "Status", settings: "Settings" };
 
@@ -23,15 +23,12 @@ export function Group({ name, rest: [tab] }) {
   );
   const group = state.data;
   const hasOffsets = Boolean(group) && !isShare(group);
-  // The newest members, without a new key, for which the table would show a placeholder again.
-  const newest = useRef(null);
-  newest.current = group;
-  const load = (options) => (hasOffsets ? loadOffsets(newest.current, options) : undefined);
-  const offsets = useLoad(load, [hasOffsets], 3000);
+  const offsets = useLoad((options) => (hasOffsets ? loadLag(name, options) : undefined), [name, hasOffsets], 3000);
+  const partitions = offsets.data?.partitions;
   const actions = hasOffsets
     ? html`<${ChangeButton} label="Delete" dialog=${DeleteGroup} group=${group} /> ${
-          offsets.data?.length > 0 &&
-          html`<${ChangeButton} label="Reset offsets" dialog=${ResetOffsets} group=${group} offsets=${offsets.data} />`
+          partitions?.length > 0 &&
+          html`<${ChangeButton} label="Reset offsets" dialog=${ResetOffsets} group=${group} offsets=${partitions} />`
         }`
     : group && html`<a class="button" href=${link(["queues", name])}>Show its queue</a>`;
   const about = group && [
@@ -55,15 +52,15 @@ export function Group({ name, rest: [tab] }) {
 }
 
 function Status({ group, offsets }) {
-  const lag = totalLag(offsets.data);
+  const lag = offsets.data?.lag;
   const figures = [
     ["State", html`<${GroupState} group=${group} />`],
     ["Members", count(group.members.length)],
     ...(isShare(group)
       ? []
       : [
-          ["Lag in records", lag.records],
-          ["Lag in time", lag.time],
+          ["Lag in records", lagInRecords(lag)],
+          ["Lag in time", lagInTime(lag)],
         ]),
     [typeOf(group) === "classic" ? "Generation" : "Epoch", group.generation],
   ];
@@ -74,7 +71,14 @@ function Status({ group, offsets }) {
     ${
       !isShare(group) &&
       html`<${Section} title="Offsets">
-        <${Loaded} state=${offsets}>${(rows) => html`<${Offsets} ...${{ group, rows }} />`}<//>
+        <${Loaded} state=${offsets}>${(data) => html`<${Offsets} group=${group} rows=${data.partitions} />`}<//>
+        ${
+          lag?.uncertainRecords > 0 &&
+          html`<p class="muted">
+            Without a commit, all records of a partition count. A consumer that began at the end does not read those
+            from before its start, and the node does not know where it began.
+          </p>`
+        }
       <//>`
     }
     <${Section} title="Members">
@@ -96,13 +100,17 @@ function Offsets({ group, rows }) {
     group.members.flatMap((member) => member.partitions.map((one) => [partitionKey(one), member])),
   );
   const reader = (one) => readers.get(partitionKey(one))?.clientId;
-  const next = ({ topic, partition, offset }) =>
-    link(["topics", topic, "messages"], { from: "offset", at: offset, partition });
+  const next = ({ topic, partition, committedOffset }) =>
+    link(["topics", topic, "messages"], { from: "offset", at: committedOffset, partition });
+  const change = (label, name, dialog, only) =>
+    html`<${ChangeButton} name="${name} ${partitionKey(only)}" offsets=${[only]} ...${{ label, dialog, group, only }} />`;
   const columns = [
     {
       title: "Topic",
-      value: (one) => one.topic,
-      show: ({ topic }) => html`<${Name} text=${topic} to=${["topics", topic]} />`,
+      isId: true,
+      value: partitionKey,
+      show: ({ topic, isAbandoned }) =>
+        html`<${Name} text=${topic} to=${["topics", topic]} /> <${Abandoned} isAbandoned=${isAbandoned} />`,
     },
     { title: "Partition", isNumber: true, value: (one) => one.partition },
     {
@@ -115,19 +123,32 @@ function Offsets({ group, rows }) {
       title: "Committed",
       isNumber: true,
       isMinor: true,
-      value: (one) => one.offset,
-      show: (one) => one.offset && html`<a href=${next(one)}>${count(one.offset)}</a>`,
+      value: (one) => one.committedOffset,
+      show: (one) => one.committedOffset && html`<a href=${next(one)}>${count(one.committedOffset)}</a>`,
     },
     {
       title: "End",
       isNumber: true,
       isMinor: true,
-      show: (one) => count(one.end),
+      show: (one) => count(one.highWatermark),
     },
-    { title: "Lag", isNumber: true, value: (one) => one.lag, show: (one) => count(one.lag) },
-    { title: "Lag in time", isNumber: true, value: (one) => one.lagMs, show: (one) => duration(one.lagMs) },
+    { title: "Lag", isNumber: true, value: (one) => one.lag.records, show: (one) => lagInRecords(one.lag) },
+    {
+      title: "Lag in time",
+      isNumber: true,
+      isMinor: true,
+      value: (one) => one.lag.ageMs,
+      show: (one) => lagInTime(one.lag),
+    },
+    {
+      isNumber: true,
+      show: (only) => html`
+        ${only.firstUnreadOffset && change("Skip one", "Skip one record of", SkipRecord, only)}${" "}
+        ${change("Reset", "Reset", ResetOffsets, only)}
+      `,
+    },
   ];
-  const empty = html`<${Empty} title="No committed offsets">The lag is known once a member has committed.<//>`;
+  const empty = html`<${Empty} title="No topics">The group has no committed offsets, and subscribes to no topic.<//>`;
   return html`<${Table} label="Offsets" ...${{ columns, rows, empty }} />`;
 }
 

@@ -1,4 +1,4 @@
-// One topic: its messages, partitions and settings.
+// One topic: its messages, partitions, groups and settings.
 
 import { Publish } from "../changes/publish.js";
 import { DeleteTopic, PurgeTopic } from "../changes/topics.js";
@@ -12,11 +12,12 @@ import { ChangeButton } from "../ui/change.js";
 import { Loaded, Name, Page, Tabs } from "../ui/parts.js";
 import { Settings } from "../ui/settings.js";
 import { Table } from "../ui/table.js";
+import { GroupList } from "./groups.js";
 import { Message } from "./message.js";
 import { Messages } from "./messages.js";
 import { Trouble, recordCount } from "./topics.js";
 
-const TABS = { messages: "Messages", partitions: "Partitions", settings: "Settings" };
+const TABS = { messages: "Messages", partitions: "Partitions", groups: "Groups", settings: "Settings" };
 
 export function Topic({ name, rest: [word, partition, offset], query }) {
   const { mayDescribeCluster } = useSession();
@@ -53,6 +54,7 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
         ${(rows) => html`<${Table} label="Partitions" columns=${COLUMNS} rows=${rows} />`}
       <//>`
     }
+    ${tab === "groups" && html`<${GroupList} topic=${name} />`}
     ${tab === "settings" && html`<${Settings} type="topic" name=${name} />`}
   `;
   const about =

@@ -1,0 +1,97 @@
+"""The lag of groups, as `Admin.list_group_lags` returns it. The node computes it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, fields
+from itertools import groupby
+from typing import Any
+
+from odradek.client.descriptions import GroupOffset
+
+
+@dataclass(frozen=True)
+class Lag:
+    """How far a group is behind in a partition, a topic, or all its topics."""
+
+    #: The offsets from the commit to the end that the log still has. Without a commit, all that it has.
+    records: int = 0
+    #: The part of `records` in partitions without a commit. A consumer that began at the end does not read them.
+    uncertain_records: int = 0
+    #: Partitions that are not counted, because their leader did not answer.
+    unknown_partitions: int = 0
+    #: The age of the first of `records`: 0 if there is none, None if it is not known or was not asked for.
+    age_ms: int | None = None
+    #: The same, but without a commit only of records that were written after the group's last rebalance.
+    certain_age_ms: int | None = None
+
+
+@dataclass(frozen=True)
+class PartitionLag:
+    """The lag of a group in one partition. An offset is None if there is none, or it is not known."""
+
+    partition: int
+    lag: Lag
+    committed_offset: int | None
+    high_watermark: int | None
+    first_unread_offset: int | None = None
+
+
+@dataclass(frozen=True)
+class TopicLag:
+    """The lag of a group in a topic that it has committed in or subscribes to."""
+
+    topic: str
+    lag: Lag
+    partitions: tuple[PartitionLag, ...] = ()
+    #: The group has members, and none subscribes to the topic. Its lag is not part of the group's.
+    is_abandoned: bool = False
+
+
+@dataclass(frozen=True)
+class GroupLag:
+    """The lag of a group in the topics that the user may describe."""
+
+    group_id: str
+    lag: Lag = Lag()
+    topics: tuple[TopicLag, ...] = ()
+
+
+def group_lag_of(message: Any) -> GroupLag:
+    topics = (
+        _value_of(TopicLag, topic, partitions=tuple(_value_of(PartitionLag, one) for one in topic.partitions))
+        for topic in message.topics
+    )
+    return GroupLag(message.group_id, _value_of(Lag, message.lag), tuple(topics))
+
+
+def _value_of(cls: Any, message: Any, **given: Any) -> Any:
+    for name in {one.name for one in fields(cls)} - given.keys():
+        if name == "lag":
+            given[name] = _value_of(Lag, message.lag)
+        else:
+            is_absent = message.DESCRIPTOR.fields_by_name[name].has_presence and not message.HasField(name)
+            given[name] = None if is_absent else getattr(message, name)
+    return cls(**given)
+
+
+def lag_of_commits(group_id: str, offsets: Sequence[GroupOffset]) -> GroupLag:
+    """Return the lag as far as a node before 0.4.0 tells it: only in partitions with a commit."""
+
+    def total(some: Sequence[GroupOffset]) -> Lag:
+        age_ms = max((one.lag_ms for one in some if one.lag_ms is not None), default=None)
+        return Lag(sum(one.lag or 0 for one in some), 0, sum(one.lag is None for one in some), age_ms, age_ms)
+
+    def of_topic(name: str, grouped: Iterable[GroupOffset]) -> TopicLag:
+        some = list(grouped)
+        partitions = (
+            PartitionLag(
+                one.partition, total([one]), one.offset, None if one.lag is None else one.high_watermark
+            )
+            for one in some
+        )
+        return TopicLag(name, total(some), tuple(partitions))
+
+    return GroupLag(
+        group_id, total(offsets), tuple(of_topic(*one) for one in groupby(offsets, lambda one: one.topic))
+    )

@@ -1,0 +1,58 @@
+"""Finds the groups that lag, and moves one partition of a group."""
+
+import pytest
+from playwright.sync_api import expect
+from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot, submit
+
+from odradek.client import TopicPartition
+
+
+@pytest.fixture(autouse=True)
+def _parcels(admin, producer):
+    admin.create_topic("parcels", partition_count=3)
+    for partition in [0, 1, 2] * 5:
+        producer.publish("parcels", b"x", partition=partition)
+
+
+def commit(admin, group, *offsets):
+    admin.set_group_offsets(group, {TopicPartition("parcels", index): at for index, at in enumerate(offsets)})
+
+
+def test_the_groups_of_a_topic_sort_by_lag_over_all_pages(page, admin):
+    for number in range(51):
+        commit(admin, f"depot-{number}", 5, 5, 2)
+    commit(admin, "depot-last", 1)
+    page.goto("#/topics/parcels/groups")
+    expect(page.locator("main")).to_contain_text("52 in all")
+    page.get_by_role("button", name="Lag", exact=True).click()
+    first = page.locator("tbody tr").first.locator("td")
+    expect(first).to_contain_text(["depot-last", "up to 14", "s"])
+    screenshot(page, "groups-of-a-topic")
+    page.goto("#/groups")
+    expect(page.locator("main")).to_contain_text("billing")
+    page.get_by_label("Search groups").fill("depot")
+    page.get_by_role("button", name="Lag", exact=True).click()
+    expect(first).to_contain_text(["depot-last", "up to 14"])
+
+
+@pytest.mark.parametrize("by", ["console", "command"])
+def test_one_record_is_skipped_and_one_partition_is_reset(page, admin, tmp_path, by):
+    commit(admin, "depot", 1, 4)
+    admin.delete_records({TopicPartition("parcels", 0): 2})
+    page.goto("#/groups/depot")
+    expect(page.locator(".figures")).to_contain_text("up to 9")
+    screenshot(page, "group-without-a-commit")
+    for button, effect, offsets in [
+        ("Skip one record of parcels/0", "skip the record at offset 2 of parcels/0", [3, 4]),
+        ("Reset parcels/1", "read 4 records again.", [3, 0]),
+    ]:
+        dialog = open_dialog(page, button)
+        expect(dialog).to_contain_text(effect)
+        if by == "console":
+            assert_accessible(page)
+            screenshot(page, f"changes/{button.split()[0].lower()}-in-a-partition")
+            submit(dialog)
+        else:
+            run_command(dialog, tmp_path)
+            page.keyboard.press("Escape")
+        assert [one.offset for one in admin.list_group_offsets("depot")] == offsets

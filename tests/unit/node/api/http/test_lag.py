@@ -1,0 +1,88 @@
+"""Which of librdkafka's groups have unread records, by the series of `OdradekGroupStalled` and by `doctor`."""
+
+import asyncio
+import re
+
+import pytest
+from confluent_kafka import Consumer, Producer
+from tests.support.security.grpc_permissions import START, call
+from tests.support.waiting import until
+
+from odradek.client.doctor.diagnosis import diagnose
+from odradek.client.doctor.facts import Facts, GroupSample, LagFact
+from odradek.node.api.http import cluster
+from odradek.node.api.http.scrapes import Content, Scrapes
+from odradek.storage.log import timestamps
+
+SERIES = "kafka_consumergroup_lag", "odradek_group_lag_records", "odradek_group_has_unread"
+
+
+async def series(server):
+    """The values of `SERIES` for the only group, with None for one that is missing."""
+    page = b"".join((await Scrapes(server._sources).scrape("", Content.CLUSTER)).chunks).decode()
+    return [(found := re.search(rf"\n{name}{{.*}} (\d+)", page)) and int(found[1]) for name in SERIES]
+
+
+async def publish(node, count=1, **record):
+    await call(node, {}, "Publish", {"topic": "t", "records": [{"value": "dg==", **record}] * count})
+
+
+async def test_an_emptied_topic_has_lag_only_for_kafka_exporter(broker, server, node, monkeypatch):
+    await broker.create_topic("t", 1)
+    await call(node, {}, "SetGroupOffsets", {"group_id": "g", "positions": [START]})
+    await publish(node, 9)
+    assert await series(server) == [9, 9, 1]
+    monkeypatch.setattr(cluster, "SEARCH_S", 0)
+    assert await series(server) == [9, 9, 1]
+    node.replicas.delete_before(node.replicas.find("t", 0), 9)
+    assert await series(server) == [9, 0, 0]
+
+
+@pytest.mark.ci
+async def test_markers_and_aborted_records_are_nothing_to_read(broker, server, node, monkeypatch):
+    def abort():
+        producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "x"})
+        producer.init_transactions(30)
+        for _ in range(3):
+            producer.begin_transaction()
+            producer.produce("t", b"v")
+            producer.flush(30)
+            producer.abort_transaction(30)
+        producer.close()
+
+    monkeypatch.setattr(timestamps, "SKIPPED_BATCHES_MAX", 2)
+    monkeypatch.setattr(cluster, "SEARCH_S", 30)
+    await broker.create_topic("t", 1)
+    await call(node, {}, "SetGroupOffsets", {"group_id": "g", "positions": [START]})
+    await asyncio.to_thread(abort)
+    await until(lambda: node.replicas.find("t", 0).last_stable_offset == 6)
+    assert await series(server) == [6, 6, 0]
+    await publish(node)
+    assert await series(server) == [7, 7, 1]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+async def test_without_a_commit_only_a_record_after_the_assignment_is_unread(broker, server, node, protocol):
+    await broker.create_topic("t", 1)
+    await publish(node, 5)
+    consumer = Consumer(
+        {"bootstrap.servers": broker.bootstrap_servers, "group.id": "g", "group.protocol": protocol}
+    )
+    try:
+        consumer.subscribe(["t"])
+        async with asyncio.timeout(30):
+            while (found := await series(server))[-1] is None:
+                await asyncio.to_thread(consumer.poll, 0.1)
+        assert found == [None, 5, 0]
+        await publish(node)
+        assert await series(server) == [None, 6, 1]
+    finally:
+        await asyncio.to_thread(consumer.close)
+
+
+def test_doctor_says_that_it_cannot_tell_where_a_consumer_began():
+    lags = (LagFact("g", "t", 5, 0, 5, 900_000),)
+    (found,) = diagnose(Facts(groups=(GroupSample("g", "stable", frozenset("m")),), lags=lags))
+    assert found.severity == "note" and "cannot tell" in found.problem
+    assert not diagnose(Facts(lags=lags))
