@@ -23,6 +23,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from obstore.store import S3Store
 
+from odradek.common import text_files
+
 if TYPE_CHECKING:
     from obstore.store import ClientConfig, S3Config
 
@@ -149,10 +151,10 @@ def _client_options() -> ClientConfig:
     is_plain = any(url.startswith("http://") for url in endpoints.values())
     options: ClientConfig = {"allow_http": is_plain, "timeout": _REQUEST_MAX}
     if bundle := os.environ.get("AWS_CA_BUNDLE"):
-        path = Path(bundle).expanduser()
         try:
-            options["root_certificate"] = path.read_bytes()
-            ssl.create_default_context(cafile=path)
+            pem = text_files.read(Path(bundle).expanduser()).encode("ascii", "ignore").decode() + "\n"
+            ssl.create_default_context(cadata=pem)  # only to check it
+            options["root_certificate"] = pem
         except OSError as error:
             why = (
                 "it is no file of certificates in PEM format"
@@ -218,7 +220,7 @@ def _broken_connection(server: str, causes: str) -> _S3Failure:
         advice = _CERTIFICATE_ADVICE.get(fault, "")
         return _S3Failure(f"the certificate of {server} is not trusted ({fault}){advice}")
     if "InvalidContentType" in causes:
-        return _S3Failure(f"{server} does not speak TLS: does its URL begin with http://?")
+        return _S3Failure(f"{server} does not speak TLS: check the port, or use http://")
     if "TimedOut" in causes or "kind: Timeout" in causes:
         return _S3Failure(f"the request to {server} timed out", True, is_timeout=True)
     if "Incomplete" in causes:
