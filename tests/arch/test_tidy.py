@@ -245,6 +245,7 @@ def test_nothing_swallows_everything() -> None:
 
 #: Modules that open a file for reading themselves, with what they read.
 OPEN_FILES = {
+    "client/odradek/client/backup/lock.py": "a file of the kernel",
     "client/odradek/client/backup/store.py": "backups, which are no text of a person",
     "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
     "node/odradek/node/runtime/machine_limits.py": "files of the kernel",

@@ -24,11 +24,11 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from hashlib import sha256
+from pathlib import Path
 from typing import Final
 
 from odradek.client.backup.archive import BackupError
 from odradek.client.backup.store import BackupStore
-from odradek.common import text_files
 
 EXPIRY_S: Final = 60.0
 BEAT_S: Final = 10.0
@@ -196,7 +196,7 @@ def _remove(store: BackupStore, name: str) -> None:
 def _system() -> str:
     """Return a name that is equal where process ids mean the same. The host's name is not: containers can share it."""
     try:
-        system = text_files.read("/proc/sys/kernel/random/boot_id") + os.readlink("/proc/self/ns/pid")
+        system = Path("/proc/sys/kernel/random/boot_id").read_text() + os.readlink("/proc/self/ns/pid")
     except OSError:
         return secrets.token_hex(8)
     return sha256(system.encode()).hexdigest()[:16]
