@@ -58,6 +58,26 @@ controllers:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 
+serviceAccount:
+  # Without either of these, the pods have the namespace's default account. `name` alone names one that exists.
+  create: false
+  name: ""
+  # For the account that the chart creates, such as a cloud role with which `odradek backup` reaches a bucket.
+  annotations: {}
+
+# The `broker.rack` of each broker, by one of these.
+rack:
+  # A label of the pod's machine, such as topology.kubernetes.io/zone. It needs `serviceAccount`.
+  nodeLabel: ""
+  # The racks of pod 0, 1 and so on, repeated for further pods. This does not place the pods.
+  names: []
+
+# Options for the next start of single pods, after a loss. A change restarts no pod. README.md has the steps.
+recovery: {}
+  # odradek-0:
+  #   lostDirectories: [ID]      # --lost-directory
+  #   forceVotersAt: 1767225600  # --force-voters, for one start in the hour after this output of `date +%s`
+
 antiAffinity:
   # `required` keeps two pods of one role off the same machine. `preferred` allows it if there is no other place.
   mode: required

@@ -25,6 +25,15 @@ controller: {{ include "odradek.name" . }}-controller
 {{- end }}
 {{- end }}
 
+{{/* The service account of the pods, or nothing. With --reuse-values, what an earlier chart lacked is missing: hence the parentheses. */}}
+{{- define "odradek.account" -}}
+{{- if (.Values.serviceAccount).name -}}
+{{ .Values.serviceAccount.name }}
+{{- else if (.Values.serviceAccount).create -}}
+{{ include "odradek.name" . }}
+{{- end -}}
+{{- end }}
+
 {{- define "odradek.selector" -}}
 app.kubernetes.io/name: odradek
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

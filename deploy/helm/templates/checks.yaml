@@ -22,6 +22,39 @@
 {{- fail (printf "the chart decides %s: remove it from settings" .) -}}
 {{- end -}}
 {{- end -}}
+{{- if gt (list (.Values.rack).nodeLabel (.Values.rack).names (get .Values.settings "broker.rack") | compact | len) 1 -}}
+{{- fail "give only one of rack.nodeLabel, rack.names and the setting broker.rack" -}}
+{{- end -}}
+{{- if and (.Values.rack).nodeLabel (not (include "odradek.account" .)) -}}
+{{- fail "rack.nodeLabel needs serviceAccount.create=true or serviceAccount.name: that account gets the right to read machines" -}}
+{{- end -}}
+
+{{- $brokers := list -}}
+{{- range until $replicas -}}
+{{- $brokers = printf "%s-%d" $name . | append $brokers -}}
+{{- end -}}
+{{- $controllers := list -}}
+{{- range until $voters -}}
+{{- $controllers = printf "%s%s-%d" $name ($.Values.separateRoles | ternary "-controller" "") . | append $controllers -}}
+{{- end -}}
+{{- $forced := list -}}
+{{- range $pod, $options := .Values.recovery -}}
+{{- if and ($options).lostDirectories (not (has $pod $brokers)) -}}
+{{- fail (printf "recovery.%s.lostDirectories: the brokers are %s to %s. Name one of them, or empty the list with --set-json" $pod (first $brokers) (last $brokers)) -}}
+{{- end -}}
+{{- if ($options).forceVotersAt -}}
+{{- if not (has $pod $controllers) -}}
+{{- fail (printf "recovery.%s.forceVotersAt: the voters are %s" $pod (join ", " $controllers)) -}}
+{{- end -}}
+{{- if gt (int64 $options.forceVotersAt) (now | unixEpoch | add 600) -}}
+{{- fail (printf "recovery.%s.forceVotersAt is in the future: give the output of `date +%%s`" $pod) -}}
+{{- end -}}
+{{- $forced = append $forced $pod -}}
+{{- end -}}
+{{- end -}}
+{{- if gt (len $forced) 1 -}}
+{{- fail (printf "%s would each become a cluster: set forceVotersAt to 0 for all but one" (join " and " $forced)) -}}
+{{- end -}}
 
 {{- /* What the running cluster was made with. `helm template` asks no cluster, and skips this. */ -}}
 {{- with dig "metadata" "annotations" dict (lookup "v1" "ConfigMap" .Release.Namespace $name) -}}

@@ -11,3 +11,12 @@ metadata:
 data:
   server.properties: |
     {{- include "odradek.properties" . | trim | nindent 4 }}
+  {{- /* Not in the pods' template: a change there would restart healthy pods, and wait for the broken one. */}}
+  {{- range $pod, $options := .Values.recovery }}
+  {{- with ($options).lostDirectories }}
+  {{ $pod }}.lost-directories: {{ join " " . | quote }}
+  {{- end }}
+  {{- with ($options).forceVotersAt }}
+  {{ $pod }}.force-voters-at: {{ int64 . | quote }}
+  {{- end }}
+  {{- end }}

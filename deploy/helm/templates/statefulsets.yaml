@@ -1,9 +1,11 @@
 {{- $tls := .Values.tls }}
 {{- $auth := .Values.auth }}
 {{- $scheme := $tls.secretName | empty | ternary "HTTP" "HTTPS" }}
+{{- $restricted := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
 {{- range $component, $name := include "odradek.sets" . | fromYaml }}
 {{- $isBroker := eq $component "broker" }}
 {{- $own := $isBroker | ternary $.Values $.Values.controllers }}
+{{- $rack := and $isBroker $.Values.rack | default dict }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: %s" (include "odradek.selector" $) $component }}
 ---
 apiVersion: apps/v1
@@ -29,6 +31,9 @@ spec:
       annotations:
         {{- merge (dict "odradek/settings" (include "odradek.properties" $ | sha256sum)) $.Values.podAnnotations | toYaml | nindent 8 }}
     spec:
+      {{- with include "odradek.account" $ }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       # A service whose name begins with kafka would give variables that look like settings.
       enableServiceLinks: false
@@ -47,6 +52,32 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             {{- list (dict "weight" 100 "podAffinityTerm" $term) | toYaml | nindent 12 }}
           {{- end }}
+      {{- with ($.Values.rack).nodeLabel }}
+      topologySpreadConstraints:
+        - {topologyKey: {{ quote . }}, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{ toJson $term.labelSelector }}}
+      {{- end }}
+      {{- with $rack.nodeLabel }}
+      # A container of its own, so that the node never has the token.
+      initContainers:
+        - name: rack
+          image: {{ $.Values.image | quote }}
+          imagePullPolicy: {{ $.Values.imagePullPolicy }}
+          command:
+            - python3
+            - -c
+            - |
+              {{- $.Files.Get "files/read_rack.py" | trim | nindent 14 }}
+          args: ["$(MACHINE)", {{ quote . }}, /etc/odradek/account, /tmp/rack]
+          env:
+            - name: MACHINE
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
+          resources: {{ toJson $own.resources }}
+          securityContext: {{ toJson $restricted }}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            - {name: account, mountPath: /etc/odradek/account, readOnly: true}
+      {{- end }}
       containers:
         - name: odradek
           image: {{ $.Values.image | quote }}
@@ -67,7 +98,37 @@ spec:
               {{- else }}
               id=$((900 + number)) roles=controller advertised=CONTROLLER://$POD_HOST:9093
               {{- end }}
-              exec odradek start --config /etc/odradek/settings/server.properties \
+              {{- if $rack.nodeLabel }}
+              rack=$(cat /tmp/rack)
+              set -- --set broker.rack="$rack"
+              {{- else if $rack.names }}
+              set -- {{ join " " $rack.names }}
+              shift $((number % $#))
+              set -- --set broker.rack="$1"
+              {{- end }}
+              recovery=/etc/odradek/settings/$POD_NAME
+              if [ -f "$recovery.lost-directories" ]; then
+                for lost in $(cat "$recovery.lost-directories"); do set -- "$@" --lost-directory="$lost"; done
+              fi
+              # A forgotten value must neither drop the voters again, nor found a cluster on an empty volume.
+              if [ -f "$recovery.force-voters-at" ]; then
+                at=$(cat "$recovery.force-voters-at")
+                used=/var/lib/odradek/force-voters-$at
+                if [ $(($(date +%s) - at)) -gt 3600 ]; then
+                  echo "forceVotersAt=$at is ignored: it is older than an hour" >&2
+                elif [ -e "$used" ]; then
+                  echo "forceVotersAt=$at is ignored: an earlier start has used it" >&2
+                else
+                  touch "$used"
+                  sync /var/lib/odradek
+                  if grep -qs '^cluster.id=.' /var/lib/odradek/data/meta.properties; then
+                    set -- "$@" --force-voters
+                  else
+                    echo "forceVotersAt=$at is ignored: this volume has no metadata" >&2
+                  fi
+                fi
+              fi
+              exec odradek start --config /etc/odradek/settings/server.properties "$@" \
                 --set node.id="$id" --set process.roles="$roles" --set advertised.listeners="$advertised" \
                 --set listeners="$(echo "$advertised" | sed "s/$POD_HOST//g")"
           env:
@@ -112,10 +173,7 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           resources: {{ toJson $own.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{ toJson $restricted }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/odradek}
             - {name: tmp, mountPath: /tmp}
@@ -128,6 +186,13 @@ spec:
             {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        {{- if $rack.nodeLabel }}
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt}
+        {{- end }}
         - name: settings
           configMap: {name: {{ include "odradek.name" $ }}}
         {{- if $tls.secretName }}

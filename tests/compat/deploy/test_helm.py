@@ -1,6 +1,9 @@
 """The Helm chart renders, refuses what cannot work, and its pods form real clusters."""
 
 import json
+import re
+import shutil
+import time
 
 import pytest
 from tests.compat.deploy.chart import (
@@ -24,6 +27,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 MONITORED = {"serviceMonitor": {"enabled": True}}
 SEPARATE = {"separateRoles": True}
 ALONE = {"replicas": 1, "voters": 1, "settings": {"default.replication.factor": 1, "min.insync.replicas": 1}}
+ZONES = {"serviceAccount": {"create": True}, "rack": {"nodeLabel": "topology.kubernetes.io/zone"}}
 
 SCRAPE = """
 import base64, ssl, sys, urllib.request as web
@@ -39,7 +43,7 @@ def namespaces():
 
 
 @pytest.mark.parametrize(
-    "values", [{}, ALONE, SEPARATE | SECURED | MONITORED], ids=["default", "alone", "all"]
+    "values", [{}, ALONE, SEPARATE | SECURED | MONITORED | ZONES], ids=["default", "alone", "all"]
 )
 def test_lint(values):
     done = helm("lint", "--strict", CHART, values=values)
@@ -57,6 +61,14 @@ def test_lint(values):
         ({"settings": {"listeners": "PLAINTEXT://:1"}}, "the chart decides listeners"),
         (SECURED | {"settings": {"super.users": "User:a"}}, "the chart decides super.users"),
         ({"settings": {"log": {"retention": {"hours": 1}}}}, "settings"),
+        ({"rack": ZONES["rack"]}, "needs serviceAccount"),
+        (ZONES | {"settings": {"broker.rack": "a"}}, "only one of"),
+        ({"rack": {"names": ["a b"]}}, "names"),
+        ({"recovery": {"odradek-0": {"lostDirectories": ["a b"]}}}, "lostDirectories"),
+        ({"recovery": {"odradek-3": {"lostDirectories": ["a" * 22]}}}, "odradek-0 to odradek-2"),
+        (SEPARATE | {"recovery": {"odradek-0": {"forceVotersAt": 1}}}, "voters are odradek-controller-0"),
+        ({"recovery": {"odradek-0": {"forceVotersAt": 10**12}}}, "in the future"),
+        ({"recovery": {f"odradek-{n}": {"forceVotersAt": 1} for n in (0, 1)}}, "each become a cluster"),
     ],
 )
 def test_values_that_cannot_work_are_refused(values, said):
@@ -184,3 +196,57 @@ def test_one_node_with_tls_alone(tmp_path):
         pods.await_ready(["odradek-0"])
         assert "created" in pods.odradek("topic", "create", "orders")
         assert pods.inside("odradek-0", "odradek", "topic", "list", "--no-tls").returncode != 0
+
+
+@pytest.mark.usefixtures("namespaces")
+def test_pods_recover_from_lost_volumes_and_forgotten_values_do_nothing(tmp_path):
+    racks, recovery = {"rack": {"names": ["a", "b"]}}, {}
+    templates = pods_of(rendered(racks))
+    first, second, third = templates
+    with Pods(templates, tmp_path) as pods:
+
+        def run(*names):
+            objects = rendered(racks | {"recovery": recovery})
+            assert pods_of(objects) == templates, "no other pod restarts"
+            for name in names:
+                pods.run(name, templates[name], objects["ConfigMap", "odradek"])
+
+        def lose(name):
+            pods.kill(name)
+            shutil.rmtree(tmp_path / name / "data")
+
+        def logged(name, pattern):
+            return wait_until(lambda: re.search(pattern, pods.log(name)), 90, lambda: pods.log(name))
+
+        run(*templates)
+        pods.await_ready(templates)
+        assert [one["rack"] for one in json.loads(pods.odradek("cluster", "-o", "json"))["nodes"]] == list(
+            "aba"
+        )
+        pods.odradek("topic", "create", "scratch", "-p", "1", "-r", "1")
+        pods.odradek("cluster", "reassign", "scratch/0:2", "--wait")
+        write = "echo lost | odradek produce scratch; echo kept | odradek produce orders"
+        assert pods.inside(first, "sh", "-ec", write).returncode == 0
+
+        lose(second)
+        lose(third)
+        for age_s in 7200, 0:
+            pods.kill(first)
+            recovery[first] = {"forceVotersAt": int(time.time()) - age_s}
+            run(first)
+            logged(first, "older than an hour" if age_s else "continues without node 1, 2")
+        run(second, third)
+        recovery[third] = {"lostDirectories": [logged(third, r"--lost-directory.([\w-]+)")[1]]}
+        pods.kill(third)
+        run(third)
+        pods.await_ready(templates)
+        assert voters_of(pods) == [0]
+        pods.odradek("cluster", "voters", "add", "1", "2", "--yes")
+
+        for end, reason in (pods.stop, "has used it"), (lose, "has no metadata"), (pods.stop, "has used it"):
+            end(first)
+            run(first)
+            logged(first, reason)
+            pods.await_ready(templates)
+            assert voters_of(pods) == [0, 1, 2]
+        assert pods.odradek("consume", "orders", "-e") == "kept\n"

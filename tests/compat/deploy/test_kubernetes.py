@@ -6,12 +6,14 @@ import secrets
 import shutil
 import ssl
 import subprocess
+import sys
 import urllib.error
 import urllib.request
 
 import pytest
 from tests.compat.deploy.chart import CHART, SECURED, Pods, helm
 from tests.compat.deploy.compose import why_not
+from tests.support.processes.earlier_code import unpack_commit
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
 
@@ -52,8 +54,10 @@ class Api:
             return self.ask("/api/v1/namespaces/default")
         return None
 
-    def upgrade(self, values):
-        return helm("upgrade", "--install", "odradek", CHART, values=values, kubeconfig=self.kubeconfig)
+    def upgrade(self, values, *options, chart=CHART):
+        return helm(
+            "upgrade", "--install", "odradek", chart, *options, values=values, kubeconfig=self.kubeconfig
+        )
 
 
 @pytest.fixture
@@ -78,7 +82,7 @@ def api(tmp_path):
         start(f"etcd --listen-client-urls={store} --advertise-client-urls={store} --listen-peer-urls={peers}")
         start(f"""kube-apiserver --etcd-servers={store} --bind-address={HOST} --advertise-address={HOST}
             --secure-port={port} --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/24
-            --token-auth-file=tokens
+            --token-auth-file=tokens --authorization-mode=RBAC
             --tls-cert-file=server.pem --tls-private-key-file=server.pem --service-account-issuer={found.url}
             --service-account-key-file=server.pem --service-account-signing-key-file=server.pem""")
         wait_until(found.answers, 60, lambda: (folder / "kube-apiserver.log").read_text()[-2000:])
@@ -169,3 +173,43 @@ def test_separate_roles_are_admitted_and_changes_that_break_a_cluster_are_refuse
     ):
         assert said in api.upgrade(values | change).stderr
     assert api.upgrade(values | SECURED | {"updateStrategy": "OnDelete"}).returncode == 0
+
+
+def test_the_values_of_the_first_chart_are_reused_and_take_the_new_ones(api, tmp_path):
+    unpack_commit("57c23cc9", tmp_path)
+    assert api.upgrade(SECURED, chart=str(tmp_path / "deploy" / "helm")).returncode == 0
+
+    def reuse(assignments):
+        done = api.upgrade({}, "--reuse-values", "--set", assignments)
+        assert done.returncode == 0, done.stderr
+        pod = api.ask("/apis/apps/v1/namespaces/shop/statefulsets/odradek")["spec"]["template"]["spec"]
+        files = api.ask("/api/v1/namespaces/shop/configmaps/odradek")["data"]
+        return pod.get("serviceAccountName"), files.get("odradek-0.force-voters-at")
+
+    assert reuse("replicas=3") == (None, None)
+    assert reuse("recovery.odradek-0.forceVotersAt=1700000000") == (None, "1700000000")
+    assert reuse("serviceAccount.create=true,rack.nodeLabel=zone") == ("odradek", "1700000000")
+    assert reuse("recovery.odradek-0.forceVotersAt=0") == ("odradek", None)
+
+
+def test_a_pod_reads_its_rack_from_its_machine_with_its_own_account(api, tmp_path):
+    done = api.upgrade({"serviceAccount": {"create": True}, "rack": {"nodeLabel": "zone"}})
+    assert (done.returncode, done.stderr) == (0, "")
+    wait_until(lambda: len(api.ask(PODS)["items"]) == 3, 60, "three pods")
+    pod = api.ask(PODS)["items"][0]["spec"]
+    (init,) = pod["initContainers"]
+    for name, labels in ("placed", {"zone": "north"}), ("bare", {}):
+        api.ask("/api/v1/nodes", "POST", {"metadata": {"name": name, "labels": labels}})
+    shutil.copy(tmp_path / "kubernetes" / "ca.pem", tmp_path / "ca.crt")
+    variables = {"KUBERNETES_SERVICE_HOST": HOST, "KUBERNETES_SERVICE_PORT": api.url.rpartition(":")[2]}
+
+    def error_on(machine, account=pod["serviceAccountName"]):
+        granted = api.ask(f"/api/v1/namespaces/shop/serviceaccounts/{account}/token", "POST", {"spec": {}})
+        (tmp_path / "token").write_text(granted["status"]["token"])
+        here = {"$(MACHINE)": machine, "/etc/odradek/account": tmp_path, "/tmp/rack": tmp_path / "rack"}
+        command = [sys.executable, *init["command"][1:], *(here.get(one, one) for one in init["args"])]
+        return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60).stderr
+
+    assert "has no label zone" in error_on("bare")
+    assert "forbidden" in error_on("placed", "default")
+    assert (error_on("placed"), (tmp_path / "rack").read_text()) == ("", "north")
