@@ -28,7 +28,7 @@ _BY_SIZE: Final = "retention.bytes"
 
 
 @dataclass(slots=True)
-class _Scan:
+class _RetentionScan:
     """How far retention reaches in one partition. It deletes only from the oldest record on."""
 
     left_bytes: int
@@ -48,7 +48,7 @@ class TopicExpiry:
         self._positions: defaultdict[str, dict[int, int]] = defaultdict(dict)  # by group and partition
         self._share_groups: set[str] = set()
         self._holders: set[str] = set()  # the queues whose unfinished messages outlast `retention.ms`
-        self._scans: dict[int, _Scan] = {}
+        self._scans: dict[int, _RetentionScan] = {}
         self._behind: set[str] = set()
         self._counts: Counter[str] = Counter()
         self.exceeded: set[str] = set()
@@ -64,7 +64,7 @@ class TopicExpiry:
     def add_batch(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader, count: int) -> None:
         """Take the next batch of a partition, of which `count` records are restored."""
         if partition.index not in self._scans:
-            self._scans[partition.index] = _Scan(sum(one.size_bytes for one in partition.chunks))
+            self._scans[partition.index] = _RetentionScan(sum(one.size_bytes for one in partition.chunks))
         scan, life_ms = self._scans[partition.index], self._limits[_BY_TIME]
         scan.left_bytes -= header.size
         scan.is_old &= min(life_ms, header.written_ms) >= 0 and self._ends_soon(header.written_ms, life_ms)

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from odradek.node.groups.records import Topology
+from odradek.node.groups.share.records import QueueEnd
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.between_nodes import QueueEnd
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 
 NO_MEMBER_ID = ""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from odradek.proto.kafka.messages.between_nodes import QueueEnd, SharePartitionUpdate
-from odradek.proto.kafka.schema import Message, array, string, uuid
+from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
+from odradek.proto.kafka.schema import Message, Struct, array, int64, string, uuid
 
 
 class ShareStateRecord(Message, key=16, versions="0", flexible="0+"):
@@ -11,6 +11,13 @@ class ShareStateRecord(Message, key=16, versions="0", flexible="0+"):
 
     group_id: str = string("0+")
     updates: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
+
+
+class QueueEnd(Struct):
+    """Where a queue ended in each partition of a topic when it was deleted."""
+
+    topic_id: bytes = uuid("0+")
+    offsets: list[int] = array(int64, "0+")
 
 
 class ShareStateTombstone(Message, key=17, versions="0", flexible="0+"):

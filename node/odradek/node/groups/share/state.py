@@ -18,12 +18,11 @@ from odradek.common.slices import Steps
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.records import encode_pieces
 from odradek.node.coordinator.result import MachineContext, Result, Token
-from odradek.node.groups.share.records import ShareStateRecord, ShareStateTombstone
+from odradek.node.groups.share.records import QueueEnd, ShareStateRecord, ShareStateTombstone
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import TopicImage
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
-    QueueEnd,
     RestoreShareGroupRequest,
     SharePartitionUpdate,
     ShareRange,

@@ -473,19 +473,16 @@ class ExportShardResponse(Message, key=10011, versions="0", flexible="0+"):
     """Their `offsets` are where they ended, by topic id."""
 
 
-class QueueEnd(Struct):
-    """Where a queue ended in each partition of a topic when it was deleted."""
-
-    topic_id: bytes = uuid("0+")
-    offsets: list[int] = array(int64, "0+")
-
-
 class RestoreShareGroupRequest(Message, key=10008, versions="0", flexible="0+"):
     """Creates a share group if there is none, and replaces all its state in the topics of `states`."""
 
+    class End(Struct):
+        topic_id: bytes = uuid("0+")
+        offsets: list[int] = array(int64, "0+")
+
     group_id: str = string("0+")
     states: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
-    ends: list[QueueEnd] = array(QueueEnd, "0+", tag=0)
+    ends: list[End] = array("End", "0+", tag=0)
     """If there are any, the request only notes where a deleted queue ended. It needs data format 11."""
 
 

@@ -8,10 +8,14 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 from tests.support.waiting import wait_until
 
+from odradek.client import Security, sync
 from odradek.client.backup.calls import Calls
 from odradek.client.backup.groups import RestoredGroups
 from odradek.client.cli import exits
 from odradek.client.cli.output import confirming
+from odradek.client.descriptions import Acl
+from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
+from odradek.node.share.partition import SharePartition
 from odradek.testing import BrokerThread
 
 SETTINGS = {"group.initial.rebalance.delay.ms": 0, "num.partitions": 1, "log.retention.ms": 604_800_000}
@@ -157,17 +161,28 @@ def test_a_copy_beside_the_original_doubles_no_message(broker, admin, run):
 
 @ci
 @pytest.mark.usefixtures("_saved_queue")
-def test_a_running_worker_gets_only_what_waited(broker, admin, run, monkeypatch):
-    limits = admin.get_topic("dlq.q").configs
+def test_a_running_worker_gets_only_what_waited(broker, run, monkeypatch):
+    def is_loaded():
+        assert worker.receive(10) is None
+        return loads
+
+    real, loads = SharePartition.load, []
     run("topic delete t")
+    monkeypatch.setattr(SharePartition, "load", lambda *given: loads.append(1) or real(*given))
     with broker.queue_consumer("q") as worker:
-        before_states(
-            monkeypatch, lambda: wait_until(lambda: admin.describe_queue("q").partitions, 20, "a fetch")
-        )
+        before_states(monkeypatch, lambda: wait_until(is_loaded, 20, "a fetch"))
         worker.joined()
         run("restore --topic t")
         assert worker.receive(20_000).value == b"waits"
-    assert admin.get_topic("dlq.q").configs == limits
+
+
+@ci
+def test_dead_letters_inherit_no_limit_from_a_topic_that_is_being_restored(broker, admin, run):
+    broker.create_topic("t", 1, {"internal.restore.id": "x"})
+    run("queue create q --topic t", "queue create u")
+    run("config set topic:t retention.ms=-1", "config set topic:u retention.ms=-1")
+    wait_until(lambda: admin.get_topic("dlq.u").configs.get("retention.ms") == "-1", 10, "a check")
+    assert admin.get_topic("dlq.q").configs.get("retention.ms") != "-1"
 
 
 @ci
@@ -291,3 +306,31 @@ def test_wrong_names_change_nothing(admin, run):
     assert "topic u exists" in run("restore --topic t --as u", code=exits.FAILED)
     assert "a/b" in run("restore --topic t --as a/b", code=exits.FAILED)
     assert [one.name for one in admin.list_topics()] == ["t", "u"]
+
+
+@ci
+def test_a_user_who_may_not_configure_a_queue_is_refused_beforehand(run, monkeypatch):
+    run("queue create q", "save")
+    settings = {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,GRPC:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "odradek.scram.users": "SCRAM-SHA-512=[name=admin,password=secret]",
+        "authorizer.class.name": STANDARD_AUTHORIZER,
+        "super.users": "User:admin",
+    }
+    login = Security(tls=False, username="admin", password="secret")
+    with (
+        BrokerThread(grpc=True, settings=settings) as new,
+        sync.Admin(new.grpc_servers, security=login) as root,
+    ):
+        root.set_user("ann", "hers")
+        root.create_acls([Acl("User:ann", one, "topic", "*") for one in ("create", "alter_configs")])
+        root.create_acls([Acl("User:ann", "alter", "cluster", "kafka-cluster")])
+        for name, value in ("USERNAME", "ann"), ("PASSWORD", "hers"), ("TLS", "false"):
+            monkeypatch.setenv(f"ODRADEK_{name}", value)
+        assert "group 'q'" in run(
+            "restore --topic q --dry-run", "restore --topic q", at=new, code=exits.DENIED
+        )
+        assert list(root.list_topics()) == []
+        root.create_acls([Acl("User:ann", "alter_configs", "group", "q")])
+        run("restore --topic q", at=new)

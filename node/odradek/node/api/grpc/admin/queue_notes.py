@@ -12,7 +12,6 @@ from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.share.dead_letter_limits import inherited_limits
 from odradek.proto.kafka.messages.between_nodes import (
     ExportShardResponse,
-    QueueEnd,
     RestoreMetadataRequest,
     RestoreShareGroupRequest,
 )
@@ -50,7 +49,7 @@ async def store_queue_notes(own: GrpcCall, notes: pb.QueueNotes) -> None:
         request = RestoreShareGroupRequest(group_id=queue.group_id)
         for topic in filter(None, map(own.node.image.topic, sorted({name for name, _ in offsets}))):
             ends = [offsets.get((topic.name, index), 0) for index in range(len(topic.partitions))]
-            request.ends.append(QueueEnd(topic_id=topic.topic_id, offsets=ends))
+            request.ends.append(request.End(topic_id=topic.topic_id, offsets=ends))
         if request.ends:
             response = await own.send(request)
             check(response.error_code, response.error_message, group_id=queue.group_id)

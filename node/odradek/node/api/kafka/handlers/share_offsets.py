@@ -17,7 +17,7 @@ from odradek.node.coordinator.runtime import Shard
 from odradek.node.dataplane.restore import is_being_restored
 from odradek.node.groups.group import SHARE, GroupError
 from odradek.node.groups.shard import GroupShard
-from odradek.node.groups.share.records import ShareStateTombstone
+from odradek.node.groups.share.records import QueueEnd, ShareStateTombstone
 from odradek.node.groups.share.state import ShareReset, ShareStates, TopicStates
 from odradek.node.metadata.image import MetadataImage, TopicImage
 from odradek.node.node import Node
@@ -255,7 +255,8 @@ async def restore(
     """Store a backup's state of a share group, and create the group if there is none."""
     await node.current()
     if request.ends:
-        ended = ShareStateTombstone(group_id=request.group_id, topic_ids=[], ends=request.ends)
+        ends = [QueueEnd(topic_id=one.topic_id, offsets=one.offsets) for one in request.ends]
+        ended = ShareStateTombstone(group_id=request.group_id, topic_ids=[], ends=ends)
         written = node.coordinators.write(ShareStates, request.group_id, ShareStates.delete, ended)
         return RestoreShareGroupResponse(error_code=await written.wait())
     # Members get no record of a topic that is being restored, so they have no state in it to lose.
