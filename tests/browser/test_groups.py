@@ -56,3 +56,14 @@ def test_one_record_is_skipped_and_one_partition_is_reset(page, admin, tmp_path,
             run_command(dialog, tmp_path)
             page.keyboard.press("Escape")
         assert [one.offset for one in admin.list_group_offsets("depot")] == offsets
+
+
+def test_a_group_that_stopped_before_its_first_commit_is_given_a_topic(page, admin):
+    commit(admin, "depot", 0)
+    admin.delete_group_offsets("depot", [TopicPartition("parcels", 0)])
+    page.goto("#/groups/depot")
+    dialog = open_dialog(page, "Reset offsets", {"Topic": "parcel"})
+    expect(dialog).to_contain_text("There is no such topic")
+    dialog.get_by_label("Topic").fill("parcels")
+    submit(dialog)
+    expect(page.get_by_role("button", name="Skip one")).to_have_count(3)

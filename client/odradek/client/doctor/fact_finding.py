@@ -176,7 +176,11 @@ async def _storage(admin: Admin, node_id: int) -> StorageFact | None:
 async def _lags(admin: Admin, samples: Iterable[GroupSample]) -> tuple[LagFact, ...]:
     """Look up how far behind the watched groups are in each of their topics."""
     names = sorted({one.group_id for one in samples if one.type != "share"})
-    groups = await all_of(admin.list_group_lags(*names, include_ages=True)) if names else []
+    groups = []
+    for first in range(0, len(names), _CALLS_AT_ONCE):  # each call has a limited time to find the ages
+        groups += await all_of(
+            admin.list_group_lags(*names[first : first + _CALLS_AT_ONCE], include_ages=True)
+        )
     lags = (
         (group.group_id, one.topic, one.lag)
         for group in groups

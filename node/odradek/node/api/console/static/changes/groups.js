@@ -22,20 +22,23 @@ const TARGETS = [
 const hasMembers = (group) =>
   group.members.length > 0 && `The group has ${plural(group.members.length, "member")}. Stop its consumers first.`;
 
-/** Resets all partitions of the topics in `offsets`, or `only` one. */
+/** Resets all partitions of the topics in `offsets`, or `only` one. Without any, the user names a topic. */
 export function ResetOffsets({ group, offsets, only }) {
   const [form, bind] = useForm({ topic: "", to: "start", time: "", offset: "" });
   const topics = [...new Set(offsets.map((one) => one.topic))];
   const chosen = form.topic ? [form.topic] : topics;
   const { position, word } = targetOf(form);
-  const load = (options) => position && movesTo(position, chosen, only, offsets, options);
+  const load = (options) =>
+    position && chosen.length ? movesTo(position, chosen, only, offsets, options) : undefined;
   const { data: moves, error } = useLoad(load, [position, chosen, offsets.map((one) => one.committedOffset)]);
   const stuck = moves?.find((one) => one.problem);
   const problem =
     hasMembers(group) ||
+    (!chosen.length && "Enter the topic.") ||
     (!position && `Enter the ${form.to}.`) ||
     error?.message ||
     (!moves && "Looking up the offsets…") ||
+    (!moves.length && "There is no such topic, or you may not describe it.") ||
     (stuck && `Partition ${stuck.partition} of ${stuck.topic} ${stuck.problem}.`);
   const run = async () => {
     // The offsets that the user has seen, even if more records have arrived since.
@@ -68,10 +71,10 @@ export function ResetOffsets({ group, offsets, only }) {
       <div class="fields">
         ${
           only
-            ? html`<${Field} label="Partition" readonly value=${partitionKey(only)} />`
+            ? html`<${Field} label="Partition" disabled value=${partitionKey(only)} />`
             : html`<${Field}
                 label="Topic"
-                choices=${[["", "All of its topics"], ...topics.map((topic) => [topic, topic])]}
+                choices=${topics.length > 0 && [["", "All of its topics"], ...topics.map((topic) => [topic, topic])]}
                 ...${bind("topic")}
               />`
         }
@@ -125,6 +128,8 @@ async function movesTo(position, topics, only, offsets, options) {
   });
 }
 
+const WITHOUT_COMMIT = " The group has no commit here: if it began at the end, it will now read the older records.";
+
 export function SkipRecord({ group, only }) {
   const { topic, partition } = only;
   // The record that the user has seen, even if a consumer commits while it stops.
@@ -141,7 +146,7 @@ export function SkipRecord({ group, only }) {
   const to = link(["topics", topic, "messages", partition, skipped]);
   const record = html`<a href=${to}>the record at offset ${skipped}</a>`;
   const effect = html`The group <${Name} text=${group.groupId} /> will skip ${record} of ${partitionKey(only)}, and
-    continue at ${offset}. The record stays in the topic.`;
+    continue at ${offset}. The record stays in the topic.${only.committedOffset ? "" : WITHOUT_COMMIT}`;
   const same = command(useSession(), "group seek", [group.groupId], { "--to": offset, "-t": partitionKey(only) });
   return html`<${Change} title="Skip one record" verb="Skip" command=${same} ...${{ effect, problem, run }} />`;
 }

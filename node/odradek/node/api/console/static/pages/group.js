@@ -27,7 +27,7 @@ export function Group({ name, rest: [tab] }) {
   const partitions = offsets.data?.partitions;
   const actions = hasOffsets
     ? html`<${ChangeButton} label="Delete" dialog=${DeleteGroup} group=${group} /> ${
-          partitions?.length > 0 &&
+          partitions &&
           html`<${ChangeButton} label="Reset offsets" dialog=${ResetOffsets} group=${group} offsets=${partitions} />`
         }`
     : group && html`<a class="button" href=${link(["queues", name])}>Show its queue</a>`;
@@ -103,7 +103,12 @@ function Offsets({ group, rows }) {
   const next = ({ topic, partition, committedOffset }) =>
     link(["topics", topic, "messages"], { from: "offset", at: committedOffset, partition });
   const change = (label, name, dialog, only) =>
-    html`<${ChangeButton} name="${name} ${partitionKey(only)}" offsets=${[only]} ...${{ label, dialog, group, only }} />`;
+    html`<${ChangeButton}
+      kind="quiet"
+      name="${name} ${partitionKey(only)}"
+      offsets=${[only]}
+      ...${{ label, dialog, group, only }}
+    />`;
   const columns = [
     {
       title: "Topic",
@@ -148,7 +153,9 @@ function Offsets({ group, rows }) {
       `,
     },
   ];
-  const empty = html`<${Empty} title="No topics">The group has no committed offsets, and subscribes to no topic.<//>`;
+  const empty = html`<${Empty} title="No topics">
+    The group has no committed offsets, and subscribes to no topic. “Reset offsets” gives it a place in one.
+  <//>`;
   return html`<${Table} label="Offsets" ...${{ columns, rows, empty }} />`;
 }
 
