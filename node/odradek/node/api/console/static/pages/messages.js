@@ -33,6 +33,7 @@ const MENU_PARTITIONS_MAX = 100;
 
 /** `query` is that of the address: from, at (an offset, or a time in ms), partition, q (the search), and in. */
 export function Messages({ topic, query }) {
+  const { isGone } = useSession();
   const request = requestOf(topic.name, query);
   const [wantsLive, setLive] = useState();
   const [isFew, setFew] = useState(false);
@@ -44,7 +45,7 @@ export function Messages({ topic, query }) {
 
   const unfolded = (item) => html`<${Unfolded} topic=${topic.name} item=${item} />`;
   return html`
-    ${error && error.code !== "unreachable" && html`<${Failure} error=${error} />`}
+    ${error && !isGone && html`<${Failure} error=${error} />`}
     ${
       unread.length > 0 &&
       html`<${Notice} tone="warning">
