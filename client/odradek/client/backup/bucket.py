@@ -15,11 +15,13 @@ import ssl
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import suppress
+from copy import copy
 from datetime import timedelta
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from obstore.store import S3Store
 
@@ -41,8 +43,15 @@ _SLOW_UPLOAD_BYTES: Final = 512 * 1024
 and once one has run out of time, for each `_SLOW_UPLOAD_BYTES`."""
 _REQUEST_MAX: Final = timedelta(minutes=30)
 _ENDPOINTS: Final = ("AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3")
-_PASSING_CODES: Final = ("RequestTimeout", "OperationAborted", "SlowDown")
+_PASSING_CODES: Final = (
+    "RequestTimeout",
+    "OperationAborted",
+    "SlowDown",
+    "BadDigest",
+    "XAmzContentChecksumMismatch",
+)
 _LASTING_STATUSES: Final = (501, 505, 507)
+_ERRNOS: Final = {400: errno.EINVAL, 403: errno.EACCES, 404: errno.ENOENT, 501: errno.EINVAL}
 _CERTIFICATE_ADVICE: Final = {
     "UnknownIssuer": ": set AWS_CA_BUNDLE to the file of its authority",
     "CaUsedAsEndEntity": ": a server's own certificate needs basicConstraints=CA:FALSE",
@@ -57,42 +66,55 @@ class Bucket:
     def __init__(self, bucket: str, prefix: str, on_waiting: Callable[[str], object]) -> None:
         self._url = f"s3://{bucket}/{prefix}".rstrip("/")
         self._tell = cache(on_waiting)
-        self._closed = threading.Event()
+        self._closed: Future[Any] = Future()
+        self._check: Callable[[], None] = lambda: None
+        self._sends_checksum = (
+            os.environ.get("AWS_REQUEST_CHECKSUM_CALCULATION", "").lower() != "when_required"
+        )
         self._upload_bytes = _UPLOAD_BYTES
         config, options = _config(), _client_options()
+        checksum: S3Config = {"checksum_algorithm": os.environ.get("AWS_CHECKSUM_ALGORITHM", "SHA256")}
 
         @cache
-        def client(silences: int, retries: int = 0) -> S3Store:
+        def client(silences: int, retries: int = 0, *, with_checksum: bool = False) -> S3Store:
             return S3Store(
                 bucket,
                 prefix=prefix or None,
-                config=config,
+                config=config | checksum if with_checksum else config,
                 client_options=options | {"read_timeout": timedelta(seconds=silences * SILENCE_S)},
                 retry_config={"max_retries": retries, "retry_timeout": timedelta(seconds=PAUSES_S[-1])},
             )
 
         self._client = client
 
+    def checked(self, check: Callable[[], None]) -> Bucket:
+        view = copy(self)
+        view._check = check
+        return view
+
     def read(self, name: str) -> bytes:
         return self._send("read", name, lambda silences: bytes(self._client(silences).get(name).bytes()))
 
     def write(self, name: str, data: bytes) -> None:
-        def put(silences: int) -> None:
-            self._client(silences + round(len(data) / self._upload_bytes)).put(
-                name, data, use_multipart=False
-            )
+        def put(with_checksum: bool, silences: int) -> None:
+            silences += round(len(data) / self._upload_bytes)
+            self._client(silences, with_checksum=with_checksum).put(name, data, use_multipart=False)
 
-        self._send("write", name, put)
+        with_checksum = self._sends_checksum
+        try:
+            self._send("write", name, partial(put, with_checksum))
+        except OSError as error:
+            # Object Lock needs the checksum, and some servers refuse it, each in words of its own.
+            if with_checksum and error.errno == errno.EINVAL:
+                with suppress(OSError):
+                    self._send("write", name, partial(put, False))
+                    self._sends_checksum = False
+                    return
+            raise
 
     def delete(self, name: str) -> None:
-        # The time counts from now, so that no attempt follows a pause in which the lock has expired.
         with suppress(FileNotFoundError):
-            self._send(
-                "delete",
-                name,
-                lambda silences: self._client(silences).delete(name),
-                time.monotonic() + RETRY_S,
-            )
+            self._send("delete", name, lambda silences: self._client(silences).delete(name))
 
     def sizes(self, folder: str) -> dict[str, int]:
         def list_all(silences: int) -> dict[str, int]:
@@ -103,13 +125,18 @@ class Bucket:
         return self._send("list", "", list_all)
 
     def close(self) -> None:
-        self._closed.set()
+        self._closed.set_result(None)
 
-    def _send(self, verb: str, name: str, attempt: Callable[[int], T], until_s: float | None = None) -> T:
-        attempts = timeouts = 0
+    def _send(self, verb: str, name: str, attempt: Callable[[int], T]) -> T:
+        attempts, timeouts, until_s = 0, 0, 0.0
         while True:
+            if verb in ("write", "delete"):
+                self._check()
+            outcome = _in_background(partial(attempt, 1 if timeouts < 2 else 2))
+            if outcome not in wait([outcome, self._closed], return_when=FIRST_COMPLETED).done:
+                raise OSError(errno.ECANCELED, f"cannot {verb}: the command has ended", self._url)
             try:
-                return attempt(1 if timeouts < 2 else 2)
+                return outcome.result()
             except Exception as error:
                 failure = _explain(error)
             text = f"cannot {verb}: {failure.text}"
@@ -123,23 +150,34 @@ class Bucket:
             until_s = until_s or time.monotonic() + RETRY_S
             pause_s = PAUSES_S[min(attempts, len(PAUSES_S) - 1)] * random.uniform(0.5, 1)
             left_s, attempts = until_s - time.monotonic(), attempts + 1
-            if left_s <= 0 or self._closed.wait(min(pause_s, left_s)) or time.monotonic() > until_s + 1:
+            if left_s <= 0 or wait([self._closed], min(pause_s, left_s)).done:
                 text += f"; gave up after attempt {attempts}"
                 break
         raise OSError(failure.number, text, f"{self._url}/{name}".rstrip("/"))
 
 
+def _in_background(request: Callable[[], T]) -> Future[T]:
+    """Start a request in a thread that the process does not wait for, so that Ctrl-C also ends one that hangs."""
+    outcome: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            outcome.set_result(request())
+        except BaseException as error:  # a panic of obstore is no Exception
+            outcome.set_exception(error)
+
+    threading.Thread(target=run, name="backup-request", daemon=True).start()
+    return outcome
+
+
 def _config() -> S3Config:
-    # Not every server has DeleteObjects, and it reports a refusal with status 200.
-    config: S3Config = {"disable_bulk_delete": True}
-    if os.environ.get("AWS_REQUEST_CHECKSUM_CALCULATION", "").lower() != "when_required":
-        config["checksum_algorithm"] = os.environ.get("AWS_CHECKSUM_ALGORITHM", "SHA256")  # for Object Lock
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"):
         if re.search(r"[\x00-\x20\x7f]", os.environ.get(name, "")):  # obstore would panic
             raise ValueError(f"{name} has a space, a line break or another control character")
     if ("AWS_ACCESS_KEY_ID" in os.environ) != ("AWS_SECRET_ACCESS_KEY" in os.environ):
         raise ValueError("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set")
-    return config
+    # Not every server has DeleteObjects, and it reports a refusal with status 200.
+    return {"disable_bulk_delete": True}
 
 
 def _client_options() -> ClientConfig:
@@ -147,7 +185,9 @@ def _client_options() -> ClientConfig:
     for name, url in endpoints.items():
         found = re.fullmatch(r"https?://(?:[\w.-]+|\[[\w:.]+\])(?::(\d{1,5}))?(/[\w./-]*)?", url, re.ASCII)
         if not found or int(found[1] or 0) > 65535:  # obstore would panic
-            raise ValueError(f"{name}={url!r} is not a URL such as https://HOST:PORT")
+            raise ValueError(
+                f"{name}={re.sub('(?s).*@', '...@', url)!r} is not a URL such as https://HOST:PORT"
+            )
     is_plain = any(url.startswith("http://") for url in endpoints.values())
     options: ClientConfig = {"allow_http": is_plain, "timeout": _REQUEST_MAX}
     if bundle := os.environ.get("AWS_CA_BUNDLE"):
@@ -189,7 +229,8 @@ def _explain(error: Exception) -> _S3Failure:
         failure = _S3Failure(summary.partition("\n")[0].removeprefix("Generic S3 error: "))
     if re.search(r"/latest/(api/token|meta-data/)", url):
         unset = "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set"
-        return _S3Failure(f"{unset}, and no role of the instance was found: {failure.text}")
+        text = f"{unset}, and no role of the instance was found: {failure.text}"
+        return _S3Failure(text, bool(status) and failure.may_pass)  # without an answer, this is no instance
     return failure
 
 
@@ -209,10 +250,8 @@ def _refusal(server: str, status: str, body: str) -> _S3Failure:
     may_pass = (
         code in _PASSING_CODES or number in (408, 429) or (number >= 500 and number not in _LASTING_STATUSES)
     )
-    is_missing = number == 404 and code != "NoSuchBucket"
-    return _S3Failure(
-        text, may_pass, errno.ENOENT if is_missing else errno.EACCES if number == 403 else errno.EIO
-    )
+    is_of_server = may_pass or code == "NoSuchBucket"
+    return _S3Failure(text, may_pass, errno.EIO if is_of_server else _ERRNOS.get(number, errno.EIO))
 
 
 def _broken_connection(server: str, causes: str) -> _S3Failure:

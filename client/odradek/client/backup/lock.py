@@ -51,7 +51,7 @@ async def locked(
             claim = _Claim(store)
             try:
                 if (check := await asyncio.to_thread(claim.make, only_deletes=only_deletes)) is not None:
-                    yield _CheckedStore(store, check)
+                    yield store.checked(partial(_check_now, check))
                     await asyncio.to_thread(check)
                     return
             finally:
@@ -140,35 +140,11 @@ class _Waiter:
         return is_free
 
 
-class _CheckedStore:
-    """A store that runs a check before each change."""
-
-    def __init__(self, store: BackupStore, check: Callable[[], None]) -> None:
-        self._store = store
-        self._check = check
-
-    def read(self, name: str) -> bytes:
-        return self._store.read(name)
-
-    def sizes(self, folder: str) -> dict[str, int]:
-        return self._store.sizes(folder)
-
-    def close(self) -> None:
-        self._store.close()
-
-    def write(self, name: str, data: bytes) -> None:
-        self._check_now()
-        self._store.write(name, data)
-
-    def delete(self, name: str) -> None:
-        self._check_now()
-        self._store.delete(name)
-
-    def _check_now(self) -> None:
-        asked_s = time.time()  # the monotonic clock stands still while a machine is suspended
-        self._check()
-        if time.time() - asked_s > BEAT_S:  # the answer may be from before a pause
-            self._check()
+def _check_now(check: Callable[[], None]) -> None:
+    asked_s = time.time()  # the monotonic clock stands still while a machine is suspended
+    check()
+    if time.time() - asked_s > BEAT_S:  # the answer may be from before a pause
+        check()
 
 
 def _claims(files: dict[str, int]) -> list[str]:

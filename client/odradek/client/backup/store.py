@@ -26,8 +26,11 @@ class BackupStore(Protocol):
     def sizes(self, folder: str) -> dict[str, int]:
         """Return the size of each file below a folder, which need not exist."""
 
+    def checked(self, check: Callable[[], None]) -> BackupStore:
+        """Return a view of this store that runs `check` before each attempt to write or delete."""
+
     def close(self) -> None:
-        """End the retries of calls in other threads."""
+        """End the calls that wait for a server in other threads."""
 
 
 def open_store(location: str, on_waiting: Callable[[str], object] = lambda _: None) -> BackupStore:
@@ -38,7 +41,7 @@ def open_store(location: str, on_waiting: Callable[[str], object] = lambda _: No
     if scheme is None:
         return Folder(Path(location).expanduser())
     if not (found := re.fullmatch(r"(?i:s3)://([A-Za-z0-9._-]+)(?:/(.*))?", location)):
-        raise ValueError(f"{location} is neither a folder nor s3://BUCKET/PREFIX")
+        raise ValueError(f"{re.sub('/.*@', '//...@', location)} is neither a folder nor s3://BUCKET/PREFIX")
     try:
         from odradek.client.backup.bucket import Bucket
     except ImportError:
@@ -49,18 +52,25 @@ def open_store(location: str, on_waiting: Callable[[str], object] = lambda _: No
 class Folder:
     """A store in a local folder. Only their owner may read its files, as they have records and hashed passwords."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, check: Callable[[], None] = lambda: None) -> None:
         self._path = path
+        self._check = check
+
+    def checked(self, check: Callable[[], None]) -> Folder:
+        return Folder(self._path, check)
 
     def read(self, name: str) -> bytes:
         return (self._path / name).read_bytes()
 
     def write(self, name: str, data: bytes) -> None:
+        self._check()
         path = self._path / name
         _make_folder(path.parent)
         descriptor, temporary = tempfile.mkstemp(".tmp", f"{path.name}.", path.parent)
         try:
             with open(descriptor, "wb") as file:
+                if name.startswith("locks/"):
+                    self._share_lock(descriptor)
                 file.write(data)
                 file.flush()
                 sync_descriptor(descriptor, data_only=False)
@@ -71,7 +81,16 @@ class Folder:
             raise OSError(error.errno, error.strerror, str(path)) from None
         _sync(path.parent)
 
+    def _share_lock(self, descriptor: int) -> None:
+        """Let the owner of the backups read and remove a lock file, or one `sudo` would end all later backups."""
+        if os.name == "posix":
+            with suppress(OSError):  # only root may, and not on every file system
+                os.fchmod(descriptor, 0o644)
+                backups = (self._path / "backups").stat()
+                os.lchown(self._path / "locks", backups.st_uid, backups.st_gid)
+
     def delete(self, name: str) -> None:
+        self._check()
         path = self._path / name
         path.unlink(missing_ok=True)
         _sync(path.parent)

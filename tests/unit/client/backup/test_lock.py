@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import itertools
+import os
 import subprocess
 import sys
 import threading
@@ -88,6 +89,15 @@ async def test_a_lock_expires_only_when_its_beat_stands_still(store, clock):
     began_s = clock.monotonic()
     assert len(await take(store)) == 1 and clock.monotonic() > began_s + lock.EXPIRY_S
     assert list(store.sizes("locks")) == ["locks/of another program"]
+
+
+async def test_the_owner_of_the_backups_can_take_over_the_lock_of_root(store, tmp_path):
+    store.write("backups/a", b"a")
+    owner = os.getuid() or 65534
+    os.chown(tmp_path / "backups", owner, -1)
+    async with locked(store, print):
+        assert (tmp_path / "locks").stat().st_uid == owner
+        assert [one.parent.name for one in tmp_path.glob("*/*") if one.stat().st_mode & 0o004] == ["locks"]
 
 
 def test_nobody_waits_for_a_process_of_this_machine_that_has_ended(store, clock):

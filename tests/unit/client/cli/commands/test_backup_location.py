@@ -15,6 +15,8 @@ import pytest
 from tests.support.security.pki import Authority
 
 from odradek.client.backup import bucket
+from odradek.client.backup.archive import BackupError
+from odradek.client.backup.lock import locked
 from odradek.client.backup.store import open_store
 from odradek.client.cli import exits
 from odradek.testing import BrokerThread
@@ -113,17 +115,29 @@ def test_a_request_is_repeated_for_a_minute(s3, monkeypatch, fault):
     with pytest.raises(OSError, match="gave up after attempt 13"):
         store.write("a", b"a")
     assert len(notes) == 1
-    store.close()
-    with pytest.raises(OSError, match="gave up after attempt 1:"):
-        store.read("a")
 
 
-def test_a_delete_is_not_repeated_after_a_pause(s3, monkeypatch):
-    attempts = []
-    monkeypatch.setattr(bucket, "time", SimpleNamespace(monotonic=lambda: 61 * len(attempts)))
-    s3.fault = lambda one: attempts.append(one) or "drop"
-    with pytest.raises(OSError, match="gave up after attempt 1:"):
-        open_store(LOCATION).delete("a")
+def test_closing_ends_a_request_that_hangs(s3):
+    store, ended = open_store(LOCATION), threading.Event()
+    s3.fault = lambda _: store.close() or ended.wait(30)
+    with pytest.raises(OSError, match="the command has ended"):
+        store.write("a", b"a")
+    ended.set()
+
+
+@pytest.mark.parametrize("verb", ["write", "delete"])
+async def test_a_change_is_not_repeated_after_the_lock_is_lost(s3, verb):
+    def take_over(one):
+        if one.path == "/b/a":
+            s3.files, s3.fault = {"a": b"of the rival"}, deny()
+            return "drop"
+        return None
+
+    s3.fault = take_over
+    with pytest.raises(BackupError, match="lost its lock"):
+        async with locked(open_store(LOCATION), print) as store:
+            store.write("a", b"a") if verb == "write" else store.delete("a")
+    assert s3.files == {"a": b"of the rival"}
 
 
 @pytest.mark.ci
@@ -172,8 +186,10 @@ def test_missing_keys_are_named(s3, alone, monkeypatch):
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
     assert "only one of AWS_ACCESS_KEY_ID and" in alone("backup", "list", LOCATION).err
     monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
-    s3.fault = lambda _: "drop"
-    assert "AWS_SECRET_ACCESS_KEY are not set" in alone("backup", "list", LOCATION).err
+    faults = ["drop", (429, b"")]
+    s3.fault = lambda _: faults.pop()
+    with pytest.raises(OSError, match=r"AWS_SECRET_ACCESS_KEY are not set.*closed the connection"):
+        open_store(LOCATION).read("a")
 
 
 @pytest.mark.parametrize(
@@ -183,13 +199,14 @@ def test_missing_keys_are_named(s3, alone, monkeypatch):
         ("AWS_CA_BUNDLE", __file__),
         ("AWS_ACCESS_KEY_ID", "a\n"),
         ("AWS_ENDPOINT_URL", "http://127.0.0.1:99999"),
+        ("AWS_ENDPOINT_URL", "http://key:se/cret@127.0.0.1"),
     ],
-    ids=["no file", "no certificate", "line break", "port"],
+    ids=["no file", "no certificate", "line break", "port", "secret"],
 )
 def test_a_wrong_variable_is_named(s3, alone, monkeypatch, name, value):
     monkeypatch.setenv(name, value)
     done = alone("backup", "list", LOCATION)
-    assert done.code == exits.USAGE and name in done.err
+    assert done.code == exits.USAGE and name in done.err and "cret" not in done.err
 
 
 def test_a_private_authority_is_trusted_only_with_its_bundle(s3, alone, monkeypatch, tmp_path):
@@ -209,6 +226,18 @@ def test_an_upload_has_a_checksum_unless_that_is_turned_off(s3, monkeypatch):
     monkeypatch.setenv("AWS_REQUEST_CHECKSUM_CALCULATION", "WHEN_REQUIRED")
     open_store(LOCATION).write("a", b"a")
     assert sent == [base64.b64encode(hashlib.sha256(b"a").digest()).decode(), None]
+
+
+@pytest.mark.parametrize("fault", [refusal(400, "InvalidArgument"), refusal(501, "NotImplemented")])
+def test_a_server_that_refuses_checksums_gets_none(s3, fault):
+    store, refused = open_store(LOCATION), []
+    s3.fault = lambda one: refusal(400, "Full" if one.headers["x-amz-checksum-sha256"] else "NeedsChecksum")
+    with pytest.raises(OSError, match="Full"):
+        store.write("a", b"a")
+    s3.fault = lambda one: one.headers["x-amz-checksum-sha256"] and (refused.append(one) or fault)
+    for name in "ab":
+        store.write(name, b"a")
+    assert (len(s3.files), len(refused)) == (2, 1)
 
 
 def deny(*beginnings):
