@@ -11,6 +11,7 @@ import contextlib
 import ctypes
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -49,6 +50,11 @@ class Engine:
 
     def compose(self, *arguments: str, **environ: str) -> str:
         return self._run([*self._compose, *arguments], 300, True, {"ODRADEK_IMAGE": IMAGE} | environ)
+
+    def script(self, text: str, **environ: str) -> str:
+        """Runs a shell script, in which `docker compose` works also where Compose is no plugin."""
+        docker = f'docker() {{ shift; command {shlex.join(self._compose)} "$@"; }}'
+        return self._run(["sh", "-c", f"{docker}\n{text}"], 600, True, environ)
 
     def _run(self, command: list[str], timeout_s: float, check: bool, environ: dict[str, str]) -> str:
         done = subprocess.run(

@@ -10,12 +10,14 @@ import http.client
 import itertools
 import json
 import os
+import re
 import shutil
 import ssl
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -379,7 +381,75 @@ def test_the_secured_cluster_and_a_new_certificate(docker: Engine, tmp_path: Pat
         assert_nothing_is_lost(compose, ["odradek-1"], *trust, *login)
 
 
-@pytest.mark.parametrize("file", ["compose.yaml", "compose.roles.yaml", "compose.secure.yaml"])
+EACH_FILE = pytest.mark.parametrize("file", ["compose.yaml", "compose.roles.yaml", "compose.secure.yaml"])
+SECRETS = "/etc/kafka/secrets"
+
+
+def login_for(file: str, folder: str) -> list[str]:
+    flags = [
+        "--tls-ca",
+        f"{folder}/ca.pem",
+        "--username",
+        "admin",
+        "--password-file",
+        f"{folder}/admin.password",
+    ]
+    return flags if "secure" in file else []
+
+
+@EACH_FILE
+def test_containers_reach_all_leaders(docker: Engine, file: str) -> None:
+    broker, login = "broker" if "roles" in file else "odradek", " ".join(login_for(file, SECRETS))
+    with up(docker, f"deploy/{file}") as compose:
+        node = compose("ps", "-q", f"{broker}-2").strip()
+        (network,) = json.loads(docker.run("inspect", node))[0]["NetworkSettings"]["Networks"]
+        beside = f"--network {network} --volumes-from {node}:ro -e ODRADEK_SERVER={broker}-3:50051"
+        places = {"inside": ("exec", node), "beside": ("run", "--rm", *beside.split(), IMAGE)}
+        for topic, place in places.items():
+            script = f"""
+                odradek topic create {topic} --partitions 3 {login}
+                for partition in 0 1 2; do echo hello | odradek produce {topic} --partition $partition {login}; done
+                odradek consume {topic} -e {login}
+                odradek doctor --watch 0 {login} || [ $? = 5 ]  # only warnings
+            """
+            assert docker.run(*place, "sh", "-ec", script).count("hello\n") == 3
+
+
+@EACH_FILE
+def test_writes_go_on_during_the_upgrade_of_the_manual(docker: Engine, file: str, tmp_path: Path) -> None:
+    """A throttle stands for a backlog. It ends only when the recipe waits before the second broker."""
+    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "deploy" / "README.md").read_text(), re.DOTALL)
+    (recipe,) = (one for one in blocks if "--no-deps" in one and f"deploy/{file}" in one)
+    recipe = f'sleep() {{ touch "{tmp_path}/$node"; command sleep $1; }}\n' + recipe.replace(
+        "compose build", ":"
+    )
+    second, rate = "broker-2" if "roles" in file else "odradek-2", "follower.replication.throttled.rate"
+    docker.run("tag", IMAGE, "odradek:next")
+
+    def must(*arguments: str, text: str = "") -> str:
+        done = odradek(*arguments, *login_for(file, f"{tmp_path}/secrets"), text=text)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    with up(docker, f"deploy/{file}") as compose, ThreadPoolExecutor() as pool:
+        compose("cp", f"{second}:{SECRETS}", str(tmp_path))
+        must("topic", "create", "t", "--partitions", "1", "-c", "follower.replication.throttled.replicas=*")
+        must("config", "set", "node:1", f"{rate}=1")
+        upgrade = pool.submit(docker.script, recipe, ODRADEK_IMAGE="odradek:next")
+        written, is_throttled = 0, True
+        while not upgrade.done():
+            must("produce", "t", text=f"{os.urandom(5000).hex()}\n")
+            written += 1
+            if is_throttled and (tmp_path / second).exists():
+                must("config", "set", "node:1", f"{rate}={10**9}")
+                is_throttled = False
+        sys.stdout.write(upgrade.result())
+        assert not is_throttled
+        assert set(compose("ps", "--format", "{{.Image}}").split()) == {"odradek:next"}
+        assert must("consume", "t", "-e").count("\n") == written
+
+
+@EACH_FILE
 def test_compose_builds_the_image(docker: Engine, file: str) -> None:
     image = f"odradek:{file}"
     build = ("build", "--build-arg", "PIP_NO_INDEX=1")
