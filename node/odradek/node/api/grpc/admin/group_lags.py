@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 
 from odradek.common.slices import Steps, collect, in_order, release, run
-from odradek.node.api.grpc.arguments import required
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX, Paging
 from odradek.node.api.grpc.refusal import check, error_message, invalid, refused
@@ -95,7 +94,6 @@ def _check(call: GrpcCall, request: pb.ListGroupLagsRequest) -> None:
     if call.node.access.is_enabled and not call.node.access.can_decide(call.context):
         raise refused(ErrorCode.BROKER_NOT_AVAILABLE, "the node is loading its ACLs")
     for name in request.group_ids:
-        required(name, "a name in group_ids")
         if denial := call.node.access.refusal(
             call.context, "ListGroupLags", Operation.DESCRIBE, Resource.GROUP, name
         ):

@@ -148,7 +148,7 @@ function Offsets({ group, rows }) {
     {
       isNumber: true,
       show: (only) => html`
-        ${only.firstUnreadOffset && change("Skip one", "Skip one record of", SkipRecord, only)}${" "}
+        ${only.firstUnreadOffset && change("Skip one", "Skip one record of", SkipRecord, only)}${"\u2003"}
         ${change("Reset", "Reset", ResetOffsets, only)}
       `,
     },
