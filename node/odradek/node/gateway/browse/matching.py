@@ -18,7 +18,7 @@ TEXT_LENGTH_MAX: Final = 256
 """RE2's automaton for a text such as "aaa...b" grows with the square of its length. If that does not fit into
 `_PATTERN_BYTES_MAX`, RE2 uses another method, and one step takes seconds."""
 _PATTERN_BYTES_MAX: Final = 12 << 20
-_SPELLING_BYTES_MAX: Final = len(r"\ud83d\ude00")
+_SPELLING_BYTES_MAX: Final = len(r"\\ud83d\\ude00")
 _SHORT_ESCAPES: Final = dict(zip('"\\/\b\f\n\r\t', '"\\/bfnrt', strict=True))
 _THIRD_CASES: Final = (
     "\xb5\u017f\u03c2\u03d0\u03d1\u03d5\u03d6\u03f0\u03f1\u03f4\u03f5\u1e9e\u2126\u212a\u212b"
@@ -93,15 +93,17 @@ class Matcher:
 
 
 def _spellings(character: str) -> str:
-    """Return a pattern for a character in upper or lower case, as itself or as an escape of JSON (RFC 8259, 7)."""
+    """Return a pattern for a character in upper or lower case, as itself or as an escape of JSON (RFC 8259, 7).
+
+    An escape has more backslashes if its JSON is a string in other JSON, such as an envelope or a log line."""
     ways = [rf"(?i:\x{ord(character):02x})" if character.isascii() else f"(?i:{character})"]
     if short := _SHORT_ESCAPES.get(character):
-        ways.append(rf"\\\x{ord(short):02x}")
+        ways.append(rf"\\+\x{ord(short):02x}")
     upper, lower, folded = character.upper(), character.lower(), character.casefold()
     codes = (
-        one.encode("utf-16-be").hex(" ", 2).replace(" ", r"\\u")
+        one.encode("utf-16-be").hex(" ", 2).replace(" ", r"\\+u")
         for one in sorted({character, upper, lower, folded, lower.title(), *_THIRD_CASES})
         if len(one) == 1 and one.casefold() == folded
     )
-    ways.append(rf"\\u(?i:{'|'.join(codes)})")
+    ways.append(rf"\\+u(?i:{'|'.join(codes)})")
     return f"(?:{'|'.join(ways)})"

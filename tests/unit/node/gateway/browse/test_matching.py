@@ -25,6 +25,8 @@ def finds(text, key=None, value=None, headers=()):
     ("text", "written"),
     [
         ("Müller", rb"M\u00fcller"),
+        ('"Müller"/\U0001f600', rb"\\\"M\\u00fcller\\\"\\\/\\ud83d\\ude00"),
+        ("C:\\tmp\n", rb"C:\\\\tmp\\n"),
         ("MÜLLER", rb"m\u00FCller"),
         ("müller", rb"M\u00DC\u004cLER"),
         ("Jürgen Müller", "Jürgen M\\u00fcller".encode()),
@@ -51,4 +53,4 @@ def test_other_escapes_are_not_found(text, written):
 
 
 def test_escapes_are_found_across_the_end_of_a_step():
-    assert finds("\U0001f600" * 3, value=b"." * (FIRST_STEP_BYTES - 1) + rb"\ud83d\ude00" * 3)
+    assert finds("\U0001f600" * 3, value=b"." * (FIRST_STEP_BYTES - 1) + rb"\\ud83d\\ude00" * 3)
