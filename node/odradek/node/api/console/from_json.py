@@ -39,6 +39,8 @@ _LITERAL: Final = re.compile(
 DEPTH_MAX: Final = 100
 """How deep the JSON of a key or value may be. Clients' parsers have limits for this and for digits, and one record
 beyond them would make a whole response unreadable."""
+_UUID: Final = re.compile(rb"(?i)[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+"""A common key, and always valid URL-safe base64. An encoder writes one for less than 1 in 10**22 random inputs."""
 _FROM_URL_SAFE: Final = bytes.maketrans(b"-_", b"+/")
 _VARINT, _FIXED_64, _WITH_LENGTH = 0, 1, 2
 _LENGTH: Final = bytes(4)
@@ -173,7 +175,7 @@ class _JsonReader:
             raise self.unexpected("a string in base64", _advice(field))
         data, rest = (yield from self._string("")), bytearray()
         try:
-            if (b"-" in data or b"_" in data) and (b"+" in data or b"/" in data):
+            if _UUID.fullmatch(data) or ((b"-" in data or b"_" in data) and (b"+" in data or b"/" in data)):
                 raise binascii.Error
             for start in range(0, len(data), PIECE_BYTES):
                 rest += data[start : start + PIECE_BYTES].translate(_FROM_URL_SAFE, b"\r\n")

@@ -26,7 +26,22 @@ def written(message, wanted):
     return "".join(filter(None, fragments(message, wanted)))
 
 
-@pytest.mark.parametrize("value", ["shipped", "order-1234", "ok", "YR==", "YQ=", "a/b-", "AAAA=", "=", 5, {}])
+@pytest.mark.parametrize(
+    "value",
+    [
+        "shipped",
+        "order-1234",
+        "ok",
+        "YR==",
+        "YQ=",
+        "a/b-",
+        "AAAA=",
+        "=",
+        5,
+        {},
+        "123e4567-e89b-12d3-a456-426614174000",
+    ],
+)
 def test_what_no_encoder_writes_is_refused_with_the_way_out(value):
     with pytest.raises(StatusError, match="plain text as keyText, or JSON as keyJson"):
         parsed(json.dumps({"key": value}))
