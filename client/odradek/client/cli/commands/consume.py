@@ -90,12 +90,8 @@ def fill(parser: CommandParser) -> None:
         help="print partition, offset, time, key, headers, and the value as indented JSON",
     )
     parser.add_argument(
-        "--committed", dest="isolation_level", action="store_const", const="read_committed",
+        "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_uncommitted",
         help="no records of aborted transactions; a partition ends before its oldest open transaction",
-    )  # fmt: skip
-    parser.add_argument(
-        "--uncommitted", dest="isolation_level", action="store_const", const="read_uncommitted",
-        help="also records of aborted and open transactions; the default, except with -f json",
     )  # fmt: skip
     parser.add_argument(
         "--group-protocol", choices=("classic", "consumer"),
@@ -137,16 +133,8 @@ def _offset_spec(options: argparse.Namespace) -> OffsetSpec:
     return spec
 
 
-def _is_export(options: argparse.Namespace) -> bool:
-    """Return whether the output is for `odradek produce`, which would commit an aborted record."""
-    return not options.pretty and options.format is printer_of("json")
-
-
 async def _consume(options: argparse.Namespace) -> int:
     spec = _offset_spec(options)
-    options.isolation_level = options.isolation_level or (
-        "read_committed" if _is_export(options) else "read_uncommitted"
-    )
     servers, client_id, security = target_of(options)
     from odradek.client.cli.records.pipe_tracking import TrackedOutput
     from odradek.client.consumer import Consumer
@@ -249,7 +237,7 @@ async def _ends(
 
     latest = dict.fromkeys(partitions, Position.latest())
     # First, so that a write between the two calls is not taken for an open transaction.
-    written = await admin.list_offsets(latest) if _is_export(options) else {}
+    written = await admin.list_offsets(latest) if options.isolation_level == "read_committed" else {}
     ends = await admin.list_offsets(latest, isolation_level=options.isolation_level)
     if held := [
         f"{tp.topic}/{tp.partition} at offset {ends[tp]} of {end}"
