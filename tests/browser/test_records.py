@@ -48,32 +48,21 @@ def test_the_key_of_a_record_is_deleted_with_its_bytes_in_its_partition(page, ad
         assert written(page, key, None) == [partition] * (2 if number < 2 else 1)
 
 
-def test_publish_follows_the_key_or_asks_for_its_partition(page, admin, producer, faults):
+def test_a_published_tombstone_needs_its_partition_if_there_are_several(page, admin):
     admin.create_topic("people", partition_count=3)
-    older, newer = elsewhere(b"anna")
-    producer.publish("people", b"x", b"anna", partition=older)
-    for _ in range(150):
-        producer.send("people", b"x", b"anna", partition=newer)
-    producer.flush()
+    admin.create_topic("single", partition_count=1)
     page.goto("#/topics/people")
-    submit(open_dialog(page, "Publish", {"Key": "anna", "Value": "y"}))
-    assert written(page, b"anna", b"y") == [newer]
     dialog = open_dialog(page, "Publish", {"Key": "anna", "A tombstone": True})
-    expect(dialog).to_contain_text("where the key is. The topic is not compacted")
+    expect(dialog).to_contain_text("Enter the partition that has this key")
+    expect(dialog.get_by_role("button", name="Publish")).to_be_disabled()
+    partition = elsewhere(b"anna")[0]
+    dialog.get_by_label("Partition").fill(str(partition))
+    expect(dialog).to_contain_text(f"partition {partition} of people. The topic is not compacted")
     screenshot(page, "changes/publish-a-tombstone")
     submit(dialog)
-    assert written(page, b"anna", None) == [older, newer]
-
-    dialog = open_dialog(page, "Publish", {"Key": "bert", "A tombstone": True})
-    expect(dialog).to_contain_text("No record has this key")
-    faults.expect_refused(403, url="ReadRecords")
-    refusal = {"code": "permission_denied", "message": "denied", "reason": "TOPIC_AUTHORIZATION_FAILED"}
-    page.route("**/ReadRecords", lambda route: route.fulfill(status=403, json=refusal))
-    dialog.get_by_label("Key").fill("anna")
-    expect(dialog).to_contain_text("(denied). Enter its partition.")
-    expect(dialog.get_by_role("button", name="Publish")).to_be_disabled()
-    dialog.get_by_label("Partition").fill("0")
-    submit(dialog)
+    assert written(page, b"anna", None) == [partition]
+    page.goto("#/topics/single")
+    submit(open_dialog(page, "Publish", {"Key": "anna", "A tombstone": True}))
 
 
 def test_a_download_has_only_what_is_committed_by_then(page, nodes, admin, producer):

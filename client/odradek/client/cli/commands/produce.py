@@ -47,7 +47,7 @@ _EXAMPLES = r"""  echo hello | odradek produce greetings
   odradek produce orders -H source=import -k 42 --whole-files order.json
   odradek produce orders -f '%k\t%h\t%s\n' dump.tsv
   odradek produce orders -f csv --key-column id orders.csv
-  odradek consume orders -e -f json | odradek produce copy -f json
+  odradek consume orders -e --committed -f json | odradek produce copy -f json
   odradek produce users -k 42 --tombstone
   echo remind | odradek produce mails --delay 1h --priority 7
 format (-f): %t topic %p partition %k key %s value %T timestamp, as for -T %h headers name=value,...
@@ -288,12 +288,8 @@ async def _produce(options: argparse.Namespace) -> int:
     if topic and "compact" in topic.configs.get("cleanup.policy", "") and options.key_delimiter is not None:
         cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
     tombstones = [InputRecord(None)]
-    # The number of partitions among which the command has to guess where the topic's producers put a key.
-    choices = topic.partition_count if topic and options.partition is None and not options.partitioner else 1
-    if options.tombstone and choices > 1:
-        partitions = await tombstone_partitions(
-            options, options.key.encode(errors="surrogateescape"), choices
-        )
+    if options.tombstone and topic and options.partition is None and not options.partitioner:
+        partitions = await tombstone_partitions(options, topic.partition_count)
         tombstones = [InputRecord(None, partition=one) for one in partitions]
     if options.format == "csv":
         await _check_csv(options)
@@ -320,7 +316,7 @@ async def _produce(options: argparse.Namespace) -> int:
             compression=options.compression,
             delivery_timeout_ms=options.delivery_timeout,
         ) as producer:
-            await _send_all(options, producer, batches, checker, written, choices)
+            await _send_all(options, producer, batches, checker, written)
     checker.tell_of_created()
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
@@ -379,14 +375,12 @@ async def _send_all(
     batches: AsyncIterator[list[InputRecord]],
     checker: PartitionChecker,
     written: _Written,
-    choices: int,
 ) -> None:
     """Send the input records until the input ends or a record is rejected."""
-    from odradek.client.cli.records.key_placement import warn_of_other_partitioner
     from odradek.client.errors import OdradekError
 
     key = None if options.key is None else options.key.encode(errors="surrogateescape")
-    headers, may_warn = tuple(options.header), choices > 1
+    headers = tuple(options.header)
     try:
         async for batch in batches:
             for read in batch:
@@ -395,9 +389,6 @@ async def _send_all(
                     raise exits.usage(
                         "TOPIC is -, but the input does not name a topic: use %t or json in -f, or name a topic"
                     )
-                if may_warn and record.partition is None and (record.key or key):
-                    may_warn = False
-                    await warn_of_other_partitioner(options, choices)
                 future = await producer.send(
                     record.topic or options.topic,
                     None if options.empty_is_tombstone and not record.value else record.value,

@@ -1,12 +1,11 @@
-"""Finds out where a topic has its keys, because Kafka's clients do not agree on the partition of a key."""
+"""Finds the partitions that have a key, for its tombstone. Kafka's clients do not agree on the partition of a key."""
 
 from __future__ import annotations
 
 import argparse
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
-from typing import Any, Final
+from collections.abc import AsyncIterator
+from typing import Final
 
 from odradek.client.cli.main import complain, target_of
 from odradek.client.cli.records.partitioners import PARTITIONERS
@@ -16,78 +15,56 @@ from odradek.proto.kafka.partitioner import partition_for
 from odradek.v1.record_service_pb2 import ReadRecordsRequest, RecordFilter
 
 SEARCH_S: Final = 10
-_SAMPLE_S: Final = 2
-_SAMPLE_RECORDS: Final = 50
-_SAMPLE_KEY_BYTES: Final = 1024
 
 
-async def tombstone_partitions(options: argparse.Namespace, key: bytes, count: int) -> list[int]:
-    """Return those of the topic's `count` partitions in which a tombstone deletes the key.
+async def tombstone_partitions(options: argparse.Namespace, count: int) -> list[int]:
+    """Return those of the topic's `count` partitions in which a tombstone deletes the key of -k.
 
-    That includes the partition of the key's hash if the search finds nothing, or does not end."""
-    by_hash, found, token = partition_for(key, count), set[int](), ""
+    That includes murmur2's partition if the search finds nothing, or ends before it has read that one."""
+    if count == 1:
+        return [0]
+    key = options.key.encode(errors="surrogateescape")
+    default, found, unsearched = {partition_for(key, count)}, set[int](), set(range(count))
+    # Where clients put the key comes first, because the time does not suffice for all of a large topic.
+    likely = {choose(key, count) for choose in PARTITIONERS.values()}
+    servers, client_id, security = target_of(options)
+    connection = ClusterConnection(servers, client_id=client_id, security=security)
     try:
-        async with _reading(options, SEARCH_S) as read:
-            while rest := [one for one in range(count) if one not in found]:
-                page = await read(
-                    partitions=rest, filter=RecordFilter(key=key), max_field_bytes=1, page_token=token
-                )
-                found.update(one.partition for one in page.records)
-                token = "" if page.records else page.next_page_token  # a token is for one set of partitions
-                if not page.remaining_offsets:
-                    if page.unread:
-                        raise from_proto(page.unread[0].error)
-                    break
+        async with asyncio.timeout(SEARCH_S):
+            for some in likely, unsearched - likely:
+                async for partition in _having(connection, options.topic, key, some):
+                    found.add(partition)
+                unsearched -= some
     except (OdradekError, TimeoutError) as error:
-        found.add(by_hash)
+        found = found | (default & unsearched) or default
         complain(
             f"could not search all partitions for the key ({str(error) or f'not done after {SEARCH_S} s'}), so it is"
             f" deleted only in partition {_listed(found)}: if another client has placed it, give -p or --partitioner"
         )
     else:
-        if found - {by_hash}:
+        if found - default:
             complain(f"the tombstone goes to partition {_listed(found)}, where the key is")
-    return sorted(found) or [by_hash]
-
-
-async def warn_of_other_partitioner(options: argparse.Namespace, count: int) -> None:
-    """Warn if one of the topic's newest keys is not where this command would put it."""
-    placed: list[tuple[bytes, int]] = []
-    with suppress(OdradekError, TimeoutError):  # a producer need not be allowed to read
-        async with _reading(options, _SAMPLE_S) as read:
-            page = await read(limit=_SAMPLE_RECORDS, max_field_bytes=_SAMPLE_KEY_BYTES)
-        placed = [
-            (one.record.key, one.partition) for one in page.records if 0 < one.key_bytes <= _SAMPLE_KEY_BYTES
-        ]
-    fitting = [
-        name for name, choose in PARTITIONERS.items() if all(choose(key, count) == at for key, at in placed)
-    ]
-    if "murmur2" not in fitting:
-        advice = (
-            f"--partitioner {' or '.join(fitting)} fits the newest keys"
-            if fitting
-            else "give -p or --partitioner"
-        )
-        complain(
-            f"topic {options.topic} has keys in other partitions than murmur2 chooses, so these records may not"
-            f" follow, replace or delete the earlier ones of their keys: {advice}"
-        )
-
-
-@asynccontextmanager
-async def _reading(
-    options: argparse.Namespace, seconds: float
-) -> AsyncIterator[Callable[..., Awaitable[Any]]]:
-    """Give a function that reads a page of the topic, newest first. Raises TimeoutError after `seconds`."""
-    servers, client_id, security = target_of(options)
-    connection = ClusterConnection(servers, client_id=client_id, security=security)
-    try:
-        async with asyncio.timeout(seconds):
-            yield lambda **fields: connection.call(
-                rpc_of(ReadRecordsRequest), ReadRecordsRequest(topic=options.topic, backward=True, **fields)
-            )
     finally:
         await connection.close()
+    return sorted(found or default)
+
+
+async def _having(
+    connection: ClusterConnection, topic: str, key: bytes, rest: set[int]
+) -> AsyncIterator[int]:
+    """Yield each partition of `rest` that has the key. Raises OdradekError."""
+    request = ReadRecordsRequest(topic=topic, backward=True, filter=RecordFilter(key=key), max_field_bytes=1)
+    while rest:
+        request.partitions[:] = rest
+        page = await connection.call(rpc_of(ReadRecordsRequest), request)
+        for partition in {one.partition for one in page.records}:
+            rest = rest - {partition}
+            yield partition
+        request.page_token = "" if page.records else page.next_page_token  # it is for one set of partitions
+        if not page.remaining_offsets:
+            if page.unread:
+                raise from_proto(page.unread[0].error)
+            return
 
 
 def _listed(partitions: set[int]) -> str:

@@ -1,5 +1,7 @@
 """`odradek produce` on topics whose keys another client has placed."""
 
+from zlib import crc32
+
 import pytest
 from confluent_kafka import Producer
 
@@ -31,7 +33,7 @@ def places(odradek, topic, length):
     ("name", "settings"),
     [("crc32", {}), ("fnv1a", {"partitioner": "fnv1a"}), ("murmur2", {"partitioner": "murmur2_random"})],
 )
-def test_the_partitioner_of_librdkafka_is_named_and_followed(odradek, broker, tmp_path, name, settings):
+def test_the_partitioner_of_librdkafka_is_followed(odradek, broker, tmp_path, name, settings):
     odradek("topic", "create", name, "-p", "6")
     producer = Producer({"bootstrap.servers": broker.bootstrap_servers, **settings})
     producer.list_topics(name, timeout=30)
@@ -41,8 +43,6 @@ def test_the_partitioner_of_librdkafka_is_named_and_followed(odradek, broker, tm
     (tmp_path / "in").write_text("".join(f"{key}:xx\n" for key in KEYS))
     assert not odradek("produce", name, "-K:", "--partitioner", name, str(tmp_path / "in")).err
     assert places(odradek, name, 2) == places(odradek, name, 1)
-    warning = odradek("produce", name, "-K:", str(tmp_path / "in")).err
-    assert not warning if name == "murmur2" else warning.count(f"--partitioner {name} fits") == 1
 
 
 def test_a_tombstone_goes_to_each_partition_with_the_key_or_warns(odradek, tmp_path, monkeypatch):
@@ -57,3 +57,18 @@ def test_a_tombstone_goes_to_each_partition_with_the_key_or_warns(odradek, tmp_p
     monkeypatch.setattr(key_placement, "SEARCH_S", 0)
     late = odradek("produce", "spread", "-k", "k", "--tombstone", "-v")
     assert f"only in partition {by_hash}" in late.err and late.out.startswith(f"spread/{by_hash}@")
+
+
+def test_in_a_large_topic_the_tombstone_finds_the_partition_of_librdkafka(odradek, monkeypatch):
+    def slow(connection, topic, key, partitions):
+        if len(partitions) > 3:
+            raise TimeoutError
+        return having(connection, topic, key, partitions)
+
+    having, partition = key_placement._having, crc32(b"bert") % 8
+    assert partition != partition_for(b"bert", 8)
+    monkeypatch.setattr(key_placement, "_having", slow)
+    odradek("topic", "create", "large", "-p", "8")
+    odradek("produce", "large", "-k", "bert", "--partitioner", "crc32", "--whole-files", __file__)
+    assert "could not search all" in odradek("produce", "large", "-k", "bert", "--tombstone").err
+    assert places(odradek, "large", -1) == [("bert", partition)]

@@ -1,9 +1,9 @@
-// Deletes the key of a record, and finds the partitions that have a key. Clients differ in where they put one.
+// Deletes the key of a record in that record's partition. Clients differ in where they put a key.
 
 import { call } from "../lib/api.js";
 import { fromBase64, readable } from "../lib/bytes.js";
 import { command } from "../lib/command.js";
-import { pause, useLoad } from "../lib/load.js";
+import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { readOne } from "../lib/reading.js";
 import { useSession } from "../lib/session.js";
@@ -12,8 +12,6 @@ import { Name } from "../ui/parts.js";
 import { Line } from "../ui/value.js";
 
 const RELOAD_MS = 60_000;
-const TYPING_MS = 300;
-const SEARCH_MS = 10_000;
 /** Linux refuses an argument of 128 KiB. */
 const COMMAND_KEY_BYTES_MAX = 100_000;
 
@@ -41,7 +39,7 @@ export function DeleteKey({ topic, item: { partition, record, keyBytes } }) {
           ? command(session, "produce", [topic], { "-k": text, "-p": partition, "--tombstone": true })
           : command(session, "produce", [topic], { "-p": partition, "-f": "json" }, line))
       }
-      run=${() => publish(topic, [{ key, partition }])}
+      run=${() => publish(topic, { key, partition })}
     >
       <dl class="facts">
         <dt>Key</dt>
@@ -61,37 +59,10 @@ export function TombstoneEffect({ topic }) {
     : html`<span class="strong">The topic is not compacted, so the earlier records of the key stay.</span>`;
 }
 
-/** Publishes records, and returns a sentence on where they are. */
-export async function publish(topic, records) {
+/** Publishes a record, and returns a sentence on where it is. */
+export async function publish(topic, record) {
   // Publish would create a topic that was deleted while the dialog was open.
   await call("TopicService/GetTopic", { name: topic });
-  const { partitions, offsets } = await call("RecordService/Publish", { topic, records });
-  return `Published at ${offsets.map((offset, at) => `offset ${offset} of partition ${partitions[at]}`).join(", ")}.`;
-}
-
-/**
- * Searches for a key in base64, and returns {partitions, isFound, error}; undefined meanwhile, and without a key.
- * `partitions` are all that have the key if `needsAll`, else that of its newest record.
- */
-export function usePartitionsOf(topic, key, needsAll) {
-  const search = async ({ signal }) => {
-    await pause(TYPING_MS, signal);
-    const { partitionCount } = (await call("TopicService/GetTopic", { name: topic }, { signal })).topic;
-    if (partitionCount === 1) return { partitions: [0] };
-    const [found, end] = [new Set(), performance.now() + SEARCH_MS];
-    const request = { topic, backward: true, filter: { key }, maxFieldBytes: 1 };
-    while (performance.now() < end) {
-      request.partitions = [...Array(partitionCount).keys()].filter((one) => !found.has(one));
-      const page = await call("RecordService/ReadRecords", request, { signal });
-      if (page.unread.length) throw new Error(page.unread[0].error.message);
-      for (const { partition } of page.records) found.add(partition);
-      if (page.remainingOffsets === "0" || found.size >= (needsAll ? partitionCount : 1))
-        return { partitions: [...found].slice(0, needsAll ? undefined : 1), isFound: found.size > 0 };
-      request.pageToken = page.records.length ? "" : page.nextPageToken; // a token is for one set of partitions
-    }
-    throw new Error(`not done after ${SEARCH_MS / 1000} s`);
-  };
-  // An error is a result, because useLoad would repeat the search at once.
-  const load = (options) => key && search(options).catch((error) => ({ partitions: [], error }));
-  return useLoad(load, [topic, key, needsAll], RELOAD_MS).data;
+  const { partitions, offsets } = await call("RecordService/Publish", { topic, records: [record] });
+  return `Published at offset ${offsets[0]} of partition ${partitions[0]}.`;
 }

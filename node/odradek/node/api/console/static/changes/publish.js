@@ -7,43 +7,39 @@ import { html } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Change, Check, Field, pairs, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
-import { TombstoneEffect, publish, usePartitionsOf } from "./keys.js";
+import { TombstoneEffect, publish } from "./keys.js";
 
-export function Publish({ topic }) {
+export function Publish({ topic, partitionCount }) {
   const [form, bind] = useForm({ value: "", key: "", partition: "", headers: "", isTombstone: false });
   const headers = pairs(form.headers);
   const value = form.isTombstone ? undefined : form.value;
   const key = form.key ? toBase64(form.key) : undefined;
-  const sought = form.partition ? undefined : key;
-  const search = usePartitionsOf(topic, sought, form.isTombstone);
-  const partitions = form.partition ? [Number(form.partition)] : (search?.partitions ?? []);
-  const failure = search?.error && `The search for the key has failed (${search.error.message}).`;
+  const partition = form.partition ? Number(form.partition) : undefined;
+  const isByHash = key && partition === undefined && partitionCount !== 1;
   const problem =
     (!headers && "Write each header on a line, as NAME=VALUE.") ||
     (form.isTombstone && !key && "A tombstone needs a key.") ||
-    (sought && !search && "Searching for the partition that has this key…") ||
-    (form.isTombstone && failure && `${failure} Enter its partition.`);
-  const run = () => {
-    const record = {
+    (form.isTombstone &&
+      isByHash &&
+      "Enter the partition that has this key, because clients differ in where they put one. " +
+        "Or search the messages for the key, and choose “Delete this key” on its record.");
+  const run = () =>
+    publish(topic, {
       key,
       value: value && toBase64(value),
       headers: headers.map(([key, text]) => ({ key, value: toBase64(text) })),
-    };
-    return publish(topic, partitions.length ? partitions.map((partition) => ({ ...record, partition })) : [record]);
-  };
+      partition,
+    });
   const what = form.isTombstone ? "a tombstone" : `a value of ${size(new Blob([value]).size)}`;
-  const where = partitions.length ? `partition ${partitions.join(" and ")} of ` : "";
-  const note = partitions.length
-    ? form.isTombstone && html`<${TombstoneEffect} topic=${topic} />`
-    : key &&
-      `${failure ?? "No record has this key."} Its partition is chosen as by Java's client, not as by librdkafka.`;
-  const effect = html`
-    Writes ${what} to ${where}<${Name} text=${topic} />${search?.isFound && ", where the key is"}. ${note}
-  `;
+  const where = partition === undefined ? "" : `partition ${partition} of `;
+  const note = form.isTombstone
+    ? html`<${TombstoneEffect} topic=${topic} />`
+    : isByHash && "The key chooses the partition as in Java's client. librdkafka and sarama choose another one.";
+  const effect = html`Writes ${what} to ${where}<${Name} text=${topic} />. ${note}`;
   const options = {
     "-k": form.key,
     "-H": headers?.map((pair) => pair.join("=")),
-    "-p": partitions.length === 1 && partitions[0], // for a tombstone, the command finds several itself
+    "-p": partition,
     [form.isTombstone ? "--tombstone" : "--whole-files"]: true,
   };
   return html`

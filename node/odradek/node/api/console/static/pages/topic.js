@@ -38,7 +38,14 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
   const actions = html`
     <${ChangeButton} label="Purge" dialog=${PurgeTopic} topic=${name} />
     <${ChangeButton} label="Delete" dialog=${DeleteTopic} topic=${name} />
-    <${ChangeButton} label="Publish" kind="primary" icon="plus" dialog=${Publish} topic=${name} />
+    <${ChangeButton}
+      label="Publish"
+      kind="primary"
+      icon="plus"
+      dialog=${Publish}
+      topic=${name}
+      partitionCount=${topic?.partitionCount}
+    />
   `;
   const content = () => html`
     <${Tabs} path=${["topics", name]} tabs=${TABS} current=${tab} />
