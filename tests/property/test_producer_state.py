@@ -95,8 +95,8 @@ class Model:
         else:
             begin = self.open_txn(h.producer_id) if h.is_transactional else 0
             for old in batches[-5:]:
-                if begin is None or old.base_offset < begin:
-                    continue
+                if old.base_sequence == h.base_sequence and (begin is None or old.base_offset < begin):
+                    return ErrorCode.UNKNOWN_PRODUCER_ID
                 if (old.base_sequence, old.last_sequence) == (h.base_sequence, h.last_sequence):
                     return Duplicate(old.base_offset, old.last_offset, old.max_timestamp)
             expected = (batches[-1].last_sequence + 1) % (MAX_SEQUENCE + 1) if batches else 0

@@ -36,9 +36,8 @@ def test_the_next_transaction_that_commits_has_its_record(cluster):
     try:
         commit()
     except KafkaException as error:
-        assert error.args[0].name() == "OUT_OF_ORDER_SEQUENCE_NUMBER"
-        producer = confluent.producer(cluster, transactional_id=topic)
-        producer.init_transactions(30)
+        assert error.args[0].txn_requires_abort()
+        producer.abort_transaction(30)
         commit()
     confluent.send(cluster, topic, [b"last"])
     consumer = confluent.consumer(cluster, topic)

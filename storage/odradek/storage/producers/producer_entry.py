@@ -111,6 +111,14 @@ class ProducerEntry:
                 return batch
         return None
 
+    def is_of_ended_txn(self, first_sequence: int) -> bool:
+        """Whether one of the last batches begins with this number, and is not part of an open transaction."""
+        return first_sequence != self.last_sequence + 1 and any(
+            batch.first_sequence == first_sequence
+            and not NO_OFFSET < self.txn_first_offset <= batch.base_offset
+            for batch in self.batches
+        )
+
     def is_next(self, header: BatchHeader, first_sequence_is_zero: bool) -> bool:
         """Whether a batch of this epoch or a later one continues the producer's sequence."""
         first = header.base_sequence

@@ -156,12 +156,13 @@ class ProducerState:
             is_plain = entry.batches and entry.txn_first_offset == NO_OFFSET
             if is_plain and first == entry.batches[-1].last_sequence + 1:
                 return None  # nearly every batch
+            # At an abort, librdkafka gives the sequence numbers of batches that wait for a retry to the next
+            # records, even if the batches were written. Taken for a duplicate, those records would be lost. This
+            # error makes it abort and raise its epoch, whereas OUT_OF_ORDER_SEQUENCE_NUMBER is fatal.
+            if header.is_transactional and entry.is_of_ended_txn(first):
+                return ErrorCode.UNKNOWN_PRODUCER_ID
             batch = entry.find(first, header.last_sequence)
             if batch is not None:
-                # At an abort, librdkafka gives the sequence numbers of batches that wait for a retry to the next
-                # records, even if the batches were written. Taken for a duplicate, those records would be lost.
-                if header.is_transactional and not NO_OFFSET < entry.txn_first_offset <= batch.base_offset:
-                    return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
                 return Duplicate(batch.base_offset, batch.last_offset, batch.timestamp)
         elif header.producer_epoch < entry.epoch:
             return ErrorCode.INVALID_PRODUCER_EPOCH

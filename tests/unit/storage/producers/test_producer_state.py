@@ -91,9 +91,10 @@ def test_a_batch_is_a_duplicate_only_within_its_transaction():
     state = state_of(batch(0, 0, txn=True))
     assert state.check(batch(9, 0, txn=True)) == Duplicate(0, 0, TIME)
     state.update(marker(1), ABORT)
-    assert state.check(batch(9, 0, txn=True)) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    assert state.check(batch(9, 0, txn=True)) == ErrorCode.UNKNOWN_PRODUCER_ID
+    assert state.check(batch(9, 0, count=3, txn=True)) == ErrorCode.UNKNOWN_PRODUCER_ID
     state.update(batch(2, 1, txn=True))
-    assert state.check(batch(9, 0, txn=True)) == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    assert state.check(batch(9, 0, txn=True)) == ErrorCode.UNKNOWN_PRODUCER_ID
     assert state.check(batch(9, 1, txn=True)) == Duplicate(2, 2, TIME)
 
 
@@ -106,7 +107,7 @@ def test_a_restart_and_a_trim_keep_the_duplicates_of_the_open_transaction_alone(
     state.refill(log)
     state.advance_log_start_offset(3)
     verdicts = [state.check(batch(9, sequence, txn=True)) for sequence in range(3)]
-    assert verdicts == [ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, Duplicate(2, 2, TIME), Duplicate(3, 3, TIME)]
+    assert verdicts == [ErrorCode.UNKNOWN_PRODUCER_ID, Duplicate(2, 2, TIME), Duplicate(3, 3, TIME)]
 
 
 def test_a_decided_transaction_holds_back_until_its_marker_is_replicated():
