@@ -120,7 +120,7 @@ class Server:
         self._grpc: GrpcServer | None = None
         self._internal_grpc: GrpcServer | None = None
         self._http: HttpServer | None = None
-        self._is_joined = False
+        self._is_joined = self._is_retired = False
         self._identity: NodeIdentity | None = None
         self._lost_directories = lost_directories
         self._on_registered = on_registered
@@ -141,7 +141,6 @@ class Server:
             config, self._log_dirs, self._ports, self._new_timer, self._quorum, TABLE
         )
         self._node.retire = self._retire
-        self._is_retired = False
         self._log_dirs.find = self._node.replicas.find_log
         self._cleaner = LogCleaner(
             self._log_dirs,
