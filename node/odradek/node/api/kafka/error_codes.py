@@ -18,6 +18,7 @@ from odradek.proto.kafka.errors import ErrorCode
 _FIRST_VERSION: Final[Mapping[int, Mapping[ErrorCode, tuple[int, ErrorCode]]]] = {
     ApiKey.PRODUCE: {
         ErrorCode.KAFKA_STORAGE_ERROR: (4, ErrorCode.NOT_LEADER_OR_FOLLOWER),
+        ErrorCode.UNKNOWN_PRODUCER_ID: (5, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER),
         ErrorCode.TRANSACTION_ABORTABLE: (11, ErrorCode.INVALID_TXN_STATE),
     },
     ApiKey.INIT_PRODUCER_ID: {ErrorCode.PRODUCER_FENCED: (4, ErrorCode.INVALID_PRODUCER_EPOCH)},
