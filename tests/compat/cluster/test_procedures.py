@@ -296,7 +296,9 @@ def test_moves_are_cancelled_by_topic_and_not_begun_if_they_cannot_end(operator)
     operator.run("topic add-partitions bulk -n 1")
     operator.run(f"config set cluster {THROTTLE}=1000")
     operator.run("cluster reassign bulk/0:1,2,3")
+    operator.run("config set cluster odradek.task.throttle.1000.replaces.7777=1")  # as after Ctrl-C
     operator.run("cluster reassign --cancel bulk")
+    assert [one["value"] for one in operator.get("config list cluster")] == ["7777"]
     operator.join(4, "broker")
     operator.join(5, "broker")
     operator.cluster.kill(3)

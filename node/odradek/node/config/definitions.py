@@ -14,6 +14,7 @@ from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
 LISTENER_PREFIX: Final = "listener.name."
 #: In an environment variable each _ becomes a dot, so a prefix can be long: listener.name.sasl.ssl.scram.sha.256.
 _PREFIX_PARTS_MAX: Final = 12
+_TASK_THROTTLE: Final = "odradek.task.throttle"
 
 #: Synonyms, in order of precedence: the first that has a value is used.
 _SYNONYM_GROUPS: Final = (
@@ -86,7 +87,9 @@ def definition_of(name: str) -> BrokerDefinition | None:
 
 
 def plain_name(name: str) -> str:
-    """Strips the prefix `listener.name.NAME.[MECHANISM.]` from a known setting. Other names stay as they are."""
+    """Strips the prefix `listener.name.NAME.[MECHANISM.]` from a known setting, and the rates from a task's note."""
+    if name.startswith(f"{_TASK_THROTTLE}."):
+        return _TASK_THROTTLE
     if not name.startswith(LISTENER_PREFIX):
         return name
     parts = name.split(".", _PREFIX_PARTS_MAX)

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
@@ -276,6 +277,8 @@ async def _partition_list(
 
 async def _reassign(options: argparse.Namespace) -> int:
     from odradek.client.cli.cluster.reassignments import confirm_fewer_replicas, watch
+    from odradek.client.cli.tasks.throttle import reset_throttle
+    from odradek.client.errors import OdradekError
 
     changes: dict[TopicPartition, list[int] | None] = {}
     async with open_admin(options) as admin:
@@ -294,6 +297,9 @@ async def _reassign(options: argparse.Namespace) -> int:
                 options, admin, {tp: nodes for tp, nodes in changes.items() if nodes}
             )
             code = _show_outcomes(options, await admin.alter_reassignments(changes))
+        if options.cancel:
+            with suppress(OdradekError):  # cancelling needs no permission for settings
+                await reset_throttle(admin)
         await watch(admin, set(changes), wait=options.wait)
         if changes:
             return code

@@ -24,27 +24,45 @@ def replica_sizes(directories: Sequence[LogDir]) -> Sizes:
 def shortages(
     moves: Plan, brokers: Sequence[BrokerState], log_dirs: Mapping[int, Sequence[LogDir]]
 ) -> list[str]:
-    """Describe the hosts that lack room for their new replicas. Replicas that leave a host free nothing, because they
+    """Describe the disks that lack room for their new replicas. Replicas that leave a disk free nothing, because they
     may be the last to go. A broker that is not in `log_dirs` is not checked."""
     host = {one.node_id: one.host for one in brokers}
-    needed: Counter[int] = Counter()
-    room: Counter[int] = Counter()
-    for node, directories in log_dirs.items():
-        copied = replica_sizes(directories)
-        needed[host[node]] += sum(
-            max(one.size_bytes - copied.get((one.topic, one.partition), 0), 0)
-            for one, new in moves.items()
-            if node in new and node not in one.holders
-        )
-        room[host[node]] = max(room[host[node]], _room(directories))  # its processes share the disks
+    needed: Counter[tuple[int, int]] = Counter()
+    disks: dict[tuple[int, int], LogDir] = {}
+    for node, found in sorted(log_dirs.items()):
+        directories = [one for one in found if not one.error]
+        figures = [(one.total_bytes, one.usable_bytes) for one in directories]
+        for index, size in _added_bytes(moves, node, directories).items():
+            # Directories on one volume report the same figures, and a host's processes share its volumes.
+            disk = host[node], figures.index(figures[index])
+            needed[disk] += size
+            disks.setdefault(disk, directories[index])
     return [
-        f"node {node} would get {format_size(size)}, and has room for {format_size(room[node])}"
-        for node, size in sorted(needed.items())
-        if size > room[node]
+        f"node {disk[0]} would get {format_size(needed[disk])}, and has room for {format_size(_room(one))}"
+        f" on the disk of {one.path}"
+        for disk, one in disks.items()
+        if needed[disk] > _room(one)
     ]
 
 
-def _room(directories: Sequence[LogDir]) -> int:
-    # Directories on one volume report the same figures.
-    volumes = {(one.total_bytes, one.usable_bytes) for one in directories if not one.error}
-    return sum(max(free - min(total // _SPARE_PART, _SPARE_BYTES_MAX), 0) for total, free in volumes)
+def _added_bytes(moves: Plan, node: int, directories: Sequence[LogDir]) -> Counter[int]:
+    """Return what each directory gets, by its index. A node fills the one with the fewest replicas that is not full."""
+    begun = {
+        (one.topic, one.partition): (index, one.size_bytes)
+        for index, of in enumerate(directories)
+        for one in of.partitions
+    }
+    counts = [len(of.partitions) for of in directories]
+    added: Counter[int] = Counter()
+    for one, new in moves.items():
+        if directories and node in new and node not in one.holders:
+            index, copied = begun.get((one.topic, one.partition), (None, 0))
+            if index is None:
+                index = min(range(len(counts)), key=lambda at: (not _room(directories[at]), counts[at]))
+                counts[index] += 1
+            added[index] += max(one.size_bytes - copied, 0)
+    return added
+
+
+def _room(directory: LogDir) -> int:
+    return max(directory.usable_bytes - min(directory.total_bytes // _SPARE_PART, _SPARE_BYTES_MAX), 0)

@@ -1,7 +1,7 @@
 """Sets the cluster's throttle for the moves of a task, and puts the operator's value back afterwards.
 
 Another command may have to finish the task, so a second setting, the *note*, says which rate a task has set and which
-it replaced. The numbers are in the note's name, because nodes hide the values of settings that they do not know."""
+it replaced. The numbers are in the note's name, because nodes of 0.3.0 do not know it, and hide its value."""
 
 from __future__ import annotations
 
@@ -27,8 +27,11 @@ class _StoredThrottle(NamedTuple):
 
 
 async def usual_rate(admin: Admin, brokers: Iterable[int]) -> int:
-    """Return the cluster's rate, else the lowest in the brokers' settings files, else the default. 0 is no limit."""
-    rate = (await _stored(admin)).rate
+    """Return the cluster's rate, else the lowest in the brokers' settings files, else the default. 0 is no limit.
+
+    The rate of an interrupted task counts only while partitions move."""
+    stored = await _stored(admin)
+    rate = stored.rate if await _has_moves(admin) else stored.of_operator
     if not rate:
         of_files = [
             int(one.value)
@@ -50,8 +53,12 @@ async def set_throttle(admin: Admin, rate: int) -> None:
 
 async def reset_throttle(admin: Admin) -> None:
     """Put the operator's value back, unless the moves of another command still need the throttle."""
-    if not [one async for one in admin.list_reassignments()] and (stored := await _stored(admin)).notes:
+    if not await _has_moves(admin) and (stored := await _stored(admin)).notes:
         await _change(admin, dict.fromkeys(stored.notes, 0) | {THROTTLE: stored.of_operator})
+
+
+async def _has_moves(admin: Admin) -> bool:
+    return bool([one async for one in admin.list_reassignments()])
 
 
 async def _stored(admin: Admin) -> _StoredThrottle:

@@ -2,7 +2,7 @@
 
 import asyncio
 from argparse import Namespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from tests.support.waiting import until
@@ -98,7 +98,10 @@ async def test_the_throttle_of_the_operator_outlasts_tasks(cluster):
     for rates in ([5000], [7000], [0], [7000, 0, 9000], [7000, 5000]):
         for rate in rates:  # all but the last are interrupted
             await throttle.set_throttle(admin, rate)
-            assert await throttle.usual_rate(admin, []) == rate
+            assert None not in (await settings()).values()  # or backups lack it, and kafka-configs 3 fails
+            assert await throttle.usual_rate(admin, []) == 5000
+            with patch.object(throttle, "_has_moves", return_value=True):
+                assert await throttle.usual_rate(admin, []) == rate
         await throttle.reset_throttle(admin)
         assert await settings() == {throttle.THROTTLE: "5000"}
 

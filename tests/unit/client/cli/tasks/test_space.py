@@ -23,6 +23,8 @@ def disk(free, *replicas):
             {FIRST: (2,)}, {2: [disk(150, LogDirPartition("t", 0, 200, 0))]}, True, id="partly copied"
         ),
         pytest.param({FIRST: (2,), SECOND: (2,)}, {2: [disk(400), disk(500)]}, True, id="two disks"),
+        pytest.param({FIRST: (2,), SECOND: (2,)}, {2: [disk(900), disk(200)]}, False, id="a small disk"),
+        pytest.param({FIRST: (2,), SECOND: (2,)}, {2: [disk(900), disk(10)]}, True, id="a full disk"),
         pytest.param({FIRST: (2,), SECOND: (2,)}, {2: [disk(400), disk(400)]}, False, id="one volume"),
         pytest.param({FIRST: (2,), SECOND: (3,)}, {2: [disk(400)], 3: [disk(401)]}, False, id="one host"),
     ],
