@@ -181,7 +181,7 @@ def _row(backup: Backup) -> dict[str, Any]:
 
 
 async def verify(options: argparse.Namespace) -> int:
-    from odradek.client.backup.archive import BackupError, with_previous_ends
+    from odradek.client.backup.archive import CUT_OFF, BackupError, with_previous_ends
     from odradek.client.backup.calls import for_each
 
     problems: dict[tuple[str, int], str] = {}  # by checksum and previous end, as backups share chunks
@@ -199,15 +199,26 @@ async def verify(options: argparse.Namespace) -> int:
     with _archive(options) as archive:
         ids = await _ids(archive, options)
         for backup_id in [options.backup] if options.backup else ids:
-            backup = await archive.read(backup_id)
+            is_replaced = not options.backup and backup_id != ids[-1]
+            try:
+                backup = await archive.read(backup_id)
+            except FileNotFoundError:
+                if not is_replaced:
+                    raise
+                continue
             chunks = list(with_previous_ends(backup.manifest.chunks))
             checked = len(problems)
             unread = [(one, end) for one, end in chunks if (one.sha256, end) not in problems]
             with _progress(backup_id) as progress:
                 await for_each(unread, check)
-            if found := list(
-                filter(None, [backup.problem, *(problems[one.sha256, end] for one, end in chunks)])
-            ):
+            found = list(filter(None, [backup.problem, *(problems[one.sha256, end] for one, end in chunks)]))
+            if is_pruned := bool(found) and backup_id not in await archive.ids():
+                found = ["it was pruned meanwhile"]
+            if is_replaced and (is_pruned or backup.problem == CUT_OFF):
+                say(
+                    f"{backup_id}: {'pruned meanwhile' if is_pruned else 'incomplete'}, and replaced by a later one"
+                )
+            elif found:
                 code = exits.FAILED
                 for problem in found:
                     complain(f"backup {backup_id}: {problem}")

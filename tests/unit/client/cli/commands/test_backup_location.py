@@ -97,6 +97,7 @@ def backup(alone):
             assert done.code == code, done.err
             return done
 
+        run.servers = broker.grpc_servers
         yield run
 
 
@@ -248,14 +249,34 @@ def deny(*beginnings):
 def test_create_needs_no_right_to_delete_and_reading_none_to_write(s3, backup):
     s3.fault = deny("DELETE", "PUT /b/records")
     backup("create", code=exits.FAILED)
+    backup("verify", code=exits.FAILED)
     s3.fault = deny("DELETE")
     assert backup("create").err == ""
+    backup("verify", "--backup", backup("verify").out.partition(": incomplete")[0], code=exits.FAILED)
     assert "cannot delete" in backup("create", "--keep", "1", code=exits.FAILED).err
     s3.fault = deny()
     backup("prune", "--keep", "1")
     assert not [name for name in s3.files if name.startswith("locks")]
     s3.fault = deny("DELETE", "PUT")
     assert states(backup) == ["complete"] and "intact" in backup("verify").out
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("code", [exits.OK, exits.FAILED], ids=["older ones", "all"])
+def test_verify_fails_beside_a_prune_only_if_the_newest_backup_is_gone(s3, backup, alone, code):
+    for _ in range(2):
+        backup("create")
+    older = set(s3.files)
+    assert alone("topic", "trim-prefix", "t", "--offset", "2", "-s", backup.servers).code == exits.OK
+    backup("create")
+    pruned = set(s3.files) if code else older
+
+    def prune(one):
+        if one.path.endswith(".log"):
+            s3.files = {name: data for name, data in s3.files.items() if name not in pruned}
+
+    s3.fault = prune
+    assert "pruned meanwhile" in backup("verify", code=code).out
 
 
 @pytest.mark.ci
