@@ -34,6 +34,7 @@ _FOREIGN_PREFIXES: Final = (
     "log4j.",
     "metrics.context.",
     "confluent.",
+    f"{_TASK_THROTTLE}.",
 )
 
 #: Settings that can be changed dynamically only with the prefix `listener.name.NAME.`.

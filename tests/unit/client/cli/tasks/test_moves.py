@@ -87,7 +87,7 @@ async def test_the_result_is_looked_at(cluster, monkeypatch):
         await decommission._stop(admin, 1, {1})
 
 
-async def test_the_throttle_of_the_operator_outlasts_tasks(cluster):
+async def test_the_throttle_of_the_operator_outlasts_tasks(cluster, caplog):
     admin, resource = cluster.admin, ConfigResource.cluster()
 
     async def settings():
@@ -109,6 +109,7 @@ async def test_the_throttle_of_the_operator_outlasts_tasks(cluster):
     await admin.update_configs(resource, [ConfigChange(throttle.THROTTLE, 8000)])
     await moves.carry_out(OPTIONS, admin, (await planned(cluster, 2))[1])
     assert await settings() == {throttle.THROTTLE: "8000"}
+    assert "not a known setting" not in caplog.text
 
 
 async def test_a_plan_that_does_not_fit_is_refused(cluster, monkeypatch, capsys):
