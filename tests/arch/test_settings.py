@@ -57,9 +57,7 @@ def _acted_on() -> list[str]:
     for name in broker_names():
         definition = broker_definition(name)
         assert definition is not None
-        if (
-            definition.support is Support.SUPPORTED and name != "odradek.task.throttle"
-        ):  # the command reads it
+        if definition.support is Support.SUPPORTED:
             names.append(name)
     return names
 

@@ -14,7 +14,8 @@ from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
 LISTENER_PREFIX: Final = "listener.name."
 #: In an environment variable each _ becomes a dot, so a prefix can be long: listener.name.sasl.ssl.scram.sha.256.
 _PREFIX_PARTS_MAX: Final = 12
-_TASK_THROTTLE: Final = "odradek.task.throttle"
+#: Of the note in which a cluster task records the throttle that it has replaced.
+TASK_NOTE_PREFIX: Final = "odradek.task.throttle."
 
 #: Synonyms, in order of precedence: the first that has a value is used.
 _SYNONYM_GROUPS: Final = (
@@ -34,7 +35,7 @@ _FOREIGN_PREFIXES: Final = (
     "log4j.",
     "metrics.context.",
     "confluent.",
-    f"{_TASK_THROTTLE}.",
+    TASK_NOTE_PREFIX,
 )
 
 #: Settings that can be changed dynamically only with the prefix `listener.name.NAME.`.
@@ -88,9 +89,7 @@ def definition_of(name: str) -> BrokerDefinition | None:
 
 
 def plain_name(name: str) -> str:
-    """Strips the prefix `listener.name.NAME.[MECHANISM.]` from a known setting, and the rates from a task's note."""
-    if name.startswith(f"{_TASK_THROTTLE}."):
-        return _TASK_THROTTLE
+    """Strips the prefix `listener.name.NAME.[MECHANISM.]` from a known setting. Other names stay as they are."""
     if not name.startswith(LISTENER_PREFIX):
         return name
     parts = name.split(".", _PREFIX_PARTS_MAX)

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from odradek.node.config.definitions import (
+    TASK_NOTE_PREFIX,
     BrokerDefinition,
     broker_definition,
     broker_names,
@@ -118,6 +119,8 @@ def _broker_entry(name: str, config: NodeConfig, values: list[SetValue]) -> Conf
     definition = definition_of(name)
     own = next((value for value in values if value.name == name), None)
     source = ConfigSource.DEFAULT_CONFIG if own is None else own.source
+    if own is not None and name.startswith(TASK_NOTE_PREFIX):
+        return ConfigEntry(name, own.text, source, False, False, tuple(values), ConfigType.STRING, "")
     if definition is None:  # the setting of a plugin or a tool, which may be secret
         hidden = tuple((value.name, None, value.source) for value in values)
         return ConfigEntry(name, None, source, True, True, hidden, None, "")

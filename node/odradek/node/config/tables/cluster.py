@@ -131,8 +131,6 @@ ROWS = (
     Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,
         doc="Most partition files kept open at once, limited to a quarter of ulimit -n. Other files are opened when"
         " they are used."),
-    Row("odradek.task.throttle", "STRING", None, "", SUPPORTED, CLUSTER_WIDE, is_internal=True,
-        doc="With the ending .NEW.replaces.OLD, the note of a cluster task about the throttle that it has changed."),
     Row("process.roles", "LIST", None, "n:broker|controller", SUPPORTED,
         doc="Roles of this node: broker, controller or both."),
     Row("producer.purgatory.purge.interval.requests", "INT", "1000", "", NOT_APPLICABLE),
