@@ -193,33 +193,17 @@ tests:
               summary: "Group stalled has unread records in t, and commits nothing."
               runbook_url: docs/operate/alerts.md#odradekgroupstalled
 
-  - name: a group without a commit is stalled, also after its member has left
+  - name: a group without a commit is stalled only while it has members
     interval: 1m
     input_series:
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="hung",topic="t",partition="0"}', values: 1x60}
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="left",topic="t",partition="0"}', values: 1x4 stale}
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="latest",topic="t",partition="0"}', values: 0x60}
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="brief",topic="t",partition="0"}', values: 1x1 stale}
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="console-consumer-7",topic="t",partition="0"}', values: 1x60}
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="late",topic="t",partition="0"}', values: 1x9 stale}
-      - {series: 'kafka_consumergroup_current_offset{instance="b",consumergroup="late",topic="t",partition="0"}', values: _x10 5x50}
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="emptied",topic="t",partition="0"}', values: 1x9 0x50}
-      - {series: 'odradek_group_lag_records{instance="a",consumergroup="emptied",topic="t"}', values: 9x9 0x50}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="hung",topic="t",partition="0"}', values: 1x30}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="left",topic="t",partition="0"}', values: 1x9 stale}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="latest",topic="t",partition="0"}', values: 0x30}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="console-consumer-7",topic="t",partition="0"}', values: 1x30}
     alert_rule_test:
-      - {alertname: OdradekGroupStalled, eval_time: 17m, exp_alerts: []}
+      - {alertname: OdradekGroupStalled, eval_time: 14m, exp_alerts: []}
       - alertname: OdradekGroupStalled
         eval_time: 19m
-        exp_alerts:
-          - exp_labels: {severity: warning, consumergroup: hung, topic: t}
-            exp_annotations:
-              summary: "Group hung has unread records in t, and commits nothing."
-              runbook_url: docs/operate/alerts.md#odradekgroupstalled
-          - exp_labels: {severity: warning, consumergroup: left, topic: t}
-            exp_annotations:
-              summary: "Group left has unread records in t, and commits nothing."
-              runbook_url: docs/operate/alerts.md#odradekgroupstalled
-      - alertname: OdradekGroupStalled
-        eval_time: 40m
         exp_alerts:
           - exp_labels: {severity: warning, consumergroup: hung, topic: t}
             exp_annotations:

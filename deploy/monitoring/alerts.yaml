@@ -117,21 +117,12 @@ groups:
 
   - name: odradek-consumers
     rules:
-      # The second part is for partitions without a commit. It looks back, because a consumer that hangs leaves after
-      # max.poll.interval.ms, and its group then has no series. Kafka's console consumer never commits.
+      # A partition without a commit has no current offset. Kafka's console consumer never commits.
       - alert: OdradekGroupStalled
         expr: |
           count without (instance, pod, partition) (
-            (odradek_group_has_unread == 1 and changes(kafka_consumergroup_current_offset[5m]) == 0)
-            or (
-              max_over_time((
-                odradek_group_has_unread{consumergroup!~"console-consumer-[0-9]+"} == 1
-                and odradek_group_has_unread offset 3m == 1
-                unless kafka_consumergroup_current_offset
-              )[30m:1m])
-              unless ignoring (instance, pod) kafka_consumergroup_current_offset
-              unless ignoring (instance, pod, partition) odradek_group_lag_records == 0
-            )
+            odradek_group_has_unread{consumergroup!~"console-consumer-[0-9]+"} == 1
+            unless changes(kafka_consumergroup_current_offset[5m]) > 0
           )
         for: 15m
         labels:
