@@ -186,7 +186,7 @@ tests:
     alert_rule_test:
       - {alertname: OdradekGroupStalled, eval_time: 15m, exp_alerts: []}
       - alertname: OdradekGroupStalled
-        eval_time: 16m
+        eval_time: 17m
         exp_alerts:
           - exp_labels: {severity: warning, consumergroup: stalled, topic: t}
             exp_annotations:
@@ -196,7 +196,7 @@ tests:
   - name: a group without a commit is stalled only while it has members
     interval: 1m
     input_series:
-      - {series: 'odradek_group_has_unread{instance="a",consumergroup="hung",topic="t",partition="0"}', values: 1x30}
+      - {series: 'odradek_group_has_unread{instance="a",consumergroup="hung",topic="t",partition="0"}', values: 1x5 0 1x5 stale 1x9}
       - {series: 'odradek_group_has_unread{instance="a",consumergroup="left",topic="t",partition="0"}', values: 1x9 stale}
       - {series: 'odradek_group_has_unread{instance="a",consumergroup="latest",topic="t",partition="0"}', values: 0x30}
       - {series: 'odradek_group_has_unread{instance="a",consumergroup="console-consumer-7",topic="t",partition="0"}', values: 1x30}

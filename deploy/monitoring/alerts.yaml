@@ -117,11 +117,12 @@ groups:
 
   - name: odradek-consumers
     rules:
-      # A partition without a commit has no current offset. Kafka's console consumer never commits.
+      # The average bridges a rebalance, and a scrape that had no time to search. A partition without a commit has no
+      # current offset. Kafka's console consumer never commits.
       - alert: OdradekGroupStalled
         expr: |
           count without (instance, pod, partition) (
-            odradek_group_has_unread{consumergroup!~"console-consumer-[0-9]+"} == 1
+            avg_over_time(odradek_group_has_unread{consumergroup!~"console-consumer-[0-9]+"}[3m]) > 0.5
             unless changes(kafka_consumergroup_current_offset[5m]) > 0
           )
         for: 15m
