@@ -4,9 +4,9 @@ While the records are copied, compaction and retention may remove some that the 
 successor came after the snapshot, or records that a group had not read yet. So a pass that meets a gap is followed by a
 new snapshot and a further pass. That has only the newest records to copy, and ends before they are touched.
 
-Offsets, leader epochs and even batches repeat after a node went back to a copy of its folders. So the last backup's
-chunks are used unread only if the same process leads the partition, has not compacted it since, and still has their
-last batch. Otherwise the partition is read again, and unchanged records give the chunks that the archive has.
+Offsets, leader epochs and even single batches repeat after a node went back to a copy of its folders. So a partition
+inherits the last backup's chunks only if it was not compacted since, and its leader has their last batch, or their last
+`_COMPARED_BYTES` if it is another process. Otherwise it is read again, and unchanged records give the same chunks.
 """
 
 from __future__ import annotations
@@ -28,13 +28,20 @@ from odradek.client.backup.settings import RESTORE_ID
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.proto.kafka.record_batch import compute_crc, iter_headers
 from odradek.v1 import log_service_pb2 as log_pb
-from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, ClusterSnapshot, TopicSnapshot
+from odradek.v1.backup_service_pb2 import (
+    BackupChunk,
+    BackupManifest,
+    ClusterSnapshot,
+    PartitionSnapshot,
+    TopicSnapshot,
+)
 
 CHUNK_BYTES: Final = 8 * 1024 * 1024
 PASSES_MAX: Final = 20
 OFFLINE_S: Final = 15.0
 """For how long a backup waits for a topic that is offline, as its node may just be restarting."""
 _FETCH_BYTES: Final = 2 * 1024 * 1024
+_COMPARED_BYTES: Final = 1024 * 1024
 _SMALL_CHUNKS_MAX: Final = 32
 """So many chunks at the end of a partition are fetched again as one if they fit, or each backup would add a file."""
 _EMPTY_FETCHES_MAX: Final = 20
@@ -47,17 +54,28 @@ class _Copy:
     chunks: list[BackupChunk] = field(default_factory=list)
     leader_epoch: int = -1
     """In this epoch, the leader's log was seen to continue the chunks."""
-    leader_run_id: int = 0
-    compaction_id: int = 0
-    """Those of the snapshot before the first chunk was read."""
+    log: PartitionSnapshot = field(default_factory=lambda: PartitionSnapshot(leader_run_id=-1))
+    """The partition before the first chunk was read from this leader."""
+    saved_log: PartitionSnapshot = field(default_factory=PartitionSnapshot)
+    saved_chunks: list[BackupChunk] = field(default_factory=list)
+    """What the last backup has."""
     is_inherited: bool = False
-    """Whether the chunks are the last backup's, and their last batch is yet to be compared with the leader's."""
-    boundaries: frozenset[int] = frozenset()
-    """Where the last backup's chunks ended, so that unchanged records give the same chunks."""
+    """Whether the chunks are the last backup's, and are yet to be compared with the leader's log."""
+    boundaries: set[int] = field(default_factory=set)
+    """Where stored chunks end, so that unchanged records give the same chunks."""
 
     @property
     def end_offset(self) -> int:
         return self.chunks[-1].end_offset if self.chunks else -1
+
+    def begin(self, log: PartitionSnapshot) -> None:
+        """Begin with a new leader: from the last backup's chunks, unless compaction may have outdated them."""
+        saved = self.saved_log
+        # Release 0.3.0 tells no ids, and its backups may have mixed two histories.
+        is_known = bool(saved.leader_run_id and log.leader_run_id)
+        self.is_inherited = is_known and saved.compaction_id == log.compaction_id
+        self.chunks = list(self.saved_chunks) if self.is_inherited else []
+        self.log, self.leader_epoch = log, -1
 
 
 async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progress: Progress) -> Backup:
@@ -65,8 +83,12 @@ async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progre
     snapshot = await _usable(calls, await calls.snapshot())
     ids = await archive.ids()
     copier = _Copier(calls, archive, {} if is_full else await archive.chunk_sizes(), progress)
-    if (previous := await archive.newest_whole(ids)) is not None:
-        copier.continue_from(previous.manifest, snapshot)
+    source = previous = await archive.newest_whole(ids)
+    wanted = _ids(snapshot.topics)
+    while source is not None:  # a topic that was offline continues from the last backup that has it
+        copier.continue_from(source.manifest, wanted)
+        wanted &= _ids(source.manifest.snapshot.offline_topics)
+        source = await archive.newest_whole(ids[: ids.index(source.backup_id)]) if wanted else None
     backup_id = await archive.begin(ids)
     manifest = await _copy_all(calls, copier, snapshot)
     sizes = await archive.chunk_sizes()
@@ -183,27 +205,22 @@ class _Copier:
         self._copies: defaultdict[tuple[bytes, int], _Copy] = defaultdict(_Copy)
         self._added_bytes = self._done = self._total = 0
 
-    def continue_from(self, manifest: BackupManifest, snapshot: ClusterSnapshot) -> None:
-        """Take over the chunks of the last backup, as far as they are stored and the log cannot have changed."""
-        old = {topic.name: topic for topic in manifest.snapshot.topics}
-        logs = {
-            (topic.topic_id, index): (one.leader_run_id, one.compaction_id)
-            for topic in snapshot.topics
-            for index, one in enumerate(topic.partitions)
-            if one.leader_run_id
-        }
+    def continue_from(self, manifest: BackupManifest, topic_ids: set[bytes]) -> None:
+        """Note the chunks that an earlier backup has of these topics, as far as they are stored."""
+        old = {topic.name: topic for topic in manifest.snapshot.topics if topic.topic_id in topic_ids}
+        found = defaultdict(list)
         for chunk in manifest.chunks:
-            self._copies[old[chunk.topic].topic_id, chunk.partition].chunks.append(chunk)
-        for (topic_id, index), copy in self._copies.items():
-            chunks = copy.chunks
-            saved = old[chunks[0].topic].partitions[index]
-            copy.leader_run_id, copy.compaction_id = saved.leader_run_id, saved.compaction_id
+            if chunk.topic in old:
+                found[chunk.topic, chunk.partition].append(chunk)
+        for (name, index), chunks in found.items():
             small = chunks[-_SMALL_CHUNKS_MAX:]
             if len(small) == _SMALL_CHUNKS_MAX and sum(one.size_bytes for one in small) < CHUNK_BYTES:
                 del chunks[-_SMALL_CHUNKS_MAX:]
-            copy.boundaries = frozenset(one.end_offset for one in chunks)
-            copy.is_inherited = logs.get((topic_id, index)) == (saved.leader_run_id, saved.compaction_id)
-            copy.chunks = list(takewhile(self._is_stored, chunks)) if copy.is_inherited else []
+            self._copies[old[name].topic_id, index] = _Copy(
+                saved_log=old[name].partitions[index],
+                saved_chunks=list(takewhile(self._is_stored, chunks)),
+                boundaries={one.end_offset for one in chunks},
+            )
 
     def _is_stored(self, chunk: BackupChunk) -> bool:
         return self._stored.get(name_of(chunk)) == chunk.size_bytes
@@ -214,11 +231,12 @@ class _Copier:
         for topic in snapshot.topics:
             for index, partition in enumerate(topic.partitions):
                 copy, end = self._copies[topic.topic_id, index], partition.high_watermark
+                if copy.log.leader_run_id != partition.leader_run_id:
+                    copy.begin(partition)
                 copy.chunks = [one for one in copy.chunks if one.end_offset > partition.log_start_offset]
                 is_within = copy.chunks and copy.chunks[0].first_offset <= partition.log_start_offset
-                if not is_within or copy.end_offset > end or copy.leader_run_id != partition.leader_run_id:
+                if not is_within or copy.end_offset > end:
                     copy.chunks = []
-                    copy.leader_run_id, copy.compaction_id = partition.leader_run_id, partition.compaction_id
                 is_current = (copy.end_offset, copy.leader_epoch) == (end, partition.leader_epoch)
                 if partition.log_start_offset < end and not is_current:
                     work.append((topic, index))
@@ -238,7 +256,7 @@ class _Copier:
     async def _copy_partition(self, topic: TopicSnapshot, index: int) -> bool:
         """Fetch a partition up to the snapshot's end. Returns whether no record was missing."""
         copy, partition = self._copies[topic.topic_id, index], topic.partitions[index]
-        if copy.is_inherited and copy.chunks and not await self._has_last_batch(copy.chunks[-1]):
+        if copy.is_inherited and copy.chunks and not await self._is_continued(copy):
             self._total += copy.end_offset - partition.log_start_offset
             copy.chunks = []
         copy.is_inherited = False
@@ -276,6 +294,30 @@ class _Copier:
                 copy.leader_epoch = partition.leader_epoch
                 return is_whole
             empty_fetches = 0 if offset > first else empty_fetches + 1
+
+    async def _is_continued(self, copy: _Copy) -> bool:
+        """Whether the leader's log has the end of the inherited chunks."""
+        if copy.log.leader_run_id == copy.saved_log.leader_run_id:
+            return await self._has_last_batch(copy.chunks[-1])
+        compared = 0
+        for chunk in reversed(copy.chunks):
+            if not await self._has_chunk(chunk):
+                return False
+            if (compared := compared + chunk.size_bytes) >= _COMPARED_BYTES:
+                break
+        return True
+
+    async def _has_chunk(self, chunk: BackupChunk) -> bool:
+        data, offset = bytearray(), chunk.first_offset
+        while len(data) < chunk.size_bytes:
+            fetched = await self._fetch(chunk.topic, chunk.partition, offset, None, waits=True)
+            batches, size = fetched.record_batches if fetched else b"", 0
+            for position, header in iter_headers(batches):
+                offset, size = header.last_offset + 1, position + header.size
+            if not size:
+                return False
+            data += batches[:size]
+        return sha256(data[: chunk.size_bytes]).hexdigest() == chunk.sha256
 
     async def _has_last_batch(self, chunk: BackupChunk) -> bool:
         """Whether the leader has the chunk's last batch. A VM goes back to a snapshot with its processes."""
@@ -322,6 +364,7 @@ class _Copier:
                 self._stored[name_of(chunk)] = len(content)
                 self._added_bytes += len(content)
             copy.chunks.append(deepcopy(chunk))
+            copy.boundaries.add(chunk.end_offset)
             chunk.first_offset = chunk.end_offset
             data.clear()
 
@@ -334,6 +377,6 @@ class _Copier:
                 manifest.snapshot.topics.append(topic)
                 for index, partition in enumerate(manifest.snapshot.topics[-1].partitions):
                     copy = self._copies[topic.topic_id, index]
-                    partition.compaction_id = copy.compaction_id
+                    partition.compaction_id = copy.log.compaction_id
                     manifest.chunks.extend(copy.chunks)
         return manifest

@@ -5,6 +5,7 @@ import json
 import random
 import shutil
 import time
+from itertools import count, repeat
 
 import pytest
 from tests.support.waiting import wait_until
@@ -32,15 +33,16 @@ class Site:
     """A node with the topic `t`, and a folder of its backups. Equal writes give equal batches."""
 
     def __init__(self, alone, folder):
-        self.alone, self.folder, self.offline = alone, folder, []
+        self.alone, self.folder, self.offline, self.times_ms = alone, folder, [], repeat(1000)
         self.node = BrokerThread(grpc=True, data=folder / "data", settings={"log.cleaner.backoff.ms": 5})
 
     def run(self, line):
         done = self.alone(*line.split(), "-s", self.node.grpc_servers)
         assert done.code == 0, done.err
 
-    def write(self, *values, topic="t", index=0, time_ms=1000):
+    def write(self, *values, topic="t", index=0, time_ms=None):
         """Write one batch. A value's first letter is its key, and a letter alone is a tombstone."""
+        time_ms = time_ms or next(self.times_ms)
         rows = [(time_ms, one[0].encode(), one.encode() if one[1:] else None, ()) for one in values]
         request = ProduceRequest()
         request.partitions.add(topic=topic, partition=index, record_batch=bytes(build_new_batch(rows)))
@@ -113,7 +115,7 @@ def site(alone, tmp_path, monkeypatch):
 
 def test_an_equal_last_batch_hides_no_rollback(site):
     site.copy()
-    for value in "undone", "paid":
+    for value in "undone", "paid-1":
         site.go_back()
         site.write(value)
         site.write("last")
@@ -150,30 +152,43 @@ def test_a_rollback_during_the_backup_starts_it_again(site, monkeypatch):
 
 
 @pytest.mark.ci
-def test_compaction_that_was_on_only_between_two_backups_counts(site):
+@pytest.mark.parametrize("restarts", [False, True])
+def test_compaction_that_was_on_only_between_two_backups_counts(site, monkeypatch, restarts):
+    monkeypatch.setattr(create, "CHUNK_BYTES", 1)
+    monkeypatch.setattr(create, "_COMPARED_BYTES", 1)
     site.write("a1", "a2")
     site.roll()
     site.save()
     site.compact()
+    if restarts:
+        site.node.restart()
     site.save()
     assert site.restored() == content(site.node)
 
 
 @pytest.mark.ci
-def test_saved_records_are_read_again_only_after_a_restart_and_not_written(site, monkeypatch):
+def test_only_the_last_saved_records_are_read_again_also_after_a_restart_or_an_outage(site, monkeypatch):
     real, offsets = Calls.send_to_leader, []
 
     def send_to_leader(self, topic, index, request):
         offsets.append(request.partitions[0].offset)
         return real(self, topic, index, request)
 
-    for value in "a1", "b1":
+    monkeypatch.setattr(create, "_COMPARED_BYTES", 100)  # two batches
+    for value in "a1", "b1", "c1":
         site.write(value)
         site.save()
     monkeypatch.setattr(Calls, "send_to_leader", send_to_leader)
-    assert (site.save()["added_bytes"], min(offsets)) == (0, 1)
+    assert (site.save()["added_bytes"], min(offsets)) == (0, 2)
     site.node.restart()
-    assert (site.save()["added_bytes"], min(offsets)) == (0, 0)
+    assert (site.save()["added_bytes"], min(offsets)) == (0, 1)
+    site.offline = ["t"]
+    for _ in range(3):
+        site.save("--keep", "2")
+    site.offline = []
+    assert (site.save()["added_bytes"], min(offsets)) == (0, 1)
+    monkeypatch.setattr(Calls, "send_to_leader", real)
+    assert site.restored() == content(site.node)
 
 
 @pytest.mark.ci
@@ -222,7 +237,7 @@ def test_a_partial_backup_says_so_and_spares_the_last_copy(site):
 
 def change(site, rng):
     topic = rng.choice("ttu")
-    match rng.choice(["write"] * 4 + ["trim", "compact", "again", "copy", "back", "back"]):
+    match rng.choice(["write"] * 4 + ["trim", "compact", "again", "copy", "back", "back", "restart"]):
         case "trim":
             offsets = [one.offset for one in site.node.records(topic) if not one.partition]
             with site.node.admin() as admin:
@@ -237,6 +252,8 @@ def change(site, rng):
             site.copy()
         case "back":
             site.go_back()
+        case "restart":
+            site.node.restart()
     for _ in range(rng.randrange(5)):
         values = rng.choices(["a1", "a2", "b1", "a"], k=rng.choice([1, 1, 3]))
         site.write(*values, topic=topic, index=rng.choice([0, 0, 1]))
@@ -249,6 +266,11 @@ def test_each_backup_restores_what_the_cluster_had(site, monkeypatch, seed):
     rng, had = random.Random(seed), {}
     monkeypatch.setattr(create, "CHUNK_BYTES", rng.choice([150, 10_000]))
     monkeypatch.setattr(create, "_SMALL_CHUNKS_MAX", 3)
+    if (
+        seed % 2
+    ):  # only the last chunk is compared, as in a large partition, whose batches differ by their times
+        monkeypatch.setattr(create, "_COMPARED_BYTES", 1)
+        site.times_ms = count(1000)
     site.node.create_topic("u", 2, TOPIC)
     site.copy()
     for _ in range(10):
