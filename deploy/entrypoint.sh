@@ -8,12 +8,18 @@
 #   * Without anything, it is one node that clients on the same machine reach at localhost:9092.
 #   * Arguments are those of the `odradek` command, in place of `start`; a shell or a path is run as it is, because some
 #     compose files prepare something and call the image's start script, which is this one.
+#   * `start` with only the options for a recovery is the usual start, or it would found a new cluster beside the volume.
 set -eu
 
+is_recovery() { # a node that `start` has begun in one of its own default folders stays there
+    printf '%s\n' "$*" | grep -Eqx 'start( --force-voters| --lost-directory[ =][^ ]+)+' &&
+        [ ! -f data/meta.properties ] && [ ! -f /tmp/kafka-logs/meta.properties ]
+}
+
 case "${1:-}" in
-"") ;;
+"") set -- start ;;
 sh | bash | /*) exec "$@" ;;
-*) exec odradek "$@" ;;
+*) is_recovery "$@" || exec odradek "$@" ;;
 esac
 
 variable() { # the value of a variable, empty if there is none
@@ -80,6 +86,6 @@ if [ -z "$(setting LISTENERS)" ] && ! is_set listeners; then
 fi
 
 if [ -f "$config" ]; then
-    exec odradek start --config "$config"
+    exec odradek "$@" --config "$config"
 fi
-exec odradek start
+exec odradek "$@"

@@ -27,10 +27,10 @@ def told(folder: Path, *arguments: str, **variables: str) -> list[str]:
     script = folder / "entrypoint.sh"
     text = (ROOT / "deploy" / "entrypoint.sh").read_text()
     assert "/mnt/shared/config" in text
-    script.write_text(text.replace("/mnt/shared/config", str(folder)))
+    script.write_text(text.replace("/mnt/shared/config", str(folder)).replace("/tmp/kafka-logs", "logs"))
     command = ["sh", str(script), *arguments]
     return subprocess.run(
-        command, env=environ, capture_output=True, text=True, check=True
+        command, env=environ, cwd=folder, capture_output=True, text=True, check=True
     ).stdout.splitlines()
 
 
@@ -41,6 +41,23 @@ def test_without_anything_it_is_a_node_for_the_host(tmp_path: Path) -> None:
         "KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092",
         "KAFKA_LOG_DIRS=/var/lib/odradek",
     ]
+
+
+@pytest.mark.parametrize(
+    ("options", "data", "is_usual"),
+    [
+        ("--force-voters", ".", True),
+        ("--lost-directory a --lost-directory=-b", ".", True),
+        ("--force-voters --data /x", ".", False),
+        ("--force-voters", "data", False),
+        ("--force-voters", "logs", False),
+    ],
+)
+def test_a_start_for_a_recovery_finds_the_data_of_the_starts_before(tmp_path, options, data, is_usual):
+    (tmp_path / data).mkdir(exist_ok=True)
+    (tmp_path / data / "meta.properties").touch()
+    variables = told(tmp_path)[1:] if is_usual else []
+    assert told(tmp_path, "start", *options.split()) == [f"arguments start {options}", *variables]
 
 
 def test_listeners_follow_the_advertised_ones(tmp_path: Path) -> None:
