@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from odradek.client.cli.main import CommandParser, mount
-from odradek.common.addresses import is_wildcard, split_address
+from odradek.common.addresses import format_address, is_wildcard, split_address
 from odradek.common.version import VERSION
 
 if TYPE_CHECKING:
@@ -406,7 +406,9 @@ def announcement(
     if config.client_listeners[0].protocol != "PLAINTEXT":
         return f"{first}Try it:\n  {_program()} doctor --help  (clients need TLS or a login: docs/secure/security.md)\n"
     if grpc:
-        grpc = _reachable(grpc)
+        # The first listener may advertise addresses that only clients outside the nodes' network reach.
+        internal = config.grpc_internal
+        grpc = _reachable(format_address(*internal) if internal and internal[1] else grpc)
         flag = "" if grpc in ("localhost:50051", "127.0.0.1:50051") else f" -s {shlex.quote(grpc)}"
         program = _program()
         own = f"  echo hello | {program} produce greetings{flag}; {program} consume greetings -e{flag}\n"

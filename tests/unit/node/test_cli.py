@@ -215,6 +215,8 @@ def test_the_announcement_says_where_grpc_is_spoken():
     assert "listening on 127.0.0.1:9092, for gRPC on 127.0.0.1:50051, data in" in usual
     assert "| odradek produce greetings; odradek consume greetings -e\n" in usual
     assert "produce greetings -s localhost:7000;" in announcement(config, ["a:9092"], "0.0.0.0:7000")
+    in_compose = NodeConfig({"odradek.grpc.internal.listener": "0.0.0.0:50051"})
+    assert "produce greetings;" in announcement(in_compose, ["a:9092"], "0.0.0.0:50050")
     without = announcement(config, ["a:9092"])
     assert "odradek produce" not in without and "start with --grpc" in without
 

@@ -2,11 +2,14 @@
 
 import asyncio
 import socket
+from pathlib import Path
 
 import grpc
 import grpc.aio
 import pytest
 from tests.support.processes.servers import free_port
+from tests.support.security.pki import Authority
+from tests.support.security.secured import basic, secured
 
 from odradek.client.wrong_port import other_listener
 from odradek.common.addresses import split_address
@@ -130,6 +133,35 @@ async def test_an_internal_listener_needs_a_first_one_at_another_port(tmp_path, 
     settings = f"odradek.grpc.listener={first.format(address)}", f"odradek.grpc.internal.listener={address}"
     with pytest.raises(ConfigError, match=said):
         await node(tmp_path, *settings).start()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("protocol", ["SASL_SSL", "SSL"])
+async def test_the_internal_listener_requires_tls_and_a_login_or_certificate(tmp_path, protocol):
+    ca, address = Authority(tmp_path), f"127.0.0.1:{free_port()}"
+    settings = secured(ca, protocol) | {
+        "odradek.grpc.internal.listener": address,
+        "ssl.client.auth": "required",
+    }
+    broker = node(tmp_path / "data", DOOR, *map("=".join, settings.items()))
+    trusted, client = await asyncio.to_thread(Path(ca.file).read_bytes), ca.issue()
+
+    async def is_admitted(channel, *metadata):
+        async with channel:
+            call = channel.unary_unary("/odradek.v1.LogService/Metadata")(b"", timeout=20, metadata=metadata)
+            return await call.code() is grpc.StatusCode.OK
+
+    def tls(*pems):
+        return grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(trusted, *map(str.encode, pems)))
+
+    await broker.start()
+    try:
+        login = "authorization", basic("root")
+        assert not await is_admitted(grpc.aio.insecure_channel(address), login)
+        assert not await is_admitted(tls())
+        assert await is_admitted(tls(client.key_pem(), client.chain_pem), login)
+    finally:
+        await broker.stop()
 
 
 def endpoints(bound, **settings):
