@@ -128,9 +128,6 @@ class Pods(Compose):
         self._pods: dict[str, dict] = {}
 
     def run(self, name: str, pod: dict, config_map: dict) -> None:
-        if former := self._running.get(name):
-            # Closing sockets keep the network of a killed pod alive, and it would refuse connections to the new one.
-            self.on_host("ip", "link", "delete", f"port{former.pid}")
         self._pods[name] = pod
         data = self.secrets | {config_map["metadata"]["name"]: config_map["data"]}
         self.services[name] = service_of(name, pod, data, self.folder)

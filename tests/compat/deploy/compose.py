@@ -76,6 +76,9 @@ class Compose:
             self.wait_until_healthy(name)
 
     def start(self, name: str) -> subprocess.Popen:
+        if former := self._running.get(name):
+            # Closing sockets keep a killed service's network alive, and it would refuse connections to the new one.
+            self.on_host("ip", "link", "delete", f"port{former.pid}")
         service, host, own = self.services[name], self._host.pid, self.folder / f"{name}.layers"
         own.mkdir(exist_ok=True)
         steps = [f"hostname {service.get('hostname', '0123456789ab')}", f"mount -t tmpfs layers {own}"]
