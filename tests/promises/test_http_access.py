@@ -102,15 +102,17 @@ async def test_a_node_that_does_not_know_its_cluster_asks_clients_to_try_again()
         cluster.launch(1, {})
         await until(lambda: cluster.servers[1].http_address)
         api = HttpApi(cluster.servers[1])
-        for answer in await api.send("GET", "/"), await api.post("ListTopics"):
-            assert (answer.status, answer.json["code"]) == (503, "unavailable")
+        page, call = await api.send("GET", "/"), await api.post("ListTopics")
+        assert (page.status, call.status, call.json["code"]) == (503, 503, "unavailable")
+        assert page.body.startswith(b"This node has not joined")
         assert (await api.send("GET", "/healthz/live")).status == 200
 
 
 async def test_the_doctor_says_who_may_read_and_write(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
-    async with Broker(settings=LISTENER, grpc=True) as broker:
+    async with Broker(settings=AS_IN_COMPOSE | LISTENER, grpc=True) as broker:
         doctor, access = ["doctor", "-s", broker.grpc_servers], broker._server.http_access
+        assert access.endswith("without a login (odradek.http.api.default=read-write)")
         await asyncio.to_thread(main, doctor)
         assert f"Node 1 has {access}." in capsys.readouterr().out
         await asyncio.to_thread(main, [*doctor, "-o", "json"])

@@ -19,6 +19,7 @@ from tests.support.processes.servers import HOST, free_port
 from odradek.client import OdradekError, sync
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.common.version import VERSION
+from odradek.node.cli import main
 from odradek.proto.kafka.api import ApiKey
 from odradek.v1.record_service_pb2 import ReadRecordsRequest
 from odradek.v1.record_service_pb2_grpc import RecordServiceStub
@@ -101,7 +102,7 @@ def work(cluster, count):
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("release", "commit"), RELEASES.items())
-def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(cluster, release):
+def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsys, cluster, release):
     cluster.create_topic("orders")
     with sync.Admin(grpc_address(cluster)) as admin:
         admin.create_queue("jobs", topic="orders")
@@ -113,6 +114,10 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(clust
     def process_an_order(node):
         assert_releases(cluster, node, release)
         assert set(statuses_of_the_http_api(cluster)) == {200}
+        if node == 3:
+            main(["doctor", "--watch", "0", "-s", grpc_address(cluster)])
+            said = capsys.readouterr().out
+            assert "Node 2 has HTTP on" in said and "Node 3 has release 0.3.0, whose HTTP" in said
         producer.commit_transaction(60)
         order = b"%d" % node
         confluent.send(cluster, "orders", [order], enable_idempotence=True)

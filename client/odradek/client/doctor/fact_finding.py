@@ -39,6 +39,8 @@ _SECURITY_FINDINGS: Final = "odradek.security.findings"
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 _STORAGE_PROBLEMS: Final = "odradek.storage.problems"
 _HTTP_ACCESS: Final = "odradek.http.access"
+_HTTP_OF_0_3: Final = "release 0.3.0, whose HTTP listener may hand out records unless odradek.http.api=off"
+"""That release has the API in a cluster of any age, and does not report who may use it."""
 _CALLS_AT_ONCE: Final = 16
 
 
@@ -120,6 +122,7 @@ class _FactFinder:
     async def of_roles(self) -> None:
         statuses = await self._asked("the settings of the controllers", self._admin.list_nodes(), [])
         self._facts = replace(self._facts, statuses=tuple(statuses))
+        self._http_access |= {one.node_id: _HTTP_OF_0_3 for one in statuses if one.version == "0.3.0"}
 
     async def of_topics(self) -> None:
         partitions, restoring = await self._asked("the partitions", _partitions(self._admin), ((), ()))

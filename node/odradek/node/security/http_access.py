@@ -108,7 +108,9 @@ class HttpAccess:
             what += ", without a login"
         if self._config.value("authorizer.class.name"):
             what += ", as far as ACLs allow"
-        return f"{who} may {what} (odradek.http.api={self._config.http_api})"
+        mode = self._config.http_api
+        setting = "odradek.http.api" if self._is_set or mode == "auto" else "odradek.http.api.default"
+        return f"{who} may {what} ({setting}={mode})"
 
     def _credential(self) -> str:
         """Return what a client must have to be admitted, or ""."""

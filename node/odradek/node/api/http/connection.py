@@ -64,10 +64,13 @@ def plain(status: int, text: str, *headers: tuple[str, str]) -> Response:
     return response
 
 
-def _not_joined() -> Response:
+def _not_joined(path: str) -> Response:
+    status = HTTPStatus.SERVICE_UNAVAILABLE
+    if path == "/":
+        text = "This node has not joined its cluster yet. Its log says what it waits for. This page tries again.\n"
+        return plain(status, text, ("refresh", "3"))
     text = _UNAVAILABLE % "this node has not joined its cluster yet"
-    headers = response_headers("application/json", len(text)) | {"refresh": "3"}  # a browser then asks again
-    return Response(text, HTTPStatus.SERVICE_UNAVAILABLE, headers)
+    return Response(text, status, response_headers("application/json", len(text)))
 
 
 def is_for_console(scope: Mapping[str, Any]) -> bool:
@@ -282,7 +285,7 @@ class HttpConnection(H11Protocol):
             if self in self.connections:
                 shared.yielding[self] = None
             self._watch_client()
-            app = await shared.console() if shared.access.is_known else _not_joined()
+            app = await shared.console() if shared.access.is_known else _not_joined(scope["path"])
             await app(scope, receive_in_time, send_in_time)
         finally:
             shared.console_requests -= has_place
