@@ -1,29 +1,16 @@
-"""Sets the cluster's throttle for the moves of a task, and puts the operator's value back afterwards.
-
-Another command may have to finish the task, so a second setting, the *note*, says which rate a task has set and which
-it replaced. The numbers are in the note's name, because nodes of 0.3.0 do not know it, and hide its value."""
+"""Sets the cluster's throttle for the moves of a task, and puts the operator's value back afterwards."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.client.admin import Admin
 from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.common.task_throttle import THROTTLE, StoredThrottle, stored_throttle
 
-THROTTLE: Final = "odradek.reassignment.throttled.rate"
 DEFAULT_RATE: Final = 50 * 2**20
 _UNLIMITED: Final = 2**63 - 1
-_NOTE: Final = r"odradek\.task\.throttle\.(\d+)\.replaces\.(\d+)"
-
-
-class _StoredThrottle(NamedTuple):
-    """The cluster's rate, the one that the operator has set, and the names of the notes. 0 means not set."""
-
-    rate: int
-    of_operator: int
-    notes: list[str]
 
 
 async def usual_rate(admin: Admin, brokers: Iterable[int]) -> int:
@@ -61,13 +48,9 @@ async def _has_moves(admin: Admin) -> bool:
     return bool([one async for one in admin.list_reassignments()])
 
 
-async def _stored(admin: Admin) -> _StoredThrottle:
+async def _stored(admin: Admin) -> StoredThrottle:
     values = {one.name: one.value async for one in admin.list_configs(ConfigResource.cluster())}
-    rate = int(values.get(THROTTLE) or 0)
-    notes = [note for name in values if (note := re.fullmatch(_NOTE, name))]
-    # A rate that no note names is the operator's, also if it was set during a task.
-    of_operator = next((int(note[2]) for note in notes if int(note[1]) == rate), rate)
-    return _StoredThrottle(rate, of_operator, [note[0] for note in notes])
+    return stored_throttle(values)
 
 
 async def _change(admin: Admin, values: dict[str, int]) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from odradek.common.slices import Steps, in_order, run
+from odradek.common.task_throttle import THROTTLE, stored_throttle
 from odradek.node.api.grpc.admin.queue_notes import add_queue_notes
 from odradek.node.api.grpc.admin.security_service import all_acls, all_quotas
 from odradek.node.api.grpc.methods import GrpcCall
@@ -120,7 +121,13 @@ def _add_settings(own: GrpcCall, snapshot: pb.ClusterSnapshot, image: MetadataIm
 
     config = own.node.node_config
     snapshot.topic_defaults.update(values(topic_entries({}, config)))
-    if of_cluster := values(cluster_entries(config)):
+    entries = cluster_entries(config)
+    # No task would end in a restored cluster, and put the operator's throttle back.
+    throttle = stored_throttle({one.name: one.value for one in entries})
+    of_cluster = values(one for one in entries if one.name not in (THROTTLE, *throttle.notes))
+    if throttle.of_operator:
+        of_cluster[THROTTLE] = str(throttle.of_operator)
+    if of_cluster:
         snapshot.settings.add(resource_type=ResourceType.BROKER, values=of_cluster)
     for (kind, name), configs in image.configs.items():
         if kind in (ResourceType.GROUP, ResourceType.CLIENT_METRICS):
