@@ -94,7 +94,9 @@ class TransferProgress(ProgressBar):
             left_ms = 1000 * bytes_left * (now_s - then_s) / (then_left - bytes_left)
             note += f", about {format_duration_ms(left_ms)} left"
         elif bytes_left and now_s - then_s >= _WINDOW_S:
-            note += ", not catching up: is a node down, or --throttle below what producers write?"
+            note += (
+                ", not catching up: is a node down, a disk full, or --throttle below what producers write?"
+            )
         self.update(max(0, self._total_bytes - bytes_left), note)
         if self._bar is None and now_s >= self._next_line_s:
             self._next_line_s = now_s + _LINE_EVERY_S
