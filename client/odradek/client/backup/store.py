@@ -35,7 +35,8 @@ class BackupStore(Protocol):
 
 def open_store(location: str, on_waiting: Callable[[str], object] = lambda _: None) -> BackupStore:
     """Open `s3://BUCKET/PREFIX` or a folder. Raises ValueError for anything else."""
-    scheme = re.match(r"([A-Za-z][A-Za-z0-9+]+):/", location)
+    # restic and rclone write s3:BUCKET, and Docker keeps the quotes of a file of variables.
+    scheme = re.match(r"""(?i)[\s"']*(s3:|[a-z][a-z0-9+]+:/)""", location)
     if not location.strip():
         raise ValueError("the location is empty: give a folder, or s3://BUCKET/PREFIX")
     if scheme is None:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
@@ -124,10 +126,23 @@ async def create(options: argparse.Namespace) -> int:
             with _progress("copying") as progress:
                 backup = await create_backup(calls, archive, is_full=options.full, progress=progress)
         show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
+        _report_other_owner(options.location)
         code = _report_missing(backup)
         if options.keep:
             await _prune(archive, options)
     return code
+
+
+def _report_other_owner(location: str) -> None:
+    """Warn if the new backup has another owner than the one before it, as after `sudo`."""
+    folder, owners = Path(location).expanduser(), []
+    with suppress(OSError):
+        owners = [one.stat().st_uid for one in sorted(folder.glob("backups/[0-9]*.backup"))[-2:]]
+    if len(set(owners)) > 1 and owners[0] != 0:
+        complain(
+            f"user {owners[0]} made the last backup and cannot read this one, so that user's next will fail:"
+            f" run `chown -R {owners[0]} {shlex.quote(str(folder))}`"
+        )
 
 
 async def prune(options: argparse.Namespace) -> int:
@@ -248,6 +263,8 @@ async def restore(options: argparse.Namespace) -> int:
         skipped = _skipped_groups(backup, options)
         asked = RestoreOptions(backup.backup_id, options.until, topics, skipped, options.replicas, settings)
         async with _cluster(options) as calls:
+            if options.topic and not options.backup:
+                await _check_origin(calls, archive, backup)
             with _progress("checking") as progress:
                 job = await prepare_restore(calls, archive, backup, earlier, asked, progress)
             plan = job.plan
@@ -300,6 +317,20 @@ async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> N
             if any(topic.name == name for topic in (await archive.read(backup_id)).manifest.snapshot.topics):
                 raise CommandError(f"{text}: the newest that has it is --backup {backup_id}", exits.NOT_FOUND)
         raise CommandError(f"{text}, and no other has", exits.NOT_FOUND)
+
+
+async def _check_origin(calls: Calls, archive: Archive, backup: Backup) -> None:
+    """Refuse another cluster's backup if this cluster has made an earlier one, as when two share a location."""
+    from odradek.v1.cluster_service_pb2 import GetClusterRequest
+
+    cluster_id = (await calls.send(GetClusterRequest())).cluster_id
+    if backup.manifest.snapshot.cluster_id != cluster_id:
+        for backup_id in reversed([one for one in await archive.ids() if one < backup.backup_id]):
+            if (await archive.read(backup_id)).manifest.snapshot.cluster_id == cluster_id:
+                raise CommandError(
+                    f"backup {backup.backup_id} is of another cluster: name it with --backup, or take this"
+                    f" cluster's with --backup {backup_id}"
+                )
 
 
 async def _run(job: Restore) -> None:
