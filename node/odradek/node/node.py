@@ -466,9 +466,9 @@ class Node:
         self.consume.on_acls(image.acls)
         if self.config.is_broker:
             self.replication.on_image(delta, image)
-        if len(self.consume) and (delta.changed_topics or delta.deleted_topics):
+        if len(self.consume) and (delta.changed_topics or delta.deleted_topics or delta.restored_topics):
             topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
-            self.consume.on_image({topic.name for topic in topics})
+            self.consume.on_image({topic.name for topic in topics} | delta.restored_topics)
         if delta.changed_brokers or delta.changed_configs:
             self._apply_settings(self._effective.node(image), image)
             self.returning_topics.wake()

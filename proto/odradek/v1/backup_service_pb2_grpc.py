@@ -85,15 +85,15 @@ class BackupServiceServicer:
 
     def RestoreGroup(self, request, context):
         """Sets a group's offsets or a queue's state, but at most to the ends of the partitions. FAILED_PRECONDITION
-        (NON_EMPTY_GROUP): the group has members, and a topic is not being restored or consumers subscribe to it. A queue's
-        workers may, as they get nothing until the restore ends.
+        (NON_EMPTY_GROUP): the group has members, and a topic is not being restored. Members are assigned a topic only
+        when its restore has ended. REBALANCE_IN_PROGRESS: one still has the deleted topic of that name, so call again.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreQueueNotes(self, request, context):
-        """Adds to what the cluster remembers for queues. It raises the data format to 11, or fails with UNSUPPORTED_VERSION.
+        """Adds to what the cluster remembers for queues. Call it only if no node runs 0.3.0, which would drop its part.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

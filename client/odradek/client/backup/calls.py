@@ -119,7 +119,11 @@ class Calls:
 
 
 def _passes(error: OdradekError) -> bool:
-    return error.is_retriable or error.status in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
+    return (
+        error.is_retriable
+        or error.reason == "REBALANCE_IN_PROGRESS"
+        or error.status in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
+    )
 
 
 async def for_each(items: Iterable[T], do: Callable[[T], Awaitable[object]]) -> None:

@@ -1,7 +1,6 @@
 """Restores the state and the settings of groups and queues, for the topics of a plan.
 
-A running consumer has its position in memory: it would ignore a restored offset, and commit over it. So its group must
-be stopped, unless the topic has a new name that it does not read. A queue's workers have no position, and may run.
+Members may run meanwhile, because they are assigned a topic only when its restore has ended.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ class RestoredGroups:
         self._target = target
         self._present = {one.group_id: one for one in target.groups}
 
-    async def check(self, *, allows_workers: bool, allows_consumers: bool) -> None:
+    async def check(self, *, allows_members: bool) -> None:
         """Refuse groups whose state the cluster would not take."""
         running = []
         for group in self._plan.groups:
@@ -39,12 +38,8 @@ class RestoredGroups:
                 raise BackupError(
                     f"group {name} exists, and is of another type: delete it first, {_or_skip(name)}"
                 )
-            if found.has_members and not (allows_workers if group.is_share_group else allows_consumers):
+            if found.has_members and not allows_members:
                 running.append(name)
-            elif found.has_members and group.is_share_group:
-                # This changes nothing. A coordinator of 0.3.0 refuses it, as it would refuse the state.
-                empty = pb.GroupSnapshot(group_id=name, is_share_group=True)
-                await self._send(name, pb.RestoreGroupRequest(group=empty))
         if running:
             raise _in_use(*sorted(running))
 
@@ -80,28 +75,21 @@ class RestoredGroups:
 
         await for_each(self._plan.groups, restore)
 
-    async def restore_queue_notes(self) -> bool:
-        """Restore deleted queues, awaited topics and inherited limits. False if a node is too old for them."""
+    def queue_notes(self) -> pb.QueueNotes:
+        """Return the deleted queues, awaited topics and inherited limits to restore, once the plan is read."""
         saved, partitions = self._plan.snapshot.queue_notes, self._plan.partitions
         notes = pb.QueueNotes(awaited_topics=saved.awaited_topics)
         notes.inherited_limits.extend(one for one in saved.inherited_limits if (one.name, 0) in partitions)
         notes.deleted_queues.extend(filter(None, map(self._plan.part_of, saved.deleted_queues)))
         for one in (one for queue in notes.deleted_queues for one in queue.partitions):
             one.offset = min(one.offset, partitions[one.topic, one.partition].end_offset)
-        try:
-            if notes.ByteSize():
-                await self._calls.send(pb.RestoreQueueNotesRequest(notes=notes))
-        except OdradekError as error:
-            if error.status == "UNIMPLEMENTED" or error.reason == "UNSUPPORTED_VERSION":
-                return False
-            raise
-        return True
+        return notes
 
     async def _send(self, group_id: str, request: Any) -> None:
         try:
             await self._calls.send(request)
         except OdradekError as error:
-            if error.reason == "NON_EMPTY_GROUP":
+            if error.reason in ("NON_EMPTY_GROUP", "REBALANCE_IN_PROGRESS"):
                 raise _in_use(group_id) from None
             error.message = f"group {group_id[:200]!r}: {error.message} (--skip-group leaves a group out)"
             raise

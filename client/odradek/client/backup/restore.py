@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import zlib
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -32,13 +32,15 @@ from odradek.client.wording import few
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import security_service_pb2 as security_pb
 from odradek.v1 import topic_service_pb2 as topic_pb
-from odradek.v1.cluster_service_pb2 import GetClusterRequest
+from odradek.v1.cluster_service_pb2 import GetClusterRequest, ListNodesRequest
 
 _REQUEST_BYTES: Final = 1024 * 1024
 _ACLS_AT_ONCE: Final = 200
 _USERS_AT_ONCE: Final = 1_000
 _PARTITIONS_AT_ONCE: Final = 10_000
 _TOPIC: Final = 2
+_OLD_RELEASES: Final = ("", "0.3.0")
+"""They assign a topic to members while it is being restored, and take no `QueueNotes`."""
 
 
 class RestoreOptions(NamedTuple):
@@ -127,7 +129,8 @@ class Restore:
         self._groups = RestoredGroups(calls, plan, target)
         awaited = target.queue_notes.awaited_topics
         self._awaited = [one for one in awaited if one.topic in self._names and QUEUE_ENABLE in one.configs]
-        self._replicas: dict[str, int] = {}
+        self._host_count = 0
+        self._has_old_nodes = False
         self._expiries: dict[str, TopicExpiry] = {}
         self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
         self.notes: list[str] = []
@@ -142,44 +145,27 @@ class Restore:
     async def check(self) -> None:
         """Refuse a restore that would meet topics or groups in use, or whose settings are invalid."""
         self._restore_id(self._target)
-        names = self._options.topics
-        is_renamed = any(old != new for old, new in names.items())
-        await self._groups.check(allows_workers=bool(names), allows_consumers=is_renamed)
-        if names:
+        nodes = (await self._calls.send(ListNodesRequest())).nodes
+        self._has_old_nodes = any(one.reachable and one.version in _OLD_RELEASES for one in nodes)
+        await self._groups.check(allows_members=bool(self._options.topics) and not self._has_old_nodes)
+        if self._options.topics:
             await self._groups.restore_settings(validate_only=True)
-        nodes = (await self._calls.send(GetClusterRequest())).nodes
-        hosts = len({min([one.node_id, *one.same_host_ids]) for one in nodes})  # also those that are down
+        brokers = (await self._calls.send(GetClusterRequest())).nodes  # also those that are down
+        self._host_count = len({min([one.node_id, *one.same_host_ids]) for one in brokers})
+        # A voter that has never started may be a broker too.
+        self._host_count += sum(one.is_voter and not (one.is_broker or one.reachable) for one in nodes)
         present = {topic.name for topic in (*self._target.topics, *self._target.offline_topics)}
-        for topic in self.plan.topics:
-            self._replicas[topic.name] = self._options.replicas or min(topic.replication_factor, hosts)
         await for_each((topic for topic in self.plan.topics if topic.name not in present), self._validate)
 
     async def _validate(self, topic: pb.TopicSnapshot) -> None:
-        """Have the controller check a topic, and settle on the most replicas that it places: none on cordoned nodes."""
-        while True:
-            request = self._creation(topic, self._settings(topic))
-            request.validate_only = True
-            if not (refusal := await self._lack_of_room(request)):
-                break
-            if self._options.replicas or self._replicas[topic.name] <= 1:
-                raise refusal
-            self._replicas[topic.name] -= 1
-        if (count := self._replicas[topic.name]) < topic.replication_factor and not self._options.replicas:
-            # A cluster without room for its own default is not a smaller one: its nodes have yet to join.
-            request.ClearField("replication_factor")
-            if refusal := await self._lack_of_room(request):
-                raise BackupError(
-                    f"{refusal.message}: start the other nodes, or restore with --replicas {count}"
-                )
-
-    async def _lack_of_room(self, request: topic_pb.CreateTopicRequest) -> OdradekError | None:
+        request = self._creation(topic, self._settings(topic))
+        request.validate_only = True
         try:
             await self._calls.send(request)
         except OdradekError as error:
-            if error.reason != "INVALID_REPLICATION_FACTOR":
-                raise
-            return error
-        return None
+            if error.reason == "INVALID_REPLICATION_FACTOR" and not self._options.replicas:
+                error.message += " (start or uncordon the other nodes, or choose fewer with --replicas)"
+            raise
 
     async def read(self, earlier: Backup | None, progress: Progress) -> None:
         """Read the whole backup, and find what the operator should know beforehand."""
@@ -229,17 +215,19 @@ class Restore:
 
     def _notes(self, earlier: Backup | None) -> list[str]:
         source, target, notes = self._source, self._target, []
-        fewer = [one.name for one in self.plan.topics if one.replication_factor > self._replicas[one.name]]
+        fewer = [one.name for one in self.plan.topics if one.replication_factor > self._host_count]
         if fewer and not self._options.replicas:
-            notes.append(
-                f"the cluster has room for only {self._replicas[fewer[0]]} of the replicas of {few(fewer)}"
-            )
+            notes.append(f"the cluster has room for only {self._host_count} of the replicas of {few(fewer)}")
         restored = {(group.group_id, one.topic) for group in self.plan.groups for one in group.partitions}
         notes += (
             f"queue {one.queue} gets no state for {one.topic}, and delivers all its messages"
             for one in self._awaited
             if (one.queue, one.topic) not in restored
         )
+        if self._has_old_nodes and self._groups.queue_notes().ByteSize():
+            notes.append(
+                "a node runs 0.3.0, so the ends of deleted queues, awaited topics and inherited limits are left out"
+            )
         if earlier and earlier.backup_id != self._options.backup_id:
             notes += self._notes_on_removals(earlier)
         if self._options.topics:
@@ -272,7 +260,7 @@ class Restore:
             advice = f"restore them with --backup {earlier.backup_id} --topic NAME"
             yield f"{what} before this backup was made ({few(names)}): {advice}"
 
-    async def run(self, progress: Progress, warn: Callable[[str], object]) -> None:
+    async def run(self, progress: Progress) -> None:
         calls, topics = self._calls, self.plan.topics
         if not self._options.topics:
             await self._restore_access()  # first, so that no record is ever there without its ACLs
@@ -301,14 +289,11 @@ class Restore:
                 await calls.send(trim)
 
         await for_each((one for one in self.plan.partitions.values() if one.end_offset), fill)
-        await self._set_topics(
-            UNLIMITED | {RESTORE_ID: restore_id}
-        )  # a queue's state needs the topic's index
+        # A queue's state needs the topic's index.
+        await self._set_topics(UNLIMITED | {RESTORE_ID: restore_id})
         await self._groups.restore_states()
-        if not await self._groups.restore_queue_notes():
-            warn(
-                "the ends of deleted queues, awaited topics and inherited limits are left out: they need data format 11"
-            )
+        if (notes := self._groups.queue_notes()).ByteSize() and not self._has_old_nodes:
+            await calls.send(pb.RestoreQueueNotesRequest(notes=notes))
         await self._set_topics({})
 
     async def _restore_access(self) -> None:
@@ -335,7 +320,7 @@ class Restore:
         return topic_pb.CreateTopicRequest(
             name=topic.name,
             partition_count=min(len(topic.partitions), _PARTITIONS_AT_ONCE),
-            replication_factor=self._replicas[topic.name],
+            replication_factor=self._options.replicas or min(topic.replication_factor, self._host_count),
             configs=settings,
         )
 

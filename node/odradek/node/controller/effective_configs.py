@@ -23,7 +23,14 @@ from odradek.node.controller.elections import TopicRules
 from odradek.node.controller.features import ARRIVAL_LEVEL, DATA_VERSION, SHARE_LEVEL
 from odradek.node.controller.resource_definitions import check_match, client_metrics_definitions
 from odradek.node.controller.topics import TopicDefaults
-from odradek.node.metadata.image import CORDON, ConfigResource, Configs, MetadataImage, ResourceType
+from odradek.node.metadata.image import (
+    CORDON,
+    RESTORE_ID,
+    ConfigResource,
+    Configs,
+    MetadataImage,
+    ResourceType,
+)
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
 from odradek.storage.log_config import LogConfig, topic_definitions
 
@@ -34,7 +41,6 @@ _MIN_LAG: Final = "min.compaction.lag.ms"
 _MAX_LAG: Final = "max.compaction.lag.ms"
 _CACHED_MAX: Final = 4096
 """The log configs of so many different sets of topic configs are kept."""
-_RESTORE_ID: Final = "internal.restore.id"
 
 
 class _ResolvedConfigs(NamedTuple):
@@ -158,9 +164,9 @@ class EffectiveConfigs:
         try:
             if resource_type == ResourceType.TOPIC:
                 is_queue = self.node(image).topic_log_config(configs).queue_enable
-                if configs.get(_RESTORE_ID) not in (None, image.config(*resource).get(_RESTORE_ID)):
+                if configs.get(RESTORE_ID) not in (None, image.config(*resource).get(RESTORE_ID)):
                     raise ConfigError(
-                        f"{_RESTORE_ID} can be given only to a new topic, and this one may be in use"
+                        f"{RESTORE_ID} can be given only to a new topic, and this one may be in use"
                     )
                 if not is_queue and _is_queue(image.config(*resource)):
                     raise ConfigError(

@@ -137,6 +137,7 @@ class FetchOperation(FetchParams):
             request.replica_state.replica_id if version >= FIRST_WITH_REPLICA_STATE else request.replica_id
         )
         self._is_old_consumer = version < FIRST_WITH_RACK and self.replica_id < 0
+        self.is_kafka_consumer = self.replica_id < 0 and context.connected_ms is not None
         if access.is_enabled or (self.replica_id >= 0 and not access.is_node(context)):
             self._authorize(access, context)
         if request.omit_records and self.replica_id < 0:

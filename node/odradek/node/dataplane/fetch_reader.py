@@ -53,6 +53,7 @@ class FetchParams:
     """How many more bytes of records may be copied into the response."""
     refusal: Callable[[str, bytes], Denial | None] | None = None
     """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
+    is_kafka_consumer = False
     omits_records = False
     """Whether a consumer waits for a first record, and gets only the offsets."""
     disk_waits_left = DISK_WAITS_MAX
@@ -222,6 +223,8 @@ class FetchReader:
             error = replica.check_follower(fetch.replica_id, fetch.request.replica_state.replica_epoch, epoch)
         if error:
             return error
+        if partition.log.config.restore_id and fetch.is_kafka_consumer:
+            return ErrorCode.NOT_LEADER_OR_FOLLOWER  # so that it renews its metadata
         return ErrorCode.KAFKA_STORAGE_ERROR if partition.log.is_offline else partition
 
     def _records(

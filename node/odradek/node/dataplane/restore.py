@@ -11,7 +11,6 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.dataplane.produce import ProduceService
-from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.node.runtime.deferred import Deferred
@@ -26,10 +25,6 @@ _PIECE_MS_MAX: Final = 60_000
 _OTHER_RESTORE: Final = AppendResult(
     ErrorCode.POLICY_VIOLATION, error_message="the topic is not being filled by this restore"
 )
-
-
-def is_being_restored(image: MetadataImage, topic: str) -> bool:
-    return bool(image.config(ResourceType.TOPIC, topic).get("internal.restore.id"))
 
 
 class RestoredAppend(Deferred[AppendResult]):

@@ -109,7 +109,9 @@ class GroupOffsets:
 
     def _check_commit(self, group: AnyGroup | None, command: CommitOffsets) -> ErrorCode:
         if group is not None:
-            return ErrorCode.NONE if _is_beside_members(group, command) else group.check_commit(command)
+            return (
+                ErrorCode.NONE if command.is_restore and group.TYPE != SHARE else group.check_commit(command)
+            )
         # Without a generation, it makes a simple group: offsets without members.
         return ErrorCode.NONE if command.generation < 0 else ErrorCode.GROUP_ID_NOT_FOUND
 
@@ -156,13 +158,6 @@ class GroupOffsets:
             if group.TYPE == SHARE:
                 out.records.append(ShareStateTombstone(group_id=command.group_id, ends=list(command.ends)))
             out.reply(token, ErrorCode.NONE)
-
-
-def _is_beside_members(group: AnyGroup, command: CommitOffsets) -> bool:
-    """Whether a restore sets offsets in topics that no member reads, so that none can have a position of its own."""
-    if not (command.is_restore and group.TYPE != SHARE and group.has_subscriptions):
-        return False
-    return not any(map(group.is_subscribed_to, {one.topic for one in command.offsets}))
 
 
 def _note_in_flight(

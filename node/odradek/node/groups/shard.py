@@ -67,6 +67,7 @@ from odradek.node.groups.records import (
     Record,
     TopologyRecord,
 )
+from odradek.node.groups.restoring import RunningGroups
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.protocol import ShareProtocol
 from odradek.node.groups.stored import StoredGroup, StoredGroups, TopicOffsets, group_record, load_group
@@ -131,6 +132,7 @@ class GroupShard(Machine):
         self._shares = ShareProtocol(config, groups, self._jobs, history, stored_only, rebalances)
         self._migrating = ClassicMembers(config, groups, self._consumers, history, ports, self._new_member_id)
         self._offsets = GroupOffsets(groups, rebalances)
+        self._running = RunningGroups(groups, rebalances, history)
         self._cleanup = OffsetCleanup(config, groups, self.stored)
 
     def _protocol_of(self, group: ModernGroup) -> ModernProtocol[Any]:
@@ -322,8 +324,9 @@ class GroupShard(Machine):
     ) -> Steps[Result[CommitResult]]:
         out: Result[CommitResult] = Result()
         prepared = yield from prepare_commit(command, self._config, now.wall_ms)
-        if command.is_restore and (group := self.groups.get(command.group_id)) is not None:
-            yield from group.read_subscriptions()
+        if command.is_restore and not (yield from self._running.release(command, now, out)):
+            out.reply(token, CommitResult((ErrorCode.REBALANCE_IN_PROGRESS,) * len(command.offsets)))
+            return out
         is_overtaken = command.admit is not None and not command.admit()
         if is_overtaken or (command.transaction and self.stored.pending.has_ended(*command.transaction)):
             # A later request or the transaction's marker overtook this commit, or a stale coordinator verified it.
@@ -356,10 +359,12 @@ class GroupShard(Machine):
         return out
 
     def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
-        if _changes_partitions(delta) or now.image.acls is not delta.before.acls:
+        if _changes_partitions(delta) or delta.restored_topics or now.image.acls is not delta.before.acls:
             for protocol in self._consumers, self._shares, self._streams:
                 protocol.topics_index = now.image.applied_index
-        return self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
+        out = self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
+        self._running.resume(delta.restored_topics, now, out)
+        return out
 
     def on_topics_deleted(self, topics: Mapping[str, bytes], now: MachineContext) -> Result[None]:
         """Drop the committed and pending offsets of these topics, given as ids by name."""

@@ -21,6 +21,7 @@ from odradek.node.metadata.acl_table import AclEdits
 from odradek.node.metadata.image import (
     NO_LEADER,
     PARTITIONS_PER_STEP,
+    RESTORE_ID,
     BrokerImage,
     ConfigResource,
     Configs,
@@ -103,6 +104,17 @@ class MetadataDelta:
         self._layouts = defaultdict(int, before.layouts)
         self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
         """Caches the state of each run of equal partitions by the run's `id()`. Holding the run keeps the id unique."""
+
+    @cached_property
+    def restored_topics(self) -> set[str]:
+        """The topics whose restore has ended, also by their deletion. It is cached like `deleted_ids`."""
+        return {
+            name
+            for (kind, name), configs in self.changed_configs.items()
+            if kind == ResourceType.TOPIC
+            and self.before.is_being_restored(name)
+            and not (configs or {}).get(RESTORE_ID)
+        }
 
     @cached_property
     def deleted_ids(self) -> dict[str, bytes]:

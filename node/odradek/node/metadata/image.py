@@ -24,6 +24,7 @@ from odradek.node.metadata.tables import ControllerRecord, QuotaEntity, QuotaRec
 NO_LEADER: Final = -1
 UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
+RESTORE_ID: Final = "internal.restore.id"
 CORDON: Final = "cordoned.log.dirs"
 PARTITIONS_PER_STEP: Final = 512
 """How many partitions a cheap loop (under a microsecond each) visits before it yields to the event loop."""
@@ -196,6 +197,13 @@ class MetadataImage:
 
     def topic(self, name: str) -> TopicImage | None:
         return self.topics_by_name.get(name)
+
+    def is_being_restored(self, topic: str) -> bool:
+        return bool(self.config(ResourceType.TOPIC, topic).get(RESTORE_ID))
+
+    def assignable_topic(self, name: str) -> TopicImage | None:
+        """A topic, unless it is being restored: a member would begin before its group's offsets are back."""
+        return None if self.is_being_restored(name) else self.topics_by_name.get(name)
 
     def partition(self, topic: str, partition: int) -> PartitionImage | None:
         image = self.topics_by_name.get(topic)

@@ -336,7 +336,7 @@ async def _check_origin(calls: Calls, archive: Archive, backup: Backup) -> None:
 async def _run(job: Restore) -> None:
     try:
         with _progress("restoring") as progress:
-            await job.run(progress, complain)
+            await job.run(progress)
     except BaseException:
         complain("the restore is not complete: the same command continues it")
         raise

@@ -62,8 +62,12 @@ class Subscription(NamedTuple):
 
     def existing(self, image: MetadataImage) -> Steps[dict[str, int]]:
         """The number of partitions of each subscribed topic that exists."""
-        counts = yield from partition_counts(image, (yield from self.matching(image)))
-        return {topic: count for topic, count in counts.items() if count}
+        counts = {}
+        for name in (yield from self.matching(image)):
+            if count := partition_count(image, name):
+                counts[name] = count
+            yield
+        return counts
 
     def wants_any(self, names: Set[str]) -> Steps[bool]:
         if self.pattern is not None:
@@ -84,8 +88,9 @@ def partition_count(image: MetadataImage, name: str) -> int:
 
 
 def partition_counts(image: MetadataImage, names: Iterable[str]) -> Steps[dict[str, int]]:
+    """Return how many partitions of each topic a group can assign."""
     counts = {}
     for name in names:
-        counts[name] = partition_count(image, name)
+        counts[name] = len(topic.partitions) if (topic := image.assignable_topic(name)) else 0
         yield
     return counts

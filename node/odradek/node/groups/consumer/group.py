@@ -55,7 +55,7 @@ def select(
     """Look a subscription up in the metadata. `matches` caches the topics of each pattern. Raises GroupError."""
     topics: dict[bytes, TopicImage] = {}
     for name in selector.names:
-        if (topic := image.topic(name) or ports.internal_topic(name)) is not None:
+        if (topic := image.assignable_topic(name) or ports.internal_topic(name)) is not None:
             topics[topic.topic_id] = topic
         yield
     if selector.pattern and selector.pattern not in matches:
@@ -84,7 +84,7 @@ def _matching(text: str, image: MetadataImage, ports: GroupPorts) -> Steps[list[
     internal = map(ports.internal_topic, INTERNAL_TOPIC_IDS) if asks_for_them else ()
     found = []
     for topic in chain(image.topics_by_name.values(), internal):
-        if topic and pattern.fullmatch(topic.name):
+        if topic and pattern.fullmatch(topic.name) and not image.is_being_restored(topic.name):
             found.append(topic)
         yield
     return found

@@ -67,7 +67,7 @@ class StreamsGroup(ModernGroup):
         except InvalidTopologyError as error:
             raise GroupError(ErrorCode.STREAMS_INVALID_TOPOLOGY, str(error)) from None
         digest = 0
-        for topic in map(image.topic, topics_of(self.topology)):
+        for topic in map(image.assignable_topic, topics_of(self.topology)):
             digest += topic_hash(topic) if topic and self._is_needed(topic.name, configured) else 0
             yield
         if image.applied_index >= self.resolved_index:

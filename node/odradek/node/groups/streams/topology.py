@@ -72,7 +72,7 @@ def configure(topology: _Topology, image: MetadataImage) -> Steps[ConfiguredTopo
     absent = set()
     for part in parts:
         for name in part.source_topics:
-            if image.topic(name) is None:
+            if image.assignable_topic(name) is None:
                 absent.add(name)
             yield
         yield

@@ -483,7 +483,7 @@ class RestoreShareGroupRequest(Message, key=10008, versions="0", flexible="0+"):
     group_id: str = string("0+")
     states: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
     ends: list[End] = array("End", "0+", tag=0)
-    """If there are any, the request only notes where a deleted queue ended. It needs data format 11."""
+    """If there are any, the request only notes where a deleted queue ended. Not for a node of 0.3.0."""
 
 
 class RestoreShareGroupResponse(Message, key=10008, versions="0", flexible="0+"):

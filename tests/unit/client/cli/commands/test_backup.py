@@ -323,12 +323,13 @@ def test_a_transaction_that_ends_during_the_snapshot_counts_if_its_offsets_do(
 
 
 def test_a_transaction_leaves_no_marker_in_a_topic_that_is_being_restored(target):
-    target.create_topic("t", 1, {"internal.restore.id": "x"})
     by = producer(target, transactional_id="x")
     by.begin_transaction()
-    by.produce("t", b"refused")
+    by.produce(target.create_topic("t"), b"deleted")
+    by.flush()
     with target.admin() as admin:
-        wait_until(lambda: by.poll(0) or admin.get_transaction("x").state == "ongoing", 5, "the transaction")
+        admin.delete_topic("t")
+    target.create_topic("t", 1, {"internal.restore.id": "x"})
     producer(target, transactional_id="x")  # aborts it
     assert call(target, pb.RestoreRecordsRequest(topic="t", restore_id="x")).log_end_offset == 0
 

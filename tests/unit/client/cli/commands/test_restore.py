@@ -1,8 +1,10 @@
 """`odradek backup restore` into a broker in use: the state of groups and queues, new names, and what would expire."""
 
 import asyncio
+import threading
 import time
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -14,11 +16,14 @@ from odradek.client.backup.groups import RestoredGroups
 from odradek.client.cli import exits
 from odradek.client.cli.output import confirming
 from odradek.client.descriptions import Acl
+from odradek.common.version import VERSION
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.node.share.partition import SharePartition
 from odradek.testing import BrokerThread
 
 SETTINGS = {"group.initial.rebalance.delay.ms": 0, "num.partitions": 1, "log.retention.ms": 604_800_000}
+SETTINGS |= {
+    f"group.{kind}.{low}heartbeat.interval.ms": 100 for kind in ("consumer", "share") for low in ("", "min.")
+}
 DAY_MS = 86_400_000
 ci = pytest.mark.ci
 
@@ -55,8 +60,8 @@ def put(broker, topic, *values, days_ago=0, **more):
             by.publish(topic, value, timestamp_ms=round(time.time() * 1000 - days_ago * DAY_MS), **more)
 
 
-def consumer(broker):
-    settings = {"group.id": "g", "enable.auto.commit": False, "fetch.wait.max.ms": 10}
+def consumer(broker, **more):
+    settings = {"group.id": "g", "enable.auto.commit": False, "fetch.wait.max.ms": 10, **more}
     return closing(Consumer({"bootstrap.servers": broker.bootstrap_servers, **settings}))
 
 
@@ -66,7 +71,7 @@ def commit(broker, **offsets):
 
 
 def join(member, topic):
-    member.subscribe([topic])
+    member.subscribe([topic], on_revoke=lambda *_: None)  # so that it lets go only in a poll
     wait_until(lambda: member.poll(0.01) or member.assignment(), 20, "an assignment")
 
 
@@ -161,16 +166,9 @@ def test_a_copy_beside_the_original_doubles_no_message(broker, admin, run):
 
 @ci
 @pytest.mark.usefixtures("_saved_queue")
-def test_a_running_worker_gets_only_what_waited(broker, run, monkeypatch):
-    def is_loaded():
-        assert worker.receive(10) is None
-        return loads
-
-    real, loads = SharePartition.load, []
+def test_a_running_worker_gets_only_what_waited(broker, run):
     run("topic delete t")
-    monkeypatch.setattr(SharePartition, "load", lambda *given: loads.append(1) or real(*given))
     with broker.queue_consumer("q") as worker:
-        before_states(monkeypatch, lambda: wait_until(is_loaded, 20, "a fetch"))
         worker.joined()
         run("restore --topic t")
         assert worker.receive(20_000).value == b"waits"
@@ -206,19 +204,72 @@ def test_a_queue_that_is_newer_than_the_backup_keeps_its_topic(broker, admin, ru
     wait_until(lambda: counts(admin) == (1, 0), 10, "the queue's start")
 
 
+@contextmanager
+def application(broker, api, protocol):
+    """Run a member of group g that reads t and u, and yield the values that it gets."""
+
+    def read():
+        if api == "grpc":
+            with broker.consumer("t", "u", group_id="g", group_protocol=protocol) as member:
+                while not done.is_set():
+                    got.extend(one.value for one in member.poll(timeout_ms=20))
+            return
+        classic = {"partition.assignment.strategy": protocol, "heartbeat.interval.ms": 100}
+        classic["topic.metadata.refresh.interval.ms"] = 2000  # it may be joining just when the restore ends
+        with consumer(
+            broker, **({"group.protocol": protocol} if protocol == "consumer" else classic)
+        ) as member:
+            member.subscribe(["t", "u"])
+            while not done.is_set():
+                got.extend(one.value() for one in member.consume(9, 0.02) if not one.error())
+
+    got, done = [], threading.Event()
+    with ThreadPoolExecutor() as pool:
+        reading = pool.submit(read)
+        try:
+            yield got
+        finally:
+            done.set()
+            reading.result()
+
+
 @ci
-def test_a_running_consumer_stops_a_restore_of_the_topic_that_it_reads(broker, admin, run, monkeypatch):
+@pytest.mark.parametrize(
+    "client", ["kafka range", "kafka cooperative-sticky", "kafka consumer", "grpc classic", "grpc consumer"]
+)
+def test_a_running_application_continues_at_the_restored_offset(broker, run, monkeypatch, client):
+    def send(topic, value):
+        put(broker, topic, value)
+        wait_until(lambda: value in got, 20, value)
+
+    run("topic create t u")
+    put(broker, "t", b"done", b"unread")
+    commit(broker, t=1, u=0)
+    run("save")
+    with application(broker, *client.split()) as got:
+        send("t", b"unsaved")
+        before_states(monkeypatch, lambda: send("u", b"meanwhile"))
+        run("topic delete t", "restore --topic t")
+        send("t", b"new")
+    assert [one for one in got if one != b"meanwhile"] == [b"unread", b"unsaved", b"unread", b"new"]
+
+
+@ci
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_member_that_keeps_the_deleted_topic_stops_the_restore(broker, admin, run, monkeypatch, protocol):
     put(broker, broker.create_topic("t"), b"a", b"b")
     commit(broker, t=1)
-    run("save", "topic delete t")
-    with consumer(broker) as member:
-        before_states(monkeypatch, lambda: join(member, "t"))
+    monkeypatch.setattr("odradek.client.backup.calls.PATIENCE_S", 0.3)
+    with consumer(broker, **{"group.protocol": protocol}) as member:
+        join(member, "t")
+        run("save", "topic delete t")
         said = run("restore --topic t", code=exits.FAILED)
         assert "not complete" in said and "--skip-group g" in said
-        assert "group g has members" in run("restore --topic t --dry-run", code=exits.FAILED)
-        run("restore --topic t --skip-group g --dry-run", "restore --topic t --as bare --no-groups")
         run("restore --topic t --as old")
         assert committed(admin) == {"old": 1}
+        monkeypatch.setattr("odradek.client.backup.restore._OLD_RELEASES", [VERSION])
+        assert "group g has members" in run("restore --topic t --dry-run", code=exits.FAILED)
+        run("restore --topic t --skip-group g --dry-run", "restore --topic t --as bare --no-groups")
     run("restore --topic t")
     assert committed(admin) == {"old": 1, "t": 1}
 
@@ -334,3 +385,18 @@ def test_a_user_who_may_not_configure_a_queue_is_refused_beforehand(run, monkeyp
         assert list(root.list_topics()) == []
         root.create_acls([Acl("User:ann", "alter_configs", "group", "q")])
         run("restore --topic q", at=new)
+
+
+@ci
+def test_a_cluster_may_be_smaller_than_its_default_of_replicas(run, monkeypatch):
+    async def snapshot(*given):
+        found = await real(*given)
+        for topic in found.topics:
+            topic.replication_factor = 3
+        return found
+
+    real = Calls.snapshot
+    monkeypatch.setattr(Calls, "snapshot", snapshot)
+    run("topic create t", "save")
+    with BrokerThread(grpc=True, settings={"default.replication.factor": 3}) as new:
+        assert "room for only 1 of the replicas of t" in run("restore", at=new)

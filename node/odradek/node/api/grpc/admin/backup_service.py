@@ -18,8 +18,6 @@ from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.controller.configs import ConfigOperation
-from odradek.node.controller.features import ARRIVAL_LEVEL
-from odradek.node.controller.operations import ControllerError
 from odradek.node.dataplane.restore import RestoredAppend
 from odradek.node.gateway.admin.leader_offsets import Listed, list_offsets
 from odradek.node.gateway.consume.subscription import LATEST
@@ -102,6 +100,12 @@ async def restore_group(call: GrpcCall, request: pb.RestoreGroupRequest) -> pb.R
     else:
         for topic in (await own.send(await run(_commit(group, ends)))).topics:
             for one in topic.partitions:
+                if one.error_code == ErrorCode.REBALANCE_IN_PROGRESS:
+                    check(
+                        one.error_code,
+                        f"a member of {group_id[:200]} still has the deleted topic",
+                        group_id=group_id,
+                    )
                 is_in_use = one.error_code in (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION)
                 check(ErrorCode.NON_EMPTY_GROUP if is_in_use else one.error_code, group_id=group_id)
     return pb.RestoreGroupResponse()
@@ -143,10 +147,6 @@ async def restore_queue_notes(
 ) -> pb.RestoreQueueNotesResponse:
     queues = [one.group_id[:1000] for one in request.notes.deleted_queues]
     own = _as_node(call, "RestoreQueueNotes", deleted_queues=queues)
-    try:
-        await call.node.data_format.require_level(ARRIVAL_LEVEL)
-    except ControllerError as error:
-        raise refused(error.error, str(error)) from None
     await store_queue_notes(own, request.notes)
     return pb.RestoreQueueNotesResponse()
 

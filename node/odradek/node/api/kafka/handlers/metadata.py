@@ -94,6 +94,9 @@ def _describe(
         if (topic := image.topic(name) or internal.topic(name)) is None:
             answer.error_code = _missing(name)
             return answer
+        if context.connected_ms is not None and image.is_being_restored(name):
+            answer.error_code = _being_restored(request)
+            return answer
         known = node.described_partitions.get(topic.topic_id, {}).get(context.listener)
         if known is None or known[0] is not topic or known[1] is not image.brokers:
             known = topic, image.brokers, (yield from collect(_partitions(topic, view)))
@@ -173,6 +176,15 @@ def describe_topic_partitions(
             response.next_cursor = response.Cursor(topic_name=name, partition_index=end)
             break
     return response
+
+
+def _being_restored(request: MetadataRequest) -> ErrorCode:
+    """Return the error that keeps the leader of a classic group from assigning a topic. The restore asks by gRPC.
+
+    Producers allow auto-creation, and wait for a leader. librdkafka's consumers do not allow it, and would not join
+    their group while one topic lacks a leader."""
+    waits = request.allow_auto_topic_creation
+    return ErrorCode.LEADER_NOT_AVAILABLE if waits else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
 def _missing(name: str) -> ErrorCode:

@@ -15,7 +15,6 @@ from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps, collect, finish, release, run
 from odradek.node.coordinator.runtime import Shard
-from odradek.node.dataplane.restore import is_being_restored
 from odradek.node.groups.commands import CommitOffsets, CommitResult, DeleteOffsets, OffsetToCommit
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import STEP_ITEMS, TopicOffsets
@@ -141,7 +140,7 @@ class _Commit:
         for asked in self._request.topics:
             topic = image.topics_by_id.get(asked.topic_id) if by_id else image.topic(asked.name)
             topic = topic or internal.topic(asked.name, asked.topic_id)
-            self._is_restore = self._is_restore and topic is not None and is_being_restored(image, topic.name)
+            self._is_restore = self._is_restore and topic is not None and image.is_being_restored(topic.name)
             is_unknown_id = by_id and topic is None
             missing = ErrorCode.UNKNOWN_TOPIC_ID if is_unknown_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             self.response.topics.append(topic_result(name=asked.name, topic_id=asked.topic_id))

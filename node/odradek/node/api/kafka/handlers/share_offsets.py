@@ -14,7 +14,6 @@ from odradek.common.slices import Steps, collect, in_order, run
 from odradek.node.api.kafka.handlers.modern_groups import why_off
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.coordinator.runtime import Shard
-from odradek.node.dataplane.restore import is_being_restored
 from odradek.node.groups.group import SHARE, GroupError
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.records import QueueEnd, ShareStateTombstone
@@ -261,7 +260,7 @@ async def restore(
         return RestoreShareGroupResponse(error_code=await written.wait())
     # Members get no record of a topic that is being restored, so they have no state in it to lose.
     topics = map(node.image.topics_by_id.get, {one.topic_id for one in request.states})
-    is_unread = all(topic and is_being_restored(node.image, topic.name) for topic in topics)
+    is_unread = all(topic and node.image.is_being_restored(topic.name) for topic in topics)
     try:
         states = await _states(node, context, request, version, may_have_members=is_unread)
     except GroupError as refusal:
