@@ -235,6 +235,20 @@ def test_a_partial_backup_says_so_and_spares_the_last_copy(site):
     assert [site.save("--keep", "1")["id"]] == site.ids()
 
 
+@pytest.mark.ci
+def test_the_last_copy_of_a_topic_that_is_made_again_stays_as_long_as_a_partial_backup(site):
+    site.write("a1", topic=site.node.create_topic("scratch"))
+    whole = site.save()["id"]
+    site.offline = ["scratch"]
+    site.save()
+    site.offline = []
+    site.run("topic delete scratch")
+    site.node.create_topic("scratch")
+    for is_kept in True, False:
+        site.save("--keep", "2")
+        assert (whole in site.ids()) == is_kept
+
+
 def change(site, rng):
     topic = rng.choice("ttu")
     match rng.choice(["write"] * 4 + ["trim", "compact", "again", "copy", "back", "back", "restart"]):
