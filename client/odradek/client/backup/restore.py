@@ -152,8 +152,6 @@ class Restore:
             await self._groups.restore_settings(validate_only=True)
         brokers = (await self._calls.send(GetClusterRequest())).nodes  # also those that are down
         self._host_count = len({min([one.node_id, *one.same_host_ids]) for one in brokers})
-        # A voter that has never started may be a broker too.
-        self._host_count += sum(one.is_voter and not (one.is_broker or one.reachable) for one in nodes)
         present = {topic.name for topic in (*self._target.topics, *self._target.offline_topics)}
         await for_each((topic for topic in self.plan.topics if topic.name not in present), self._validate)
 
@@ -164,7 +162,7 @@ class Restore:
             await self._calls.send(request)
         except OdradekError as error:
             if error.reason == "INVALID_REPLICATION_FACTOR" and not self._options.replicas:
-                error.message += " (start or uncordon the other nodes, or choose fewer with --replicas)"
+                error.message += " (uncordon the nodes, or choose fewer with --replicas)"
             raise
 
     async def read(self, earlier: Backup | None, progress: Progress) -> None:

@@ -9,7 +9,7 @@ from odradek.client.backup.archive import Archive
 from odradek.client.backup.calls import Calls
 from odradek.client.backup.settings import RESTORE_ID, bindings_of, group_settings, takes_dead_letters
 from odradek.client.errors import OdradekError
-from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
+from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers, parse_header
 from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.log_service_pb2 import FetchRequest
@@ -43,7 +43,7 @@ class TopicSelection:
         """Keep the topics in `names`, each under the name that it maps to. Raises BackupError and OdradekError."""
         snapshot, chosen = self.manifest.snapshot, dict(names)
         for old, new in names.items():
-            if old != new and self._is_original(old) and (queues := self._queues_of([old])):
+            if old != new and (queues := self._queues_of([old])) and await self._has_records(old):
                 self.leave_out({one.group_id for one in queues})
                 self.notes.append(
                     f"{old} still exists, so its queues do not get its messages again from {new}"
@@ -57,7 +57,7 @@ class TopicSelection:
             if name not in self._present or RESTORE_ID in self._present[name].configs:
                 chosen[name] = name
                 self.notes.append(f"the dead-letter topic {name} is missing, and is restored too")
-            elif self._is_original(name) or await self._is_restored(name):
+            elif await self._has_records(name):
                 self.present_letters += (one for one in self.manifest.chunks if one.topic == name)
             else:
                 self._forget_letters(name)
@@ -73,6 +73,10 @@ class TopicSelection:
             names.add(settings.get(queue.group_id, {}).get(DEAD_LETTER_TOPIC, "").strip())
             names.update(*(one.dead_letter_topics for one in queue.partitions if one.topic in topics))
         return names & self._saved.keys()
+
+    async def _has_records(self, name: str) -> bool:
+        """Whether the cluster's topic of this name has the saved records."""
+        return self._is_original(name) or await self._is_restored(name)
 
     def _is_original(self, name: str) -> bool:
         return name in self._present and self._present[name].topic_id == self._saved[name].topic_id
@@ -92,7 +96,12 @@ class TopicSelection:
                 if error.reason in ("OFFSET_OUT_OF_RANGE", "UNKNOWN_TOPIC_OR_PARTITION"):
                     return False
                 raise
-            if found.record_batches[HEADER_SIZE : header.size] != saved[position + HEADER_SIZE :]:
+            batch = found.record_batches[: header.size]
+            if batch[HEADER_SIZE:] != saved[position + HEADER_SIZE :] or not batch:
+                return False
+            if (
+                parse_header(batch).max_timestamp != header.max_timestamp
+            ):  # a producer has sent the same again
                 return False
         return True
 

@@ -17,7 +17,9 @@ from odradek.client.cli import exits
 from odradek.client.cli.output import confirming
 from odradek.client.descriptions import Acl
 from odradek.common.version import VERSION
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
+from odradek.node.share.partition import SharePartition
 from odradek.testing import BrokerThread
 
 SETTINGS = {"group.initial.rebalance.delay.ms": 0, "num.partitions": 1, "log.retention.ms": 604_800_000}
@@ -162,13 +164,33 @@ def test_a_copy_beside_the_original_doubles_no_message(broker, admin, run):
     assert "--as NEW" in run("restore --topic t", code=exits.FAILED)
     assert "t still exists" in run("restore --topic t --as copy")
     assert (len(broker.records("copy")), counts(admin)) == (4, (1, 1))
+    assert "t still exists" in run("topic delete t", "restore --topic t", "restore --topic t --as again")
+    assert counts(admin) == (1, 1)
+
+
+@ci
+def test_a_new_topic_with_equal_values_is_not_taken_for_the_saved_one(broker, run):
+    run("queue create q")
+    put(broker, "q", b"tick")
+    run("save", "topic delete q")
+    put(broker, broker.create_topic("q"), b"tick")
+    run("restore --topic q --as old")
+    assert work(broker, 2) == [b"tick"] * 2
 
 
 @ci
 @pytest.mark.usefixtures("_saved_queue")
-def test_a_running_worker_gets_only_what_waited(broker, run):
+def test_a_worker_that_fetches_during_the_restore_gets_only_what_waited(broker, run, monkeypatch):
+    def is_loaded():
+        assert worker.receive(10) is None
+        return loads
+
+    real, loads = SharePartition.load, []
     run("topic delete t")
+    monkeypatch.setattr(MetadataImage, "assignable_topic", MetadataImage.topic)
+    monkeypatch.setattr(SharePartition, "load", lambda *given: loads.append(1) or real(*given))
     with broker.queue_consumer("q") as worker:
+        before_states(monkeypatch, lambda: wait_until(is_loaded, 20, "a fetch"))
         worker.joined()
         run("restore --topic t")
         assert worker.receive(20_000).value == b"waits"

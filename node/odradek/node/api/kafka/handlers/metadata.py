@@ -91,11 +91,9 @@ def _describe(
         answer = _Topic(
             name=name, is_internal=name in INTERNAL_TOPICS, topic_authorized_operations=operations
         )
-        if (topic := image.topic(name) or internal.topic(name)) is None:
-            answer.error_code = _missing(name)
-            return answer
-        if context.connected_ms is not None and image.is_being_restored(name):
-            answer.error_code = _being_restored(request)
+        is_hidden = context.connected_ms is not None and image.is_being_restored(name)
+        if is_hidden or (topic := image.topic(name) or internal.topic(name)) is None:
+            answer.error_code = _being_restored(request) if is_hidden else _missing(name)
             return answer
         known = node.described_partitions.get(topic.topic_id, {}).get(context.listener)
         if known is None or known[0] is not topic or known[1] is not image.brokers:
