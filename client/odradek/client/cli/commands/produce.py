@@ -287,9 +287,9 @@ async def _produce(options: argparse.Namespace) -> int:
     topic = None if options.topic == "-" else await check_topic(options, options.topic, options.partition)
     if topic and "compact" in topic.configs.get("cleanup.policy", "") and options.key_delimiter is not None:
         cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
-    tombstones = [InputRecord(None)]
+    tombstones, code = [InputRecord(None)], exits.OK
     if options.tombstone and topic and options.partition is None and not options.partitioner:
-        partitions = await tombstone_partitions(options, topic.partition_count)
+        partitions, code = await tombstone_partitions(options, topic.partition_count)
         tombstones = [InputRecord(None, partition=one) for one in partitions]
     if options.format == "csv":
         await _check_csv(options)
@@ -321,7 +321,7 @@ async def _produce(options: argparse.Namespace) -> int:
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
     if written.error is None:
-        return exits.OK
+        return code
     code = report(written.error)
     complain(f"records written: {written.count}")
     return exits.PARTLY if written.count else code

@@ -7,28 +7,30 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Final
 
+from odradek.client.cli import exits
 from odradek.client.cli.main import complain, target_of
 from odradek.client.cli.records.partitioners import PARTITIONERS
 from odradek.client.connection import ClusterConnection, rpc_of
-from odradek.client.errors import OdradekError, from_proto
+from odradek.client.errors import AccessDeniedError, OdradekError, from_proto
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.v1.record_service_pb2 import ReadRecordsRequest, RecordFilter
 
 SEARCH_S: Final = 10
 
 
-async def tombstone_partitions(options: argparse.Namespace, count: int) -> list[int]:
-    """Return those of the topic's `count` partitions in which a tombstone deletes the key of -k.
+async def tombstone_partitions(options: argparse.Namespace, count: int) -> tuple[list[int], int]:
+    """Return those of the topic's `count` partitions in which a tombstone deletes the key of -k, and the exit code.
 
-    That includes murmur2's partition if the search finds nothing, or ends before it has read that one."""
+    They include murmur2's partition if the search finds nothing, or ends before it has read that one."""
     if count == 1:
-        return [0]
+        return [0], exits.OK
     key = options.key.encode(errors="surrogateescape")
     default, found, unsearched = {partition_for(key, count)}, set[int](), set(range(count))
     # Where clients put the key comes first, because the time does not suffice for all of a large topic.
     likely = {choose(key, count) for choose in PARTITIONERS.values()}
     servers, client_id, security = target_of(options)
     connection = ClusterConnection(servers, client_id=client_id, security=security)
+    code = exits.OK
     try:
         async with asyncio.timeout(SEARCH_S):
             for some in likely, unsearched - likely:
@@ -36,6 +38,10 @@ async def tombstone_partitions(options: argparse.Namespace, count: int) -> list[
                     found.add(partition)
                 unsearched -= some
     except (OdradekError, TimeoutError) as error:
+        # Without the right to read, and on a node before 0.3.0, the hash decides, as in any producer.
+        is_refused = isinstance(error, AccessDeniedError) or getattr(error, "status", "") == "UNIMPLEMENTED"
+        if not found and not is_refused:
+            code = exits.PARTLY
         found = found | (default & unsearched) or default
         complain(
             f"could not search all partitions for the key ({str(error) or f'not done after {SEARCH_S} s'}), so it is"
@@ -46,21 +52,23 @@ async def tombstone_partitions(options: argparse.Namespace, count: int) -> list[
             complain(f"the tombstone goes to partition {_listed(found)}, where the key is")
     finally:
         await connection.close()
-    return sorted(found or default)
+    return sorted(found or default), code
 
 
 async def _having(
     connection: ClusterConnection, topic: str, key: bytes, rest: set[int]
 ) -> AsyncIterator[int]:
-    """Yield each partition of `rest` that has the key. Raises OdradekError."""
+    """Yield each partition of `rest` that has the key with a value. Raises OdradekError."""
     request = ReadRecordsRequest(topic=topic, backward=True, filter=RecordFilter(key=key), max_field_bytes=1)
     while rest:
         request.partitions[:] = rest
         page = await connection.call(rpc_of(ReadRecordsRequest), request)
-        for partition in {one.partition for one in page.records}:
+        # A tombstone does not count, because an earlier attempt may have put it in the wrong partition.
+        having = {one.partition for one in page.records if one.record.HasField("value")}
+        for partition in having:
             rest = rest - {partition}
             yield partition
-        request.page_token = "" if page.records else page.next_page_token  # it is for one set of partitions
+        request.page_token = "" if having else page.next_page_token  # it is for one set of partitions
         if not page.remaining_offsets:
             if page.unread:
                 raise from_proto(page.unread[0].error)

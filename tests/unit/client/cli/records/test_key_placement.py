@@ -5,7 +5,9 @@ from zlib import crc32
 import pytest
 from confluent_kafka import Producer
 
+from odradek.client.cli import exits
 from odradek.client.cli.records import key_placement
+from odradek.client.errors import AccessDeniedError, OdradekError
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.testing import BrokerThread
 
@@ -70,5 +72,19 @@ def test_in_a_large_topic_the_tombstone_finds_the_partition_of_librdkafka(odrade
     monkeypatch.setattr(key_placement, "_having", slow)
     odradek("topic", "create", "large", "-p", "8")
     odradek("produce", "large", "-k", "bert", "--partitioner", "crc32", "--whole-files", __file__)
-    assert "could not search all" in odradek("produce", "large", "-k", "bert", "--tombstone").err
+    done = odradek("produce", "large", "-k", "bert", "--tombstone")
+    assert done.code == exits.OK and "could not search all" in done.err
     assert places(odradek, "large", -1) == [("bert", partition)]
+    for _ in range(2):  # the second search meets the first tombstone
+        assert odradek("produce", "large", "-k", "elsewhere", "--tombstone").code == exits.PARTLY
+
+
+@pytest.mark.parametrize("error", [AccessDeniedError("denied"), OdradekError("old", status="UNIMPLEMENTED")])
+def test_a_refused_search_is_only_a_warning(odradek, monkeypatch, error):
+    def refuse(*_):
+        raise error
+
+    monkeypatch.setattr(key_placement, "_having", refuse)
+    odradek("topic", "create", error.reason, "-p", "2")
+    done = odradek("produce", error.reason, "-k", "k", "--tombstone")
+    assert done.code == exits.OK and "could not search all" in done.err
