@@ -28,6 +28,9 @@
 {{- if and (.Values.rack).nodeLabel (not (include "odradek.account" .)) -}}
 {{- fail "rack.nodeLabel needs serviceAccount.create=true or serviceAccount.name: that account gets the right to read machines" -}}
 {{- end -}}
+{{- if and (.Values.serviceAccount).annotations (not .Values.serviceAccount.create) -}}
+{{- fail "serviceAccount.annotations needs serviceAccount.create=true: the chart changes no account that exists" -}}
+{{- end -}}
 
 {{- $brokers := list -}}
 {{- range until $replicas -}}

@@ -62,6 +62,7 @@ def test_lint(values):
         (SECURED | {"settings": {"super.users": "User:a"}}, "the chart decides super.users"),
         ({"settings": {"log": {"retention": {"hours": 1}}}}, "settings"),
         ({"rack": ZONES["rack"]}, "needs serviceAccount"),
+        ({"serviceAccount": {"name": "mine", "annotations": {"a": "b"}}}, "annotations needs"),
         (ZONES | {"settings": {"broker.rack": "a"}}, "only one of"),
         ({"rack": {"names": ["a b"]}}, "names"),
         ({"recovery": {"odradek-0": {"lostDirectories": ["a b"]}}}, "lostDirectories"),
