@@ -1,5 +1,6 @@
 """Finds the groups that lag, and moves one partition of a group."""
 
+import confluent_kafka
 import pytest
 from playwright.sync_api import expect
 from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot, submit
@@ -56,6 +57,13 @@ def test_one_record_is_skipped_and_one_partition_is_reset(page, admin, tmp_path,
             run_command(dialog, tmp_path)
             page.keyboard.press("Escape")
         assert [one.offset for one in admin.list_group_offsets("depot")] == offsets
+
+
+def test_a_reset_counts_no_records_beyond_the_end(page, nodes):
+    with confluent_kafka.Consumer({"bootstrap.servers": nodes.bootstrap, "group.id": "depot"}) as consumer:
+        consumer.commit(offsets=[confluent_kafka.TopicPartition("parcels", 0, 99)], asynchronous=False)
+    page.goto("#/groups/depot")
+    expect(open_dialog(page, "Reset parcels/0")).to_contain_text("read 5 records again.")
 
 
 def test_a_group_that_stopped_before_its_first_commit_is_given_a_topic(page, admin):

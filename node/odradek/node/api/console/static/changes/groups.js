@@ -121,7 +121,7 @@ async function movesTo(position, topics, only, offsets, options) {
     return {
       ...one,
       offset,
-      from: Math.max(start, offset ?? 0),
+      from: Math.min(end, Math.max(start, offset ?? 0)),
       to,
       problem: isOutside && `has only the offsets ${start} to ${end}`,
     };
