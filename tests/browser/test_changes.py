@@ -148,12 +148,13 @@ def test_a_dead_letter_is_redriven_and_a_queue_is_purged_and_deleted(
 
 
 def test_a_search_can_be_cleared_after_its_table_has_become_short(page, admin):
-    admin.create_topic("wide", partition_count=13)
-    admin.set_group_offsets("audit", {TopicPartition("wide", at): 0 for at in range(13)})
+    for topic, count in ("wide", 12), ("single", 1):
+        admin.create_topic(topic, partition_count=count)
+        admin.set_group_offsets("audit", {TopicPartition(topic, at): 0 for at in range(count)})
     page.goto("#/groups/audit")
     search, rows = page.get_by_label("Search offsets"), page.locator("tbody tr")
     search.fill("narrow")
-    admin.delete_group_offsets("audit", [TopicPartition("wide", 0)])
+    admin.delete_group_offsets("audit", [TopicPartition("single", 0)])
     page.get_by_role("link", name="Access").click()
     expect(search).to_have_count(0)
     page.go_back()
