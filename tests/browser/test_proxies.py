@@ -8,6 +8,7 @@ ANSWERS = [
     ({"status": 502, **PAGE}, "does not answer (HTTP 502)"),
     ({"status": 200, **PAGE}, "may want a login"),
     ({"status": 504, "json": {"code": 504, "error": "of the proxy"}}, "does not answer (HTTP 504)"),
+    ({"status": 503, "json": {"code": 503, "reason": "Gone", "message": "of the proxy"}}, "(HTTP 503)"),
     ({"status": 302, "headers": {"location": "/login"}}, "may want a login"),
     ({"status": 503, "body": "no healthy upstream"}, "(HTTP 503: no healthy upstream)"),
     ({"status": 401, **PAGE}, "may want a login"),
@@ -37,6 +38,12 @@ def test_an_answer_of_a_proxy_becomes_a_sentence_and_ends_the_verdict(page, faul
     refresh(page)
     expect(verdict).to_contain_text("The cluster")
     expect(page.get_by_role("alert")).to_have_count(0)
+
+
+def test_json_of_a_proxy_is_no_session(page):
+    page.route("**/console/session", lambda route: route.fulfill(json={"status": "maintenance"}))
+    page.goto("")
+    expect(page.get_by_role("alert")).to_contain_text("a proxy answers in its place")
 
 
 def test_a_timeout_of_one_call_is_shown_in_its_place(page, faults):

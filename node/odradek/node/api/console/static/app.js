@@ -47,7 +47,7 @@ const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 
 function App() {
   const { data: session, error } = useLoad(
-    (options) => post("console/session", {}, { ...options, timeoutMs: SILENT_MS }),
+    (options) => post("console/session", {}, { ...options, field: "principal", timeoutMs: SILENT_MS }),
     [],
     3000,
   );

@@ -17,7 +17,8 @@ class ApiError extends Error {
   }
 }
 
-export async function post(path, request = {}, { signal, authorization, timeoutMs = 2 * TIMEOUT_MS } = {}) {
+/** An answer that lacks the `field`, if one is given, is taken for that of a proxy. */
+export async function post(path, request = {}, { signal, authorization, field, timeoutMs = 2 * TIMEOUT_MS } = {}) {
   const session = localStorage.getItem(SESSION_KEY);
   const headers = {
     "content-type": "application/json",
@@ -42,9 +43,10 @@ export async function post(path, request = {}, { signal, authorization, timeoutM
     throw new ApiError({ code: "unreachable", message: `the node at ${location.host} does not answer` });
   }
   const answer = jsonOf(text);
-  if (response.ok && answer instanceof Object) return answer;
-  // Some proxies write their errors in JSON too.
-  if (!answer?.code || !answer.reason) throw new ApiError({ code: "unreachable", ...ofProxy(response, text) });
+  if (response.ok && answer instanceof Object && (!field || field in answer)) return answer;
+  // Some proxies write their errors in JSON too. That of Kubernetes has a `reason`, and a number as its `code`.
+  const isOfApi = typeof answer?.code === "string" && answer.reason;
+  if (!isOfApi) throw new ApiError({ code: "unreachable", ...ofProxy(response, text) });
   if (response.status === 401 && !authorization) events.dispatchEvent(new Event("login-needed"));
   throw new ApiError(answer);
 }
