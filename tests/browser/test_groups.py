@@ -36,6 +36,24 @@ def test_the_groups_of_a_topic_sort_by_lag_over_all_pages(page, admin):
     expect(first).to_contain_text(["depot-last", "up to 14"])
 
 
+def test_the_lag_in_time_stays_while_the_rows_move(page, admin):
+    commit(admin, "depot-a", 5, 5, 5)
+    commit(admin, "depot-b", 1)
+    page.goto("#/topics/parcels/groups")
+    ages = page.locator("tbody td:last-child")
+    expect(ages).to_contain_text(["0", "s"])
+    page.route("**/ListGroupLags", lambda route: None)
+    page.get_by_role("button", name="Lag", exact=True).click()
+    expect(page.locator("tbody tr").first).to_contain_text("depot-b")
+    expect(ages).to_contain_text(["s", "0"])
+
+
+def test_a_topic_lists_its_queues_with_its_groups(page, admin):
+    admin.create_queue("couriers", topic="parcels")
+    page.goto("#/topics/parcels/groups")
+    expect(page.get_by_role("table", name="Queues").get_by_role("link")).to_have_text(["couriers"])
+
+
 @pytest.mark.parametrize("by", ["console", "command"])
 def test_one_record_is_skipped_and_one_partition_is_reset(page, admin, tmp_path, by):
     commit(admin, "depot", 1, 4)
@@ -73,5 +91,6 @@ def test_a_group_that_stopped_before_its_first_commit_is_given_a_topic(page, adm
     dialog = open_dialog(page, "Reset offsets", {"Topic": "parcel"})
     expect(dialog).to_contain_text("There is no such topic")
     dialog.get_by_label("Topic").fill("parcels")
+    expect(dialog).to_contain_text("will now read older records")
     submit(dialog)
     expect(page.get_by_role("button", name="Skip one")).to_have_count(3)

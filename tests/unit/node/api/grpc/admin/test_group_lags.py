@@ -1,7 +1,7 @@
 """ListGroupLags on three nodes, and that the history has the same lag."""
 
 import pytest
-from tests.support.in_process.group_members import ConsumerMember, join_classic
+from tests.support.in_process.group_members import ConsumerMember, StreamsMember, join_classic
 from tests.unit.node.api.grpc.cluster import at, fields
 
 from odradek.node.history.lag import measure_lag
@@ -45,13 +45,15 @@ async def test_partitions_without_a_commit_count_and_deleted_records_do_not(clus
     ]
 
 
-@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+@pytest.mark.parametrize("protocol", ["classic", "consumer", "streams"])
 async def test_a_group_lags_in_the_topics_of_its_members(cluster, client, protocol):
     old, name = [await cluster.topic([2], records=records) for records in (3, 5)]
     await commit(client, name, old, {0: 0})
     node = client.node
     if protocol == "classic":
         await join_classic(node, name)
+    elif protocol == "streams":
+        await StreamsMember(node, name, "m", [name]).until_it_has(1)
     else:
         await ConsumerMember(node, name, "m", subscribed_topic_names=[name]).until_it_has(1)
     group = await described(client, name)

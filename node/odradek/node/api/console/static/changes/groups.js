@@ -19,6 +19,7 @@ const TARGETS = [
   ["time", "A time"],
   ["offset", "An offset"],
 ];
+const WITHOUT_COMMIT = " Where the group has no commit and began at the end, it will now read older records.";
 const hasMembers = (group) =>
   group.members.length > 0 && `The group has ${plural(group.members.length, "member")}. Stop its consumers first.`;
 
@@ -50,8 +51,10 @@ export function ResetOffsets({ group, offsets, only }) {
     sum((moves ?? []).map((one) => Math.max(0, sign * (one.to - one.from)))),
   );
   const parts = [again && `read ${plural(again, "record")} again`, skipped && `skip ${plural(skipped, "record")}`];
+  const mayGoBack = moves?.some((one) => one.offset === undefined && one.to < one.end);
+  const otherwise = mayGoBack ? "continue at these offsets" : "continue where it is";
   const effect = html`The group <${Name} text=${group.groupId} /> will
-    ${parts.filter(Boolean).join(" and ") || "continue where it is"}.`;
+    ${parts.filter(Boolean).join(" and ") || otherwise}.${mayGoBack && WITHOUT_COMMIT}`;
   const flags = { "--to": word, "-t": only ? partitionKey(only) : chosen };
   const same = command(useSession(), "group seek", [group.groupId], flags);
   const columns = [
@@ -123,12 +126,11 @@ async function movesTo(position, topics, only, offsets, options) {
       offset,
       from: Math.min(end, Math.max(start, offset ?? 0)),
       to,
+      end,
       problem: isOutside && `has only the offsets ${start} to ${end}`,
     };
   });
 }
-
-const WITHOUT_COMMIT = " The group has no commit here: if it began at the end, it will now read the older records.";
 
 export function SkipRecord({ group, only }) {
   const { topic, partition } = only;

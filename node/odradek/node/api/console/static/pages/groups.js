@@ -80,7 +80,6 @@ export function GroupList({ topic }) {
     command=${command(useSession(), "consume", [topic ?? "greetings"], { "-g": "readers" })}
   >
     A group appears when a consumer joins it, and is listed for users who may describe it.
-    ${topic && " Queues are not listed here."}
   <//>`;
   return html`
     <${Loaded} state=${state}>

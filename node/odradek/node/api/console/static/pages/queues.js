@@ -1,4 +1,4 @@
-// The list of queues.
+// The list of all queues, or of those of a topic.
 
 import { call, callEach, list } from "../lib/api.js";
 import { command } from "../lib/command.js";
@@ -6,10 +6,13 @@ import { count, duration } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
-import { Badge, Empty, Loaded, Name, Page } from "../ui/parts.js";
+import { Badge, Empty, Loaded, Name, Page, Section } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
 
 export const describe = async (queue, options) => (await call("QueueService/DescribeQueue", { queue }, options)).queue;
+const details = (names, { signal }) => callEach(names, (name) => describe(name, { signal }));
+/** Finding the queues of a topic takes a call for each queue of the cluster. */
+const FIND_EVERY_MS = 30_000;
 
 const number = (title, show, isMinor) => ({
   title,
@@ -37,7 +40,6 @@ const COLUMNS = [
 
 export function Queues() {
   const state = useLoad((options) => list("QueueService/ListQueues", "queues", {}, options), []);
-  const details = (names, { signal }) => callEach(names, (name) => describe(name, { signal }));
   const empty = html`<${Empty} title="No queues" command=${command(useSession(), "queue create", ["mails"])}>
     A queue gives each message to one worker, with retries, delays and dead letters. It is listed for users who may
     describe its group.
@@ -56,4 +58,19 @@ export function Queues() {
       <//>
     <//>
   `;
+}
+
+export function QueuesOfTopic({ topic }) {
+  const load = async ({ signal }) => {
+    const names = await list("QueueService/ListQueues", "queues", {}, { signal });
+    const queues = await details(names, { signal });
+    const found = names.filter((_, at) => queues[at]?.topics.some((one) => one.topic === topic));
+    const errors = queues.includes(undefined) ? ["some queues could not be described"] : names.errors;
+    return Object.assign(found, { errors });
+  };
+  const state = useLoad(load, [topic], FIND_EVERY_MS);
+  const table = (rows) => html`<${Table} label="Queues" columns=${COLUMNS} ...${{ rows, details }} />`;
+  return html`<${Loaded} state=${state}>
+    ${(rows) => rows.length > 0 && html`<${Section} title="Queues">${table(rows)}<//>`}
+  <//>`;
 }

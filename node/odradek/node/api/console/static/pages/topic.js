@@ -15,6 +15,7 @@ import { Table } from "../ui/table.js";
 import { GroupList } from "./groups.js";
 import { Message } from "./message.js";
 import { Messages } from "./messages.js";
+import { QueuesOfTopic } from "./queues.js";
 import { Trouble, recordCount } from "./topics.js";
 
 const TABS = { messages: "Messages", partitions: "Partitions", groups: "Groups", settings: "Settings" };
@@ -61,7 +62,7 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
         ${(rows) => html`<${Table} label="Partitions" columns=${COLUMNS} rows=${rows} />`}
       <//>`
     }
-    ${tab === "groups" && html`<${GroupList} topic=${name} />`}
+    ${tab === "groups" && html`<${GroupList} topic=${name} /><${QueuesOfTopic} topic=${name} />`}
     ${tab === "settings" && html`<${Settings} type="topic" name=${name} />`}
   `;
   const about =

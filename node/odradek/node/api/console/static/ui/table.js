@@ -34,7 +34,10 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
   const shown = found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS);
   // The details wait for the whole list, so that they do not delay it.
   const detailed = details && !isPartial ? shown : [];
-  const loaded = useLoad((options) => details?.(detailed, options), details ? detailed.map(columns[0].value) : []);
+  const ids = detailed.map((row) => columns[0].value(row));
+  // By id, so that the details stay while rows that are sorted by a changing number move.
+  const load = async (options) => new Map((await details?.(detailed, options))?.map((one, at) => [ids[at], one]));
+  const { data, outdated } = useLoad(load, ids.toSorted());
   if (!rows.length) return empty;
 
   const sortBy = (by) => {
@@ -88,7 +91,7 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
             ${shown.map(
               (row, at) =>
                 html`<tr key=${keyOf(row, at, columns)}>
-                  ${columns.map((one) => cell(one, row, loaded.data?.[at]))}
+                  ${columns.map((one) => cell(one, row, (data ?? outdated)?.get(ids[at])))}
                 </tr>`,
             )}
           </tbody>
