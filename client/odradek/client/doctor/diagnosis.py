@@ -480,15 +480,15 @@ def _lags(facts: Facts) -> _Found:
     for one in facts.lags:
         yield None
         name, is_running = printable(one.group_id), has_members.get(one.group_id, False)
-        if is_running and one.behind_ms < GROUP_BEHIND_MS <= one.uncertain_behind_ms:
+        if one.behind_ms < GROUP_BEHIND_MS <= one.uncertain_behind_ms:
             yield DoctorFinding(
                 "note", "lag", name,
                 f"Group {name} has no commit in partitions of {one.topic} that hold"
                 f" {counted(one.uncertain_records, 'record')}, the first"
-                f" {format_duration_ms(one.uncertain_behind_ms)} old. The node cannot tell whether its consumers hang,"
-                " or began at the end.",
+                f" {format_duration_ms(one.uncertain_behind_ms)} old. The node cannot tell whether its consumers"
+                f" {'hang' if is_running else 'stopped before them'}, or began at the end.",
                 "With auto.offset.reset=latest they need not read these records. Otherwise see why they commit"
-                f" nothing: {_command('group describe', one.group_id)} names the member of each partition.",
+                f" nothing: {_command('group describe', one.group_id)} lists the partitions and their members.",
                 "OdradekGroupStalled",
             )  # fmt: skip
         if one.behind_ms < GROUP_BEHIND_MS:

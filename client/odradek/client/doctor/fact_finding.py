@@ -234,9 +234,13 @@ async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], tuple[st
 
 
 async def _group_names(admin: Admin) -> list[str]:
-    """List the groups that read records: first those in a rebalance, and last those without members."""
+    """List the groups that read records: those in a rebalance, those with members, and the rest, each by lag."""
     groups = await all_of(admin.list_groups())
-    groups.sort(key=lambda one: {"stable": 1, "empty": 2, "dead": 2}.get(one.state, 0))
+    lags, ranks = {}, {"stable": 1, "empty": 2, "dead": 2}
+    if len(groups) > MAX_GROUPS:
+        with suppress(OdradekError):  # as from a node before 0.4.0
+            lags = {one.group_id: one.lag.records async for one in admin.list_group_lags()}
+    groups.sort(key=lambda one: (ranks.get(one.state, 0), -lags.get(one.group_id, 0)))
     return [one.group_id for one in groups if one.protocol_type in ("consumer", "share", "streams", "")]
 
 

@@ -8,11 +8,14 @@ from confluent_kafka import Consumer, Producer
 from tests.support.security.grpc_permissions import START, call
 from tests.support.waiting import until
 
+from odradek.client import TopicPartition
+from odradek.client.doctor import fact_finding
 from odradek.client.doctor.diagnosis import diagnose
 from odradek.client.doctor.facts import Facts, GroupSample, LagFact
 from odradek.node.api.http import cluster
 from odradek.node.api.http.scrapes import Content, Scrapes
 from odradek.storage.log import timestamps
+from odradek.testing import Broker
 
 SERIES = "kafka_consumergroup_lag", "odradek_group_lag_records", "odradek_group_has_unread"
 
@@ -81,8 +84,21 @@ async def test_without_a_commit_only_a_record_after_the_assignment_is_unread(bro
         await asyncio.to_thread(consumer.close)
 
 
-def test_doctor_says_that_it_cannot_tell_where_a_consumer_began():
+@pytest.mark.ci
+async def test_of_too_many_groups_doctor_looks_at_those_that_lag(monkeypatch):
+    monkeypatch.setattr(fact_finding, "MAX_GROUPS", 1)
+    async with Broker() as broker, broker.admin() as admin, broker.producer() as producer:
+        await broker.create_topic("t", 1)
+        for _ in range(2):
+            await producer.publish("t", b"v")
+        for group, offset in ("a", 2), ("b", 0), ("c", 1):
+            await admin.set_group_offsets(group, {TopicPartition("t", 0): offset})
+        facts = await fact_finding.find_facts(admin, await admin.get_cluster())
+    assert [one.group_id for one in facts.lags] == ["b"]
+
+
+@pytest.mark.parametrize(("members", "doubt"), [("m", "hang"), ("", "stopped")])
+def test_doctor_says_that_it_cannot_tell_where_a_consumer_began(members, doubt):
     lags = (LagFact("g", "t", 5, 0, 5, 900_000),)
-    (found,) = diagnose(Facts(groups=(GroupSample("g", "stable", frozenset("m")),), lags=lags))
-    assert found.severity == "note" and "cannot tell" in found.problem
-    assert not diagnose(Facts(lags=lags))
+    (found,) = diagnose(Facts(groups=(GroupSample("g", "stable", frozenset(members)),), lags=lags))
+    assert found.severity == "note" and f"cannot tell whether its consumers {doubt}" in found.problem
