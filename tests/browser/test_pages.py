@@ -111,6 +111,7 @@ def test_the_keyboard_alone_publishes_a_message_and_opens_it(page, admin):
     tab_to(publish)
     expect(page.get_by_label("Value", exact=True)).to_be_focused()
     page.keyboard.press("Escape")
+    expect(page.locator("dialog")).to_have_count(0)  # its close event comes after the focus has moved
     expect(publish).to_be_focused()
     page.keyboard.press("Enter")
     expect(page.get_by_label("Value", exact=True)).to_be_focused()
