@@ -45,6 +45,12 @@ def test_a_topic_goes_offline_during_a_backup_and_a_transaction(tmp_path, monkey
         monkeypatch.setattr(calls.Calls, "send_to_leader", send_to_leader)
         assert main(["backup", "create", folder, "-s", cluster.addresses()]) == exits.PARTLY
         assert "offline (scratch)" in capsys.readouterr().err
+        cluster.stop(2)
+        with monkeypatch.context() as patch:
+            patch.setattr(calls, "PATIENCE_S", 0)
+            patch.setattr(calls, "_ATTEMPT_MS", 1000)
+            assert main(["backup", "create", folder, "-s", cluster.addresses().split(",")[0]]) == exits.FAILED
+        assert "most controllers are down" in capsys.readouterr().err
     with BrokerThread(grpc=True) as target:
         assert main(["backup", "restore", folder, "-s", target.grpc_servers]) == exits.PARTLY
         assert "offline (scratch)" in capsys.readouterr().err

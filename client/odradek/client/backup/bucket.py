@@ -174,6 +174,8 @@ def _config() -> S3Config:
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN", "AWS_REGION", "AWS_DEFAULT_REGION"):
         if re.search(r"[\x00-\x20\x7f]", os.environ.get(name, "")):  # obstore would panic
             raise ValueError(f"{name} has a space, a line break or another control character")
+    if re.search(r"[\r\n]", os.environ.get("AWS_SECRET_ACCESS_KEY", "")):  # MinIO's may have spaces
+        raise ValueError("AWS_SECRET_ACCESS_KEY has a line break or a carriage return")
     if ("AWS_ACCESS_KEY_ID" in os.environ) != ("AWS_SECRET_ACCESS_KEY" in os.environ):
         raise ValueError("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set")
     # Not every server has DeleteObjects, and it reports a refusal with status 200.

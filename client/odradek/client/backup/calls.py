@@ -62,6 +62,11 @@ class Calls:
             except OdradekError as error:
                 if _passes(error):
                     self._connection.avoid(address)
+                if error.reason == "DEADLINE_EXCEEDED":
+                    error.message = (
+                        f"{address} has not answered in {_ATTEMPT_MS // 1000} s, as when most controllers are down:"
+                        " see `odradek cluster health`"
+                    )
                 raise
 
         return await self._repeat(attempt)

@@ -199,10 +199,11 @@ def test_missing_keys_are_named(s3, alone, monkeypatch):
         ("AWS_CA_BUNDLE", "/nonexistent"),
         ("AWS_CA_BUNDLE", __file__),
         ("AWS_ACCESS_KEY_ID", "a\n"),
+        ("AWS_SECRET_ACCESS_KEY", "secret\r"),
         ("AWS_ENDPOINT_URL", "http://127.0.0.1:99999"),
         ("AWS_ENDPOINT_URL", "http://key:se/cret@127.0.0.1"),
     ],
-    ids=["no file", "no certificate", "line break", "port", "secret"],
+    ids=["no file", "no certificate", "line break", "carriage return", "port", "secret"],
 )
 def test_a_wrong_variable_is_named(s3, alone, monkeypatch, name, value):
     monkeypatch.setenv(name, value)
