@@ -2,7 +2,8 @@
 
 While the records are copied, compaction and retention may remove some that the snapshot needs: a key's value whose
 successor came after the snapshot, or records that a group had not read yet. So a pass that meets a gap is followed by a
-new snapshot and a further pass. That has only the newest records to copy, and ends before they are touched.
+new snapshot and a further pass. That has only the newest records to copy, and ends before they are touched. A topic
+that has a gap even in the last pass is left out, like one that is offline.
 
 Offsets, leader epochs and even single batches repeat after a node went back to a copy of its folders. So a partition
 inherits the last backup's chunks only if it was not compacted since, and its leader has their last batch, or their last
@@ -14,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -78,7 +79,9 @@ class _Copy:
         self.log, self.leader_epoch = log, -1
 
 
-async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progress: Progress) -> Backup:
+async def create_backup(
+    calls: Calls, archive: Archive, *, is_full: bool, progress: Progress, warn: Callable[[str], object]
+) -> Backup:
     """Make a backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
     snapshot = await _usable(calls, await calls.snapshot())
     ids = await archive.ids()
@@ -90,7 +93,7 @@ async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progre
         wanted &= _ids(source.manifest.snapshot.offline_topics)
         source = await archive.newest_whole(ids[: ids.index(source.backup_id)]) if wanted else None
     backup_id = await archive.begin(ids)
-    manifest = await _copy_all(calls, copier, snapshot)
+    manifest = await _copy_all(calls, copier, snapshot, warn)
     sizes = await archive.chunk_sizes()
     for chunk in manifest.chunks:
         if sizes.get(name_of(chunk)) != chunk.size_bytes:
@@ -103,13 +106,16 @@ async def create_backup(calls: Calls, archive: Archive, *, is_full: bool, progre
     return Backup(backup_id, manifest)
 
 
-async def _copy_all(calls: Calls, copier: _Copier, snapshot: ClusterSnapshot) -> BackupManifest:
-    for _ in range(PASSES_MAX):
+async def _copy_all(
+    calls: Calls, copier: _Copier, snapshot: ClusterSnapshot, warn: Callable[[str], object]
+) -> BackupManifest:
+    for passes_left in reversed(range(PASSES_MAX)):
         try:
             disturbed = await copier.copy(snapshot)
         except OdradekError:
             following = await calls.snapshot()
-            if not (disturbed := _ids(following.offline_topics) & _ids(snapshot.topics)):
+            disturbed = _ids(following.offline_topics) & _ids(snapshot.topics)
+            if not disturbed or not passes_left:
                 raise
         else:
             following = await calls.snapshot()
@@ -122,14 +128,20 @@ async def _copy_all(calls: Calls, copier: _Copier, snapshot: ClusterSnapshot) ->
             if one.leader_run_id != other.leader_run_id
         }
         # Fetch names topics by name, so it may have read the successor of one that is deleted.
-        alive = {topic.topic_id: topic.name for topic in (*following.topics, *following.offline_topics)}
-        if not (names := [alive[one] for one in disturbed if one in alive]):
-            return copier.manifest(snapshot, set(alive))
+        alive = _ids(following.topics, following.offline_topics)
+        disturbed &= alive
+        if not disturbed or not passes_left:
+            break
         snapshot = await _usable(calls, following, snapshot.offline_topics)
-    raise BackupError(
-        f"compaction or retention removes records of {names[0]} faster than they are copied, or its leaders keep"
-        " changing: raise its min.compaction.lag.ms or its retention"
-    )
+    for topic in snapshot.topics:
+        if topic.topic_id in disturbed:
+            warn(
+                f"compaction or retention removes records of {topic.name} faster than they are copied, or its leaders"
+                " keep changing: raise its min.compaction.lag.ms or its retention"
+            )
+            del topic.partitions[:]
+            snapshot.offline_topics.append(topic)
+    return copier.manifest(snapshot, alive - disturbed)
 
 
 def _ids(*topics: Iterable[TopicSnapshot]) -> set[bytes]:
@@ -368,12 +380,12 @@ class _Copier:
             chunk.first_offset = chunk.end_offset
             data.clear()
 
-    def manifest(self, snapshot: ClusterSnapshot, alive: set[bytes]) -> BackupManifest:
-        """Return the manifest of a snapshot that is copied, without the topics that were deleted meanwhile."""
+    def manifest(self, snapshot: ClusterSnapshot, topic_ids: set[bytes]) -> BackupManifest:
+        """Return the manifest of a snapshot that is copied, with only these of its `topics`."""
         manifest = BackupManifest(snapshot=snapshot, added_bytes=self._added_bytes)
         del manifest.snapshot.topics[:]
         for topic in snapshot.topics:
-            if topic.topic_id in alive:
+            if topic.topic_id in topic_ids:
                 manifest.snapshot.topics.append(topic)
                 for index, partition in enumerate(manifest.snapshot.topics[-1].partitions):
                     copy = self._copies[topic.topic_id, index]

@@ -124,7 +124,9 @@ async def create(options: argparse.Namespace) -> int:
     async with _locked_archive(options) as archive:
         async with _cluster(options) as calls:
             with _progress("copying") as progress:
-                backup = await create_backup(calls, archive, is_full=options.full, progress=progress)
+                backup = await create_backup(
+                    calls, archive, is_full=options.full, progress=progress, warn=complain
+                )
         show(options, _row(backup), [Table([_row(backup)], _COLUMNS)])
         _report_other_owner(options.location)
         code = _report_missing(backup)
@@ -174,7 +176,9 @@ async def list_backups(options: argparse.Namespace) -> int:
 def _report_missing(backup: Backup) -> int:
     """Name the topics that a partial backup lacks, and return the exit code."""
     if names := ", ".join(backup.missing_topics):
-        complain(f"backup {backup.backup_id} is partial: it lacks the topics that were offline ({names})")
+        complain(
+            f"backup {backup.backup_id} is partial: it lacks the topics that changed too fast or were offline ({names})"
+        )
     return exits.PARTLY if names else exits.OK
 
 
@@ -312,7 +316,7 @@ async def _check_topics(archive: Archive, backup: Backup, names: list[str]) -> N
     """Refuse a topic that the backup lacks, and name the newest backup that has it."""
     for name in sorted(set(names) - {topic.name for topic in backup.manifest.snapshot.topics}):
         text = f"backup {backup.backup_id} has no topic {name}"
-        text += " (it was offline)" if name in backup.missing_topics else ""
+        text += " (it changed too fast or was offline)" if name in backup.missing_topics else ""
         for backup_id in reversed(await archive.ids()):
             if any(topic.name == name for topic in (await archive.read(backup_id)).manifest.snapshot.topics):
                 raise CommandError(f"{text}: the newest that has it is --backup {backup_id}", exits.NOT_FOUND)

@@ -249,6 +249,33 @@ def test_the_last_copy_of_a_topic_that_is_made_again_stays_as_long_as_a_partial_
         assert (whole in site.ids()) == is_kept
 
 
+@pytest.mark.ci
+def test_a_topic_whose_retention_outruns_the_copy_is_left_out(site, monkeypatch):
+    real = Calls.send_to_leader
+
+    def outrun():
+        with site.node.admin() as admin:
+            admin.delete_records({("fast", 0): -1})
+        site.write("a1", topic="fast")
+
+    async def send_to_leader(self, topic, index, request):
+        if topic == "fast":
+            await asyncio.to_thread(outrun)
+        return await real(self, topic, index, request)
+
+    site.write("a1", topic=site.node.create_topic("fast", 1, TOPIC))
+    whole = site.save()["id"]
+    site.write("paid")
+    monkeypatch.setattr(create, "PASSES_MAX", 3)
+    monkeypatch.setattr(Calls, "send_to_leader", send_to_leader)
+    done = site.backup("create", "-s", site.node.grpc_servers, "--keep", "1")
+    assert done.code == exits.PARTLY and "records of fast faster" in done.err and whole in site.ids()
+    assert site.restored(code=exits.PARTLY) == {"t": content(site.node)["t"]}
+    monkeypatch.setattr(Calls, "send_to_leader", real)
+    site.save()
+    assert site.restored() == content(site.node)
+
+
 def change(site, rng):
     topic = rng.choice("ttu")
     match rng.choice(["write"] * 4 + ["trim", "compact", "again", "copy", "back", "back", "restart"]):
