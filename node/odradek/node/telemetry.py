@@ -73,6 +73,9 @@ class ClientMetrics:
         if len(self._software) > CLIENTS_MAX:
             self._software.popitem(last=False)
 
+    def software(self, context: RequestContext) -> tuple[str, str]:
+        return self._software.get(context.connection_id, ("unknown", "unknown"))
+
     def subscriptions(self, image: MetadataImage) -> list[Configs]:
         if image.configs is not self._configs:
             self._configs = image.configs
@@ -85,7 +88,7 @@ class ClientMetrics:
         self, image: MetadataImage, context: RequestContext, instance: str
     ) -> MetricsSubscription:
         """The metrics of all subscriptions that match the client, at the shortest of their intervals."""
-        name, version = self._software.get(context.connection_id, ("unknown", "unknown"))
+        name, version = self.software(context)
         self.note_software(context, name, version)  # the connection is still in use
         client = {
             "client_id": context.client_id or "",

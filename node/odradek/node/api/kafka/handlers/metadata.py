@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, in_order, run
 from odradek.node.cluster.auto_topics import INTERNAL_TOPICS
-from odradek.node.metadata.image import BrokerImage, PartitionImage, TopicImage
+from odradek.node.metadata.image import BrokerImage, MetadataImage, PartitionImage, TopicImage
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
 from odradek.node.requests.api import Resource
@@ -91,9 +91,9 @@ def _describe(
         answer = _Topic(
             name=name, is_internal=name in INTERNAL_TOPICS, topic_authorized_operations=operations
         )
-        is_hidden = context.connected_ms is not None and image.is_being_restored(name)
+        is_hidden = _is_hidden(image, context, name)
         if is_hidden or (topic := image.topic(name) or internal.topic(name)) is None:
-            answer.error_code = _being_restored(request) if is_hidden else _missing(name)
+            answer.error_code = _being_restored(node, context, request) if is_hidden else _missing(name)
             return answer
         known = node.described_partitions.get(topic.topic_id, {}).get(context.listener)
         if known is None or known[0] is not topic or known[1] is not image.brokers:
@@ -108,7 +108,9 @@ def _describe(
     asked = yield from collect((topic.name, topic.topic_id) for topic in request.topics or ())
     if request.topics is None or (version == 0 and not asked):
         names = yield from in_order(chain(image.topics_by_name, internal.listed()))
-        asked += yield from collect((name, ZERO_UUID) for name in names)
+        asked += yield from collect(
+            (name, ZERO_UUID) for name in names if not _is_hidden(image, context, name)
+        )
     if version < 12 and any(name is None or topic_id != ZERO_UUID for name, topic_id in asked):
         invalid = ErrorCode.INVALID_REQUEST
         topics = yield from collect(
@@ -176,12 +178,19 @@ def describe_topic_partitions(
     return response
 
 
-def _being_restored(request: MetadataRequest) -> ErrorCode:
-    """Return the error that keeps the leader of a classic group from assigning a topic. The restore asks by gRPC.
+def _is_hidden(image: MetadataImage, context: RequestContext, name: str) -> bool:
+    """Whether a topic is kept from a Kafka client, so that no classic group assigns it during its restore.
 
-    Producers allow auto-creation, and wait for a leader. librdkafka's consumers do not allow it, and would not join
-    their group while one topic lacks a leader."""
-    waits = request.allow_auto_topic_creation
+    A list of all topics leaves it out: with an error in the list, Sarama does not start, and KafkaJS lists nothing."""
+    return context.connected_ms is not None and image.is_being_restored(name)
+
+
+def _being_restored(node: Node, context: RequestContext, request: MetadataRequest) -> ErrorCode:
+    """Return the error for a hidden topic that a client names.
+
+    Producers wait for a leader, but give up on an unknown topic. Most allow auto-creation, except franz-go's.
+    librdkafka's consumers do not allow it, and would not join their group while one topic lacks a leader."""
+    waits = request.allow_auto_topic_creation or node.client_metrics.software(context)[0] == "kgo"
     return ErrorCode.LEADER_NOT_AVAILABLE if waits else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 

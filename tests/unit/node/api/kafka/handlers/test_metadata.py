@@ -154,3 +154,18 @@ async def test_a_cursor_may_point_at_nothing_but_not_before_the_first_partition(
         )
         assert error(page.topics) == expected
     assert pick(page.topics[0], "topic_id topic_authorized_operations") == (topic_id, 3576)
+
+
+async def test_a_topic_that_is_being_restored_is_not_listed_and_producers_wait_for_it(kafka):
+    async def errors(topics, *, creates=False):
+        asked = {"topics": topics, "allow_auto_topic_creation": creates}
+        return error((await kafka.ask("METADATA", 12, {"connected_ms": 0}, **asked)).topics)
+
+    await kafka.create("t", configs={"internal.restore.id": "x"})
+    await kafka.create("u")
+    assert await errors(None) == await errors(None, creates=True) == ["NONE"]
+    assert pick((await kafka.ask("METADATA", topics=None)).topics, "name") == ["t", "u"]  # for gRPC
+    assert await errors(named("t"), creates=True) == ["LEADER_NOT_AVAILABLE"]
+    assert await errors(named("t")) == ["UNKNOWN_TOPIC_OR_PARTITION"]
+    await kafka.ask("API_VERSIONS", 3, client_software_name="kgo", client_software_version="1")
+    assert await errors(named("t")) == ["LEADER_NOT_AVAILABLE"]
