@@ -77,6 +77,31 @@ def test_one_record_is_skipped_and_one_partition_is_reset(page, admin, tmp_path,
         assert [one.offset for one in admin.list_group_offsets("depot")] == offsets
 
 
+def test_an_aborted_record_is_skipped_alone(page, admin, nodes):
+    commit(admin, "depot", 5)
+    with confluent_kafka.Producer({"bootstrap.servers": nodes.bootstrap, "transactional.id": "van"}) as van:
+        van.init_transactions(30)
+        for end in van.abort_transaction, van.commit_transaction, van.abort_transaction:
+            van.begin_transaction()
+            van.produce("parcels", b"x", partition=0)
+            van.flush(30)
+            end(30)
+    page.goto("#/groups/depot")
+    for offset, effect in (6, "consumer gets offset 7 next"), (8, "at offset 7 of"), (10, "at offset 9 of"):
+        dialog = open_dialog(page, "Skip one record of parcels/0")
+        expect(dialog).to_contain_text(effect)
+        submit(dialog)
+        expect(page.get_by_role("link", name=str(offset), exact=True)).to_be_visible()
+    expect(page.get_by_role("button", name="Skip one record of parcels/0")).to_have_count(0)
+
+
+def test_the_command_of_a_reset_also_moves_partitions_without_a_commit(page, admin, tmp_path):
+    commit(admin, "depot", 1)
+    page.goto("#/groups/depot")
+    run_command(open_dialog(page, "Reset offsets"), tmp_path)
+    assert [one.offset for one in admin.list_group_offsets("depot")] == [0, 0, 0]
+
+
 def test_a_reset_counts_no_records_beyond_the_end(page, nodes):
     with confluent_kafka.Consumer({"bootstrap.servers": nodes.bootstrap, "group.id": "depot"}) as consumer:
         consumer.commit(offsets=[confluent_kafka.TopicPartition("parcels", 0, 99)], asynchronous=False)

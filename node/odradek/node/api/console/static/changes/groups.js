@@ -132,10 +132,31 @@ async function movesTo(position, topics, only, offsets, options) {
   });
 }
 
+const placeOf = ({ highWatermark, lag }) => String(highWatermark - lag.records);
+
+/** Returns the offset of the group's next record, or "". An aborted one counts: a read_uncommitted consumer gets it. */
+async function nextRecord(row, options) {
+  const offset = placeOf(row);
+  if (offset === row.firstUnreadOffset) return offset;
+  const request = { topic: row.topic, partitions: [row.partition], start: { offset }, limit: 1, maxFieldBytes: 1 };
+  for (;;) {
+    const page = await call("RecordService/ReadRecords", request, options);
+    if (page.records.length) return page.records[0].record.offset;
+    if (page.unread.length) throw new Error(page.unread[0].error.message);
+    if (!Number(page.remainingOffsets)) return "";
+    request.pageToken = page.nextPageToken;
+  }
+}
+
 export function SkipRecord({ group, only }) {
   const { topic, partition } = only;
   // The record that the user has seen, even if a consumer commits while it stops.
-  const [skipped] = useState(only.firstUnreadOffset);
+  const [seen] = useState(only);
+  const { data: skipped, error } = useLoad((options) => options.previous ?? nextRecord(seen, options), []);
+  if (!skipped) {
+    const problem = error?.message || (skipped === "" ? "No record is unread." : "Looking up the record…");
+    return html`<${Change} title="Skip one record" verb="Skip" problem=${problem} />`;
+  }
   const offset = String(BigInt(skipped) + 1n);
   const run = async () => {
     const positions = [{ topic, partition, position: { offset } }];
@@ -144,11 +165,15 @@ export function SkipRecord({ group, only }) {
   };
   const problem =
     hasMembers(group) ||
-    (only.firstUnreadOffset !== skipped && `Offset ${skipped} is no longer the next record. Open this dialog again.`);
+    (placeOf(only) !== placeOf(seen) && `Offset ${skipped} is no longer the next record. Open this dialog again.`);
   const to = link(["topics", topic, "messages", partition, skipped]);
   const record = html`<a href=${to}>the record at offset ${skipped}</a>`;
+  const later = Number(seen.firstUnreadOffset);
+  const aborted =
+    later > Number(skipped) &&
+    ` It is aborted, so a read_committed consumer gets offset ${later} next. To skip that too, reset to ${later + 1}.`;
   const effect = html`The group <${Name} text=${group.groupId} /> will skip ${record} of ${partitionKey(only)}, and
-    continue at ${offset}. The record stays in the topic.${only.committedOffset ? "" : WITHOUT_COMMIT}`;
+    continue at ${offset}. The record stays in the topic.${aborted}${only.committedOffset ? "" : WITHOUT_COMMIT}`;
   const same = command(useSession(), "group seek", [group.groupId], { "--to": offset, "-t": partitionKey(only) });
   return html`<${Change} title="Skip one record" verb="Skip" command=${same} ...${{ effect, problem, run }} />`;
 }

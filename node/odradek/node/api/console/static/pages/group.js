@@ -95,6 +95,9 @@ function Status({ group, offsets }) {
   `;
 }
 
+/** `firstUnreadOffset` passes over aborted records. With its marker, one of them is a lag of 2. */
+const mayHaveRecord = ({ firstUnreadOffset, lag }) => firstUnreadOffset || lag.records > 1;
+
 function Offsets({ group, rows }) {
   const readers = new Map(
     group.members.flatMap((member) => member.partitions.map((one) => [partitionKey(one), member])),
@@ -148,7 +151,7 @@ function Offsets({ group, rows }) {
     {
       isNumber: true,
       show: (only) => html`
-        ${only.firstUnreadOffset && change("Skip one", "Skip one record of", SkipRecord, only)}${"\u2003"}
+        ${mayHaveRecord(only) && change("Skip one", "Skip one record of", SkipRecord, only)}${"\u2003"}
         ${change("Reset", "Reset", ResetOffsets, only)}
       `,
     },
