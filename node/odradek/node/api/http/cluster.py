@@ -17,7 +17,13 @@ from prometheus_client import Metric
 from odradek.common.addresses import format_address
 from odradek.common.slices import Steps, release, run
 from odradek.node.api.http.text import Page, labels
-from odradek.node.gateway.admin.unread_records import SearchResults, UnreadSearch, certain_search, find_unread
+from odradek.node.gateway.admin.unread_records import (
+    FirstUnread,
+    SearchResults,
+    UnreadSearch,
+    certain_search,
+    find_unread,
+)
 from odradek.node.history.lag import (
     HeldOffsets,
     ReportedGroup,
@@ -49,7 +55,36 @@ class ClusterOffsets(NamedTuple):
     unread: SearchResults
 
 
-async def collect_offsets(node: Node) -> ClusterOffsets:
+class UnreadFinder:
+    """Searches for unread records, and remembers where it has found none.
+
+    Otherwise each scrape would run out of time at the same place, and always guess for the same groups."""
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self._empty: set[tuple[bytes, UnreadSearch]] = set()  # with the topic's id
+
+    async def find(self, image: MetadataImage, read: list[TopicProgress]) -> SearchResults:
+        def searches() -> Iterator[tuple[bytes, UnreadSearch]]:
+            return ((one.topic.topic_id, search) for one in read for search in _searches(one) if search)
+
+        def remember() -> Steps[set[tuple[bytes, UnreadSearch]]]:
+            empty = set()
+            for topic_id, search in searches():
+                if (topic_id, search) in known or (search.offsets and found.get(search) == FirstUnread()):
+                    found[search] = FirstUnread()
+                    empty.add((topic_id, search))
+                yield
+            return empty
+
+        known, router = self._empty, self._node.router
+        new = (None if (topic_id, search) in known else search for topic_id, search in searches())
+        found = await find_unread(router, router.own, image, new, after(WAIT_S), SEARCH_S)
+        self._empty = await run(remember())
+        return found
+
+
+async def collect_offsets(node: Node, finder: UnreadFinder) -> ClusterOffsets:
     """Ask all live brokers and all leaders of shards for their offsets."""
     asked = [*(broker.broker_id for broker in node.image.live_brokers), *node.coordinators.leaders()]
     reports = await ask_nodes(node.router, asked, ReportOffsetsRequest(), after(WAIT_S))
@@ -64,12 +99,7 @@ async def collect_offsets(node: Node) -> ClusterOffsets:
             read.extend(one for one in topics if _is_whole(one.topic, one.held) and not one.is_abandoned)
 
     await run(find_read())
-    searches = (
-        (one for progress in read for one in _searches(progress))
-        if node.config.http_metrics_partitions
-        else ()
-    )
-    unread = await find_unread(node.router, node.router.own, image, searches, after(WAIT_S), SEARCH_S)
+    unread = await finder.find(image, read if node.config.http_metrics_partitions else [])
     return ClusterOffsets(image, held, groups, len(unknown), read, unread)
 
 

@@ -14,7 +14,7 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from odradek.common.slices import Steps, release, run, spawn
-from odradek.node.api.http.cluster import collect_offsets, write_cluster
+from odradek.node.api.http.cluster import UnreadFinder, collect_offsets, write_cluster
 from odradek.node.api.http.connection import response_headers
 from odradek.node.api.http.families import write_node
 from odradek.node.api.http.partitions import ReplicaMetrics
@@ -98,6 +98,7 @@ class Scrapes:
         self._scrapes: WeakValueDictionary[tuple[Content, str], _Scrape] = WeakValueDictionary()
         self._queues = QueueMetrics(sources.node)
         self._replicas = ReplicaMetrics(sources.node)
+        self._unread = UnreadFinder(sources.node)
         self._page_bytes: dict[Content, int] = {}
         self._scraping, self._sending = asyncio.Lock(), asyncio.Lock()
 
@@ -125,7 +126,7 @@ class Scrapes:
         node = self._sources.node
         if Content.NODE in content:
             await self._queues.refresh()
-        offsets = await collect_offsets(node) if Content.CLUSTER in content else None
+        offsets = await collect_offsets(node, self._unread) if Content.CLUSTER in content else None
         async with self._scraping:
             # A page is about as large as the one before.
             await claim.reserved(self._page_bytes.get(content, 0), "metrics")

@@ -20,9 +20,10 @@ from odradek.testing import Broker
 SERIES = "kafka_consumergroup_lag", "odradek_group_lag_records", "odradek_group_has_unread"
 
 
-async def series(server):
+async def series(server, scrapes=None):
     """The values of `SERIES` for the only group, with None for one that is missing."""
-    page = b"".join((await Scrapes(server._sources).scrape("", Content.CLUSTER)).chunks).decode()
+    scrapes = scrapes or Scrapes(server._sources)
+    page = b"".join((await scrapes.scrape("", Content.CLUSTER)).chunks).decode()
     return [(found := re.search(rf"\n{name}{{.*}} (\d+)", page)) and int(found[1]) for name in SERIES]
 
 
@@ -59,9 +60,12 @@ async def test_markers_and_aborted_records_are_nothing_to_read(broker, server, n
     await call(node, {}, "SetGroupOffsets", {"group_id": "g", "positions": [START]})
     await asyncio.to_thread(abort)
     await until(lambda: node.replicas.find("t", 0).last_stable_offset == 6)
-    assert await series(server) == [6, 6, 0]
+    scrapes = Scrapes(server._sources)
+    for search_s in 30, 0, 0, 30:  # a scrape without time knows what earlier ones have found
+        monkeypatch.setattr(cluster, "SEARCH_S", search_s)
+        assert await series(server, scrapes) == [6, 6, 0]
     await publish(node)
-    assert await series(server) == [7, 7, 1]
+    assert await series(server, scrapes) == [7, 7, 1]
 
 
 @pytest.mark.ci
