@@ -131,12 +131,20 @@ def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
     if voters is None:
         silent = ", ".join(map(str, sorted(down)))
         who = f" Nodes {silent} do not answer." if len(down) > 1 else f" Node {silent} does not answer."
-        yield DoctorFinding(
-            "critical", "quorum", "metadata quorum",
-            f"The metadata quorum has no leader.{who if down else ''}",
-            "More than half of the voters have to run and reach each other: start those that are down.",
-            "OdradekNoController",
-        )  # fmt: skip
+        if facts.controller_id < 0:
+            yield DoctorFinding(
+                "critical", "quorum", "metadata quorum",
+                f"The metadata quorum has no leader.{who if down else ''}",
+                "More than half of the voters have to run and reach each other: start those that are down.",
+                "OdradekNoController",
+            )  # fmt: skip
+        else:
+            yield DoctorFinding(
+                "critical" if down else "warning", "quorum", "metadata quorum",
+                f"The metadata quorum did not answer in time.{who if down else ''}",
+                f"Its last known leader is node {facts.controller_id}. If this stays, check the load of that node,"
+                " and that more than half of the voters run.",
+            )  # fmt: skip
         return
     count, needed = len(voters), len(voters) // 2 + 1
     lost = [one for one in voters if one.node_id in down or not 0 <= one.last_heard_ms <= VOTER_SILENT_MS]

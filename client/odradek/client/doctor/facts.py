@@ -131,7 +131,7 @@ class Facts:
     partitions: tuple[PartitionFact, ...] = ()
     #: The topics that a restore has not finished.
     restoring: tuple[str, ...] = ()
-    #: None: the quorum has no leader.
+    #: None: no leader of the quorum has answered.
     voters: tuple[QuorumVoter, ...] | None = ()
     #: What brokers and controllers tell of their roles and settings.
     statuses: tuple[NodeStatus, ...] = ()

@@ -137,7 +137,9 @@ def test_quorums(heard, severity, said):
 
 
 def test_a_quorum_without_a_leader_and_a_voter_behind():
-    assert _only(_with(voters=None)).severity == "critical"
+    slow, leaderless = _only(_with(voters=None)), _only(Facts(voters=None))
+    assert slow.severity == "warning" and "did not answer in time" in slow.problem
+    assert leaderless.severity == "critical" and "has no leader" in leaderless.problem
     behind = (*HEALTHY.voters[:2], QuorumVoter(3, 0, 10, False))
     assert _only(_with(voters=behind)).severity == "note"
 
