@@ -4,7 +4,7 @@ import asyncio
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -422,3 +422,19 @@ def test_a_cluster_may_be_smaller_than_its_default_of_replicas(run, monkeypatch)
     run("topic create t", "save")
     with BrokerThread(grpc=True, settings={"default.replication.factor": 3}) as new:
         assert "room for only 1 of the replicas of t" in run("restore", at=new)
+
+
+@ci
+def test_a_grpc_member_without_saved_offsets_gets_the_topic_when_the_restore_ends(broker, run, monkeypatch):
+    def join_meanwhile():
+        got.append(running.enter_context(application(broker, "grpc", "classic")))
+        wait_until(lambda: b"u" in got[0], 20, "the other topic")
+
+    run("topic create t u")
+    put(broker, "t", b"t")
+    put(broker, "u", b"u")
+    got = []
+    before_states(monkeypatch, join_meanwhile)
+    with ExitStack() as running:
+        run("save", "topic delete t", "restore --topic t")
+        wait_until(lambda: b"t" in got[0], 20, "the restored topic")

@@ -4,6 +4,8 @@ from odradek.node.groups.commands import EndpointPartitions
 from odradek.node.groups.records import ACTIVE, STANDBY
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.streams.group import tasks_in
+from odradek.node.metadata.image import RESTORE_ID, ResourceType
+from odradek.node.metadata.records import ConfigRecord
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.streams import StreamsGroupHeartbeatRequest as Request
 
@@ -146,3 +148,19 @@ def test_only_an_empty_classic_group_gives_way_and_only_an_empty_streams_group()
     assert world.classic_join().error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
     world.beat("a", -1)
     assert world.classic_join().generation == 1 and world.shard.stored.groups["g"].topology is None
+
+
+def test_a_restore_sets_offsets_when_the_tasks_are_gone_and_they_return_at_its_end():
+    def mark(restore_id):
+        world.cluster.commit([ConfigRecord.of(ResourceType.TOPIC, "t", {RESTORE_ID: restore_id})])
+        world.carry_out(world.shard.on_image(world.cluster.published[-1], world.now()))
+
+    world = StreamsWorld()
+    world.join("a")
+    mark("x")
+    world.create("u", 1)  # a real restore begins with a new topic too
+    assert world.commit("", -1, is_restore=True) == ErrorCode.REBALANCE_IN_PROGRESS
+    assert world.confirm("a") == [[]]
+    assert world.commit("", -1, is_restore=True) == ErrorCode.NONE
+    mark(None)
+    assert world.confirm("a") == [[0, 1]]

@@ -169,3 +169,11 @@ async def test_a_topic_that_is_being_restored_is_not_listed_and_producers_wait_f
     assert await errors(named("t")) == ["UNKNOWN_TOPIC_OR_PARTITION"]
     await kafka.ask("API_VERSIONS", 3, client_software_name="kgo", client_software_version="1")
     assert await errors(named("t")) == ["LEADER_NOT_AVAILABLE"]
+
+
+async def test_a_consumer_that_fetches_a_topic_during_its_restore_must_renew_its_metadata(kafka):
+    await kafka.create("t", configs={"internal.restore.id": "x"})
+    for connected_ms, expected in (None, "NONE"), (0, "NOT_LEADER_OR_FOLLOWER"):
+        topics = [{"topic": "t", "partitions": [{}]}]
+        response = await kafka.ask("FETCH", 12, {"connected_ms": connected_ms}, topics=topics)
+        assert error(response.responses[0].partitions) == [expected]
