@@ -108,9 +108,7 @@ def _describe(
     asked = yield from collect((topic.name, topic.topic_id) for topic in request.topics or ())
     if request.topics is None or (version == 0 and not asked):
         names = yield from in_order(chain(image.topics_by_name, internal.listed()))
-        asked += yield from collect(
-            (name, ZERO_UUID) for name in names if not _is_hidden(image, context, name)
-        )
+        asked += yield from collect((one, ZERO_UUID) for one in names if not _is_hidden(image, context, one))
     if version < 12 and any(name is None or topic_id != ZERO_UUID for name, topic_id in asked):
         invalid = ErrorCode.INVALID_REQUEST
         topics = yield from collect(
