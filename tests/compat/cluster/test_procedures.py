@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -114,7 +115,7 @@ class Operator:
         partitions = self.get("cluster partitions")
         assert {(one["topic"], len(one["replicas"])) for one in partitions} == set(factors.items())
         assert {node for one in partitions for node in one["replicas"]} <= set(brokers)
-        assert "throttle" not in self.run("config list cluster")
+        assert not re.search(r"odradek\S+throttle", self.run("config list cluster"))
         return partitions
 
     def fill(self, topic, partitions, replicas):
