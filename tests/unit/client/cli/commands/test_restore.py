@@ -74,7 +74,7 @@ def commit(broker, **offsets):
 
 def join(member, topic):
     member.subscribe([topic], on_revoke=lambda *_: None)  # so that it lets go only in a poll
-    wait_until(lambda: member.poll(0.01) or member.assignment(), 20, "an assignment")
+    wait_until(lambda: bool(member.poll(0.01) or member.assignment()), 20, "an assignment")
 
 
 def committed(admin):
