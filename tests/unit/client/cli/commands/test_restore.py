@@ -183,7 +183,7 @@ def test_a_new_topic_with_equal_values_is_not_taken_for_the_saved_one(broker, ru
 def test_a_worker_that_fetches_during_the_restore_gets_only_what_waited(broker, run, monkeypatch):
     def is_loaded():
         assert worker.receive(10) is None
-        return loads
+        return bool(loads)
 
     real, loads = SharePartition.load, []
     run("topic delete t")
