@@ -67,6 +67,10 @@ class Writer(threading.Thread):
             "log_level": 0,
             "retry.backoff.ms": 5,
             "linger.ms": 0,
+            # Once each node has been killed, librdkafka may take all for down and bootstrap again. It then drops its
+            # brokers, but send_offsets_to_transaction waits for the dropped coordinator, whatever its timeout:
+            # https://github.com/confluentinc/librdkafka/issues/5511
+            "metadata.recovery.strategy": "none",
         }
         producer = Producer(settings | {"transactional.id": self.name})
         producer.init_transactions(30)
