@@ -245,7 +245,7 @@ class Restore:
                 continue
             if (now := later.get(topic.topic_id)) is None:
                 is_offline = any(one.topic_id == topic.topic_id for one in self._source.offline_topics)
-                removed["topics went offline" if is_offline else "topics were deleted"].append(topic.name)
+                removed["topics were left out" if is_offline else "topics were deleted"].append(topic.name)
             elif topic.topic_id in self.plan.rolled_back:
                 removed["records were rolled back"].append(topic.name)
             elif has_policy(self._source, now, "compact"):

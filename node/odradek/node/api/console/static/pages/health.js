@@ -14,7 +14,7 @@ const FINDINGS_AT_FIRST = 3;
 const UNKNOWN = { tone: "note", text: "The state of the cluster is not known" };
 const CHECKING = { tone: "note", text: "Checking the cluster…" };
 
-/** Without a quorum nobody fences a broker, so it also has to answer. */
+/** A controller without a quorum fences no broker, so a live broker also has to answer. */
 const countUp = (nodes) => nodes.filter((node) => node.alive && node.reachable !== false).length;
 
 /** Loads the `findings` of `odradek doctor` and the node's `verdict`, and at once again when something fails. */
