@@ -41,7 +41,9 @@ NewRandom = Callable[[str], Random]
 
 RAFT_LIMITS = {"snapshot_log_bytes": 4_096, "trailing_log_bytes": 1_024, "segment_bytes": 16_384}
 """Small, so that snapshots and new files happen."""
-STORAGE_LIMITS = StorageLimits(checkpoint_interval_ms=500, replay_bytes=1 << 30, replay_segments=1_000)
+STORAGE_LIMITS = StorageLimits(
+    checkpoint_interval_ms=500, replay_bytes=1 << 30, replay_segments=1_000, recent_bytes=4096
+)
 """Checkpoints know the files that get lost, as in longer runs. Files are small and batches large here, so the last five
 of a producer lie further back than elsewhere."""
 

@@ -20,6 +20,8 @@ class StorageLimits(NamedTuple):
     """The most offsets in one run of a queue's index, which cannot be more than this default."""
     reserve_bytes: int = 16 << 20
     """The size of a large volume's reserve file. Records also leave eight times as much free (`writability`)."""
+    recent_bytes: int = 512 * 1024
+    """The memory for copies of the latest small writes (`recent_writes`)."""
 
 
 DEFAULT_LIMITS: Final = StorageLimits()

@@ -38,6 +38,7 @@ from odradek.storage.log.damage import examine
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.partition_offsets import PartitionOffsets
 from odradek.storage.log.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
+from odradek.storage.log.recent_writes import SMALL_WRITE_BYTES
 from odradek.storage.log.recovery import SEGMENT_FILES, LoadedLog
 from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER, SegmentSummary
@@ -64,6 +65,7 @@ class LocalLog:
     __slots__ = (
         "_covered",
         "_is_folder_new",
+        "_is_followed",
         "_journal_file",
         "_submitted",
         "_unsynced",
@@ -126,6 +128,8 @@ class LocalLog:
         """Whether the next append must roll, because a socket may refer to the segment's last page: see `region`."""
         self._is_folder_new = False
         """Whether the log's folder and first files are not submitted yet. The journal can stand in for them."""
+        self._is_followed = False
+        """Whether the last read of a file was small, like that of a reader who keeps up. Writes are then copied."""
         self.ahead: Buffer | None = None
         """The large batch that `write_ahead` has partly written behind the log end, if any."""
         self.cleaned = found.cleaned
@@ -187,6 +191,8 @@ class LocalLog:
         position = active.append_all(self._rest_of(records) if is_ahead else records, headers, interval)
         if joined is not None:
             active.index_later_batches(joined)
+        if self._is_followed and len(headers) == 1 and HEADER_SIZE < len(records) <= SMALL_WRITE_BYTES:
+            self.log_dir.recent_writes.add(active, offsets.log_end, records)
         was_covered = self._covered == offsets.log_end and not is_ahead
         offsets.log_end, self.ahead = active.next_offset, None
         if was_covered and offsets.waits_for_sync:
@@ -363,6 +369,7 @@ class LocalLog:
 
     def _shorten(self, end: int, *, has_removed: bool) -> None:
         self.segments.generation += 1
+        self.log_dir.recent_writes.clear()
         self.offsets.log_end, self._submitted = end, min(self._submitted, end)
         self.offsets.durable_end = min(self.offsets.durable_end, end)
         self._covered, self._journal_file, cleaned = min(self._covered, end), None, self.cleaned
@@ -402,10 +409,14 @@ class LocalLog:
         end, may_block = min(end_offset, end), on_ready is None
         if offset <= self.damaged_offset:
             end = min(end, self.damaged_offset)
+        copy = self.log_dir.recent_writes.read(self.active, offset, end)
+        if copy is not None and len(copy) <= max_bytes and (copied_max is None or len(copy) <= copied_max):
+            return copy
         try:
             found = self.segments.read(
                 offset, max_bytes, end, min_one_batch, may_block, copied_max, skips_empty
             )
+            self._is_followed = len(found) <= SMALL_WRITE_BYTES
             if not found and ((min_one_batch and offset < end) or offset == self.damaged_offset < end_offset):
                 raise CorruptSegmentError(self.path, f"no intact batch at offset {offset}")
             if not isinstance(found, range):

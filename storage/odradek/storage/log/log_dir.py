@@ -56,6 +56,7 @@ from odradek.storage.log.checkpoints import (
 from odradek.storage.log.folder_names import DELETE_SUFFIX, FUTURE_SUFFIX, log_name_of_future, name_aside
 from odradek.storage.log.journal import Journal
 from odradek.storage.log.journal_format import TAG_PREFIX, journal_files
+from odradek.storage.log.recent_writes import RecentWrites
 from odradek.storage.queue.run_file import Pages
 from odradek.storage.segment.segment import CorruptSegmentError
 
@@ -131,6 +132,7 @@ class LogDirectory:
         self.worker = disk.worker(path, post)
         self.journal = Journal(disk, path, self.flusher, self.syncs, self.worker, limits, self.fail)
         self.queue_pages = Pages(disk)
+        self.recent_writes = RecentWrites(limits.recent_bytes)
         self.error: DiskError | None = None
         self.warnings = RateLimitedLog(logger)
         self._on_failure = on_failure

@@ -117,6 +117,7 @@ async def test_a_leader_whose_batch_a_follower_cannot_take_steps_aside(cluster, 
     position += 2 * len(batch(2))
     file.pwrite(position, bytes([file.pread(position, 1)[0] ^ 64]))
     cluster.change(isr=(1, 2))
+    cluster.nodes[1].partition().log.log_dir.recent_writes.clear()  # they would serve the intact batch
     cluster.disks[3].remove_tree("d/t-0")
     cluster.restart(3)
     await cluster.until(

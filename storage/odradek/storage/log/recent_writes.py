@@ -1,0 +1,49 @@
+"""Keeps copies of the latest small writes of a log directory, so that a reader at a log's end needs no file."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.segment.segment import Segment
+
+SMALL_WRITE_BYTES: Final = 8 * 1024
+_ENTRY_BYTES: Final = 256
+"""The memory that a copy takes besides its bytes."""
+_JOINED_WRITES_MAX: Final = 8
+"""More writes are cheaper to read from the file."""
+
+
+class RecentWrites:
+    """Copies of writes, by segment and base offset. All are dropped when they take more than `bytes_max`.
+
+    Only a truncation changes the bytes of a `Segment`, and must call `clear`."""
+
+    __slots__ = ("_bytes", "_bytes_max", "_writes")
+
+    def __init__(self, bytes_max: int) -> None:
+        self._bytes, self._bytes_max = 0, bytes_max
+        self._writes: dict[tuple[Segment, int], tuple[bytes, int]] = {}
+
+    def add(self, segment: Segment, base_offset: int, batches: Buffer) -> None:
+        """Copy the batches that were just appended to a segment. None of them may be empty."""
+        if self._bytes > self._bytes_max:
+            self.clear()
+        self._bytes += len(batches) + _ENTRY_BYTES
+        self._writes[segment, base_offset] = bytes(batches), segment.next_offset
+
+    def read(self, segment: Segment, offset: int, end_offset: int) -> bytes | None:
+        """Return the batches with exactly these offsets, if a few of the copies make them up."""
+        found = b""
+        for _ in range(_JOINED_WRITES_MAX):
+            if (write := self._writes.get((segment, offset))) is None:
+                break
+            batches, offset = write
+            found += batches
+            if offset == end_offset:
+                return found
+        return None
+
+    def clear(self) -> None:
+        self._writes.clear()
+        self._bytes = 0
