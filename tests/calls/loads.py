@@ -1,0 +1,117 @@
+"""The loads. Each prepares a cluster, and returns a generator function for one round. Rounds are 1 ms apart."""
+
+import itertools
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from tests.calls.clients import Consumer, Producer, ShareConsumer
+from tests.calls.cluster import NAME, until
+
+from odradek.proto.kafka.api import ApiKey
+
+_QUEUE_PARTITIONS = 4
+_BATCH_RECORDS = 140
+"""Fills the 16 KiB of the Java producer's batch."""
+_CROWD = 50
+
+
+class Load(NamedTuple):
+    operation: str
+    prepare: Callable
+    nodes: int = 1
+    is_secured: bool = False
+    operations_per_round: int = 1
+    rounds: int = 100
+
+
+def _queue(cluster, count):
+    """Returns a producer and the members of a settled share group."""
+    yield from cluster.create_topic(_QUEUE_PARTITIONS, [{"name": "odradek.queue.enable", "value": "true"}])
+    coordinator = yield from cluster.connect(cluster.coordinator)
+    starts = [{"partition_index": index, "start_offset": 0} for index in range(_QUEUE_PARTITIONS)]
+    topics = [{"topic_name": NAME, "partitions": starts}]
+    yield from coordinator.ask(ApiKey.ALTER_SHARE_GROUP_OFFSETS, 0, group_id=NAME, topics=topics)
+    consumers = []
+    for number in range(count):
+        connection = yield from cluster.connect(cluster.leader)
+        consumers.append(ShareConsumer(cluster, connection, number))
+    for _ in range(3):
+        for consumer in consumers:
+            yield from consumer.heartbeat(coordinator)
+        yield from cluster.sleep(10)
+    return (yield from Producer(cluster, is_idempotent=True).connect()), consumers
+
+
+def _poll(cluster, count=1):
+    producer, consumers = yield from _queue(cluster, count)
+    for number in range(4 * _QUEUE_PARTITIONS):
+        producer.send(number % _QUEUE_PARTITIONS, _BATCH_RECORDS)
+        yield from until(lambda: not producer.unanswered)
+
+    def one_round():
+        wanted = consumers[0].received + 1
+        for consumer in consumers:
+            consumer.poll_one()
+        yield from until(lambda: all(consumer.received == wanted for consumer in consumers))
+
+    return one_round
+
+
+def _one_at_a_time(producer, partitions, received):
+    def one_round():
+        number = received()
+        producer.send(number % partitions)
+        yield from until(lambda: received() == number + 1 and not producer.unanswered)
+
+    return one_round
+
+
+def _delivery(cluster):
+    producer, consumers = yield from _queue(cluster, 10)
+    for consumer in consumers:
+        consumer.keep_polling()
+    return _one_at_a_time(producer, _QUEUE_PARTITIONS, lambda: sum(one.received for one in consumers))
+
+
+def _record(cluster, *, partitions=1, is_idempotent=False):
+    yield from cluster.create_topic(partitions)
+    producer = yield from Producer(cluster, is_idempotent=is_idempotent).connect()
+    consumer = Consumer(cluster, (yield from cluster.connect(cluster.leader)), partitions)
+    return _one_at_a_time(producer, partitions, lambda: sum(consumer.offsets.values()))
+
+
+def _produce(cluster, *, partitions=100, is_idempotent=False):
+    yield from cluster.create_topic(partitions)
+    producers, indexes = [], itertools.cycle(range(partitions))
+    for _ in range(_CROWD):
+        producer = yield from Producer(cluster, is_idempotent=is_idempotent).connect()
+        producers.append(producer)
+
+    def one_round():
+        for producer in producers:
+            producer.send(next(indexes))
+        yield from until(lambda: not any(producer.unanswered for producer in producers))
+
+    return one_round
+
+
+_in_crowd = partial(Load, operations_per_round=_CROWD, rounds=12)
+_java_record = partial(_record, partitions=6, is_idempotent=True)
+_OPEN = {
+    "poll": Load("A poll of one message that accepts the one before", _poll),
+    "poll-50": _in_crowd("A poll by one of 50 consumers", partial(_poll, count=_CROWD)),
+    "poll-3": Load("A poll on three nodes", _poll, nodes=3),
+    "delivery": Load("A message sent, delivered and accepted, 10 consumers", _delivery),
+    "delivery-3": Load("A message sent, delivered and accepted, three nodes", _delivery, nodes=3),
+    "record": Load("A record end to end", _record),
+    "record-3": Load("A record end to end, three nodes", _record, nodes=3),
+    "record-idempotent": Load("A record end to end, 6 partitions", _java_record),
+    "record-3-idempotent": Load("A record end to end, 6 partitions, three nodes", _java_record, nodes=3),
+    "produce": _in_crowd("A one-record request, 100 partitions", _produce),
+    "produce-idempotent": _in_crowd(
+        "A one-record request, 100 partitions", partial(_produce, is_idempotent=True)
+    ),
+    "produce-6": _in_crowd("A one-record request, 6 partitions", partial(_produce, partitions=6)),
+}
+LOADS = _OPEN | {f"{name}-acls": load._replace(is_secured=True) for name, load in _OPEN.items()}
