@@ -59,7 +59,9 @@ class _Worker:
 
     def __init__(self, load, client):
         self._load, self._random = load, client.random
-        self._state = QueueConsumerState(pb.Join(queue=TASKS), self._random.choice([2, 8]))
+        credit, pending_max, linger_ms = self._random.choice([(2, 0, 0), (2, 100, 100), (8, 0, 0), (8, 2, 5)])
+        join = pb.Join(queue=TASKS, max_pending_accepts=pending_max, accept_linger_ms=linger_ms)
+        self._state = QueueConsumerState(join, credit)
         self._state._worker_key, self._state.is_wanted = self._random.randbytes(16), True
         self._end_s = _now_s() + self._random.uniform(1, 10)
         self._tasks = []
@@ -127,6 +129,7 @@ class QueueLoad:
         self._clients = []
         self._is_publishing = self._is_working = True
         self._healed_s = float("inf")
+        world.patches.setattr(queue_state.log, "disabled", True)
         world.patches.setattr(queue_state, "steady_ms", lambda: world.scheduler.now_ms)
         for node in world.cluster.nodes:
             world.cluster.settings_of[node.node_id]["log.retention.check.interval.ms"] = "500"

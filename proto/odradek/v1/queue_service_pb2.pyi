@@ -50,18 +50,22 @@ class ReceiveRequest(_message.Message):
     def __init__(self, join: _Optional[_Union[Join, _Mapping]] = ..., credit: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., last_seen_id: _Optional[int] = ...) -> None: ...
 
 class Join(_message.Message):
-    __slots__ = ("queue", "topics", "auto_renew_ms", "credit_bytes", "resume")
+    __slots__ = ("queue", "topics", "auto_renew_ms", "credit_bytes", "resume", "max_pending_accepts", "accept_linger_ms")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     AUTO_RENEW_MS_FIELD_NUMBER: _ClassVar[int]
     CREDIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     RESUME_FIELD_NUMBER: _ClassVar[int]
+    MAX_PENDING_ACCEPTS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_LINGER_MS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     topics: _containers.RepeatedScalarFieldContainer[str]
     auto_renew_ms: int
     credit_bytes: int
     resume: Resumption
-    def __init__(self, queue: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., auto_renew_ms: _Optional[int] = ..., credit_bytes: _Optional[int] = ..., resume: _Optional[_Union[Resumption, _Mapping]] = ...) -> None: ...
+    max_pending_accepts: int
+    accept_linger_ms: int
+    def __init__(self, queue: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., auto_renew_ms: _Optional[int] = ..., credit_bytes: _Optional[int] = ..., resume: _Optional[_Union[Resumption, _Mapping]] = ..., max_pending_accepts: _Optional[int] = ..., accept_linger_ms: _Optional[int] = ...) -> None: ...
 
 class Resumption(_message.Message):
     __slots__ = ("worker_key", "stream_number", "held")

@@ -93,6 +93,7 @@ class QueueServiceServicer:
 
         The worker answers each message with a `Settlement`. The message uses one credit from its delivery until the node
         has answered an accept, release or reject of it with `Settled`, even if its lock has ended before.
+        `Join.max_pending_accepts` frees it sooner.
 
         Half-closing the stream completes the settlements that were sent, releases all other messages, and ends the stream
         with OK. A stream that breaks or fails releases its messages too. Each such release counts as a delivery.

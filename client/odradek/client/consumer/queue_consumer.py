@@ -31,7 +31,6 @@ from odradek.client.queue_options import duration_ms
 from odradek.client.records import INT64_MAX, ConsumerRecord, K, QueueMessage, V, check_int, check_settings
 from odradek.client.security import Security
 from odradek.client.serializers import decoder_of
-from odradek.proto.message_ids import format_message_id
 from odradek.v1 import queue_service_pb2 as pb
 
 RECEIVE: Final = Rpc("QueueService/Receive", pb.ReceiveRequest, pb.ReceiveResponse)
@@ -42,6 +41,7 @@ _LAST_CONTACT_S: Final = 2.0
 """How long `close` waits for a node, if the consumer has messages to give back."""
 _LOOP_CHECK_S: Final = 1.0
 _REASON_CHARACTERS_MAX: Final = 1_000
+_ACCEPT: Final = Disposition(pb.OUTCOME_ACCEPT)
 
 log = logging.getLogger("odradek.client.consumer")
 
@@ -200,6 +200,14 @@ class QueueConsumer(Generic[V, K]):
         if self._stream is not None:
             self._stream.wake()
 
+    def _pipeline(self, pending_max: int, linger_ms: int) -> None:
+        """Ask for messages while accepts are pending, for a worker that awaits only `_flush`. Call before `start`."""
+        self._state.join.max_pending_accepts, self._state.join.accept_linger_ms = pending_max, linger_ms
+
+    async def _flush(self) -> None:
+        """Wait until each settlement has a result. Unlike `close`, that outlasts the restart of a node."""
+        await asyncio.gather(*self._state.results, return_exceptions=True)
+
     async def close(self) -> None:
         """Complete the settlements in progress, release all other messages, and close."""
         if self._is_closed:
@@ -251,7 +259,7 @@ class QueueConsumer(Generic[V, K]):
         return self
 
     async def __anext__(self) -> QueueMessage[V, K]:
-        if self._is_closed or (message := await self.receive()) is None:
+        if self._is_closed or (message := await self._next()) is None:
             raise StopAsyncIteration
         return message
 
@@ -260,17 +268,23 @@ class QueueConsumer(Generic[V, K]):
 
         Raises UnknownGroupError if there is no such queue, and another OdradekError if the consumer cannot continue.
         """
-        stream = self._checked_stream()
-        self._state.is_wanted = True
-        stream.wake()
         with suppress(TimeoutError):
             async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
-                while not self._is_closed and not self._state.is_drained:
-                    self._checked_stream()
-                    if (message := self._state.take()) is None:
-                        await self._change()
-                    elif (decoded := self._decoded(message)) is not None:
-                        return decoded
+                return await self._next()
+        return None
+
+    async def _next(self) -> QueueMessage[V, K] | None:
+        stream = self._checked_stream()
+        if not self._state.is_wanted:
+            self._state.is_wanted = True
+            stream.wake()
+        while not self._is_closed and not self._state.is_drained:
+            if stream.failure is not None:
+                self._checked_stream()  # raises it
+            if (message := self._state.take()) is None:
+                await self._change()
+            elif (decoded := self._decoded(message)) is not None:
+                return decoded
         return None
 
     async def accept(self, message: QueueMessage[Any, Any]) -> bool:
@@ -279,7 +293,10 @@ class QueueConsumer(Generic[V, K]):
         Returns False, and logs why, if that is not confirmed: the lock has ended or no node has answered for 20 s, and
         the message may come again. Raises ValueError for one that is settled already. So do `release` and `reject`.
         """
-        return await self._settle(message, Disposition(pb.OUTCOME_ACCEPT)) is None
+        return await self._accept_nowait(message) is None
+
+    def _accept_nowait(self, message: QueueMessage[Any, Any]) -> SettlementResult:
+        return self._settle(message, _ACCEPT)
 
     async def release(
         self, message: QueueMessage[Any, Any], *, delay: float | timedelta | None = None, reason: str = ""
@@ -303,14 +320,7 @@ class QueueConsumer(Generic[V, K]):
         if not isinstance(message, QueueMessage):
             raise TypeError(f"expected a QueueMessage of this consumer, not {type(message).__name__}")
         stream = self._open_stream()
-        where = message.topic, message.partition, message.offset
-
-        def report(result: SettlementResult) -> None:
-            if not result.cancelled() and (cause := result.result()) is not None:
-                log.warning("message %s may be delivered again: %s", format_message_id(*where), cause)
-
         result: SettlementResult = asyncio.get_running_loop().create_future()
-        result.add_done_callback(report)
         self._state.settle(message.id, verdict, result)
         stream.reopen_if_cancelled()
         if self._state.joined is None:

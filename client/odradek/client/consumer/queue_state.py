@@ -2,12 +2,14 @@
 
 Invariants: a message uses one credit from its delivery until its settlement has a result, even if its stream ends
 meanwhile. So a new stream brings no more messages than the program has room for. Every settlement gets a result.
+Only an accept frees its credit sooner, if `join` asks the node for that.
 A new stream takes over the messages of the last one, and is sent their settlements again.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 import secrets
 from collections import deque
 from dataclasses import dataclass
@@ -16,11 +18,14 @@ from typing import NamedTuple, TypeAlias
 from odradek.client.errors import OdradekError, from_proto
 from odradek.client.event_loop import steady_ms
 from odradek.client.records import ConsumerRecord, QueueMessage
+from odradek.proto.message_ids import format_message_id
 from odradek.proto.transcoding import decode_consumed
 from odradek.v1 import queue_service_pb2 as pb
 
 SettlementResult: TypeAlias = asyncio.Future[OdradekError | str | None]
 _LOST = "its lock has ended while the consumer had no node"
+
+log = logging.getLogger("odradek.client.consumer")
 
 
 class Disposition(NamedTuple):
@@ -38,6 +43,8 @@ class _Lock:
     number: int
     """Its id in the current stream."""
     receipt: bytes
+    topic: str
+    partition: int
     offset: int
     size: int
     delivered_ms: int
@@ -49,13 +56,16 @@ class _Lock:
     def end(self, cause: OdradekError | str | None) -> None:
         if self.result is not None and not self.result.done():
             self.result.set_result(cause)
+            if cause is not None:
+                message_id = format_message_id(self.topic, self.partition, self.offset)
+                log.warning("message %s may be delivered again: %s", message_id, cause)
 
 
 class QueueConsumerState:
     """Builds the requests of Receive streams, one stream after another, and applies their responses."""
 
     def __init__(self, join: pb.Join, credit: int) -> None:
-        self._join = join
+        self.join = join
         self._credit = credit
         self.is_wanted = False
         """Whether the program has asked for a message. None is kept from other consumers before."""
@@ -103,6 +113,11 @@ class QueueConsumerState:
             lock.end(cause)
 
     @property
+    def results(self) -> list[SettlementResult]:
+        """Those of the settlements that no node has answered."""
+        return [lock.result for lock in self._locks.values() if lock.result is not None]
+
+    @property
     def has_locks(self) -> bool:
         return bool(self._locks)
 
@@ -127,7 +142,7 @@ class QueueConsumerState:
 
     def first_request(self) -> pb.ReceiveRequest:
         self._sent_credit = self._confirmed_credit = self._free_credit
-        request, now_ms = pb.ReceiveRequest(join=self._join, credit=self._sent_credit), steady_ms()
+        request, now_ms = pb.ReceiveRequest(join=self.join, credit=self._sent_credit), steady_ms()
         self._stream_number += 1
         resume = request.join.resume
         resume.worker_key, resume.stream_number = self._worker_key, self._stream_number
@@ -182,7 +197,7 @@ class QueueConsumerState:
             receipt, count, now_ms = delivery.receipt, delivery.delivery_count, steady_ms()
             for number, record in enumerate(records, delivery.first_id):
                 lock = self._locks[number] = _Lock(
-                    number, receipt, record.offset, len(record.value or b""), now_ms
+                    number, receipt, *record[:3], len(record.value or b""), now_ms
                 )
                 self._last_id += 1
                 self._arrived.append((QueueMessage(*record, count, self._last_id), lock))

@@ -1,6 +1,7 @@
 """The loop of a `WorkQueue` on a queue of the cluster: joins or creates it, and settles each message.
 
-The credit is the number of handlers, so no message waits in a busy worker while another worker is idle.
+The credit is the number of handlers, so no message waits in a busy worker while another worker is idle. The next
+message comes while the accept of the last one is being stored.
 """
 
 from __future__ import annotations
@@ -39,6 +40,8 @@ Attempt: TypeAlias = Callable[[ConsumerRecord, int, RetryPolicy], Awaitable[Fail
 
 _RENEW_MS: Final = 365 * 24 * 3_600_000
 _CONCURRENCY_MAX: Final = 10_000
+_PENDING_ACCEPTS_MAX: Final = 100
+_ACCEPT_LINGER_MS: Final = 5
 _DELIVERIES_MAX: Final = 32_767
 _SPARE_DELIVERIES: Final = 5
 """A new queue allows so many deliveries beyond `max_attempts`, for messages that kill their workers."""
@@ -114,7 +117,9 @@ class QueueLane:
         self._consumer._set_credit(credit)
 
     def _new_consumer(self) -> QueueConsumer:
-        return self._cluster.queue_consumer(self._plan.queue, self._plan.concurrency, _RENEW_MS)
+        consumer = self._cluster.queue_consumer(self._plan.queue, self._plan.concurrency, _RENEW_MS)
+        consumer._pipeline(_PENDING_ACCEPTS_MAX, _ACCEPT_LINGER_MS)
+        return consumer
 
     async def _consume(self) -> None:
         if self._stopping.is_set():
@@ -133,6 +138,7 @@ class QueueLane:
                             self._adopt(joined := now)
                         group.create_task(self._work(consumer, message))
                     telling.cancel()
+                await consumer._flush()
         except BaseExceptionGroup as failed:
             raise first_of(failed) from None
 
@@ -204,7 +210,7 @@ class QueueLane:
         attempts, headers = message.delivery_count - 1, without(message.headers, (ATTEMPTS,))
         record = ConsumerRecord(*message[:6], (*headers, field(ATTEMPTS, attempts)) if attempts else headers)
         if (failure := await self._attempt(record, attempts, self._retry)) is None:
-            await consumer.accept(message)
+            consumer._accept_nowait(message)
             return
         error, delay_ms = failure
         if delay_ms is None:

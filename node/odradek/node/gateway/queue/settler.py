@@ -1,7 +1,8 @@
 """Sends the settlements of a Receive stream to the partitions' leaders, renews its locks, and collects the results.
 
 Each leader has one ShareAcknowledge in flight, and the next one takes all that came meanwhile. A leader applies all of
-a partition's acknowledgements or none, so those that it refuses together are sent again in halves.
+a partition's acknowledgements or none, so those that it refuses together are sent again in halves. With
+`Pipelining`, a pause follows each request, so that the accepts of a fast worker share one entry of the Raft log.
 
 An acknowledgement goes to whoever leads the partition at that time. If that leader has not confirmed the lock to this
 stream, it carries a claim (`share/claims`).
@@ -64,6 +65,13 @@ class Verdict(NamedTuple):
     reason: str = ""
 
 
+class Pipelining(NamedTuple):
+    """How many accepts may be *pending*, that is without a result and using no credit, and how long they may linger."""
+
+    pending_max: int
+    linger_s: float
+
+
 class SettleResult(NamedTuple):
     """How a settlement ended."""
 
@@ -110,11 +118,21 @@ class Settler:
     """Settles and renews the messages in `held`, and removes them when their leader has answered."""
 
     def __init__(
-        self, member: ShareMember, controller: Controller, held: HeldMessages, wake: Callable[[], None]
+        self,
+        member: ShareMember,
+        controller: Controller,
+        held: HeldMessages,
+        pipelining: Pipelining,
+        wake: Callable[[], None],
     ) -> None:
         self._member = member
         self._controller = controller
         self._held = held
+        self._pipelining = pipelining
+        self._accepting = 0
+        """How many of the held messages the worker has accepted."""
+        self._pauses: dict[int, asyncio.Event] = {}
+        """By leader, what ends the pause after the request that is in flight."""
         self._wake = wake
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[int, list[_Acknowledgement]] = {}
@@ -128,6 +146,11 @@ class Settler:
         self.may_be_replaced = False
         """If so, the stream claims no lock by itself: a later stream may have given the message back unseen."""
 
+    @property
+    def freed_credit(self) -> int:
+        """How many of the held messages use no credit."""
+        return min(self._accepting, self._pipelining.pending_max)
+
     def settle(self, ids: list[int], verdict: Verdict, *, is_repeated: bool = False) -> Steps[None]:
         self.backlog += len(ids)
         for asked in id_ranges(ids):
@@ -137,11 +160,15 @@ class Settler:
                 unknown_from = one.first_id + one.count
                 if verdict.answer is not Answer.RENEW:
                     one.settlement = verdict.answer
+                if verdict.answer is Answer.ACCEPT:
+                    self._accepting += one.count
                 self._enqueue(
                     _Acknowledgement(one, one.count, verdict, is_asked=True, may_be_applied=is_repeated)
                 )
             self._report(range(unknown_from, asked.stop), verdict.answer, _NOT_HELD)
             yield
+        if self.freed_credit:
+            self._wake()
 
     def skip(self, gap: HeldRun) -> None:
         """Finish acquired offsets that have no records."""
@@ -233,6 +260,9 @@ class Settler:
             self._waiting[leader] = []
             self._spawn(self._send_waiting(leader))
         self._waiting[leader].append(one)
+        if one.verdict.answer is not Answer.ACCEPT or self._accepting >= self._pipelining.pending_max:
+            for pause in self._pauses.values():
+                pause.set()
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = self._loop.create_task(work)
@@ -248,6 +278,7 @@ class Settler:
         try:
             while waiting := self._waiting[leader]:
                 self._waiting[leader] = []
+                pause = self._pauses[leader] = asyncio.Event()
                 # Renewals go first and apart, because the same message may also be settled.
                 renewals = [one for one in waiting if one.verdict.answer in _KEEPING]
                 again = (
@@ -261,8 +292,11 @@ class Settler:
                 if again:
                     self._waiting[leader] += again
                     await asyncio.sleep(RETRY_PAUSE_S)
+                elif self._pipelining.linger_s:
+                    self._loop.call_later(self._pipelining.linger_s, pause.set)
+                    await pause.wait()
         finally:
-            del self._waiting[leader]
+            del self._waiting[leader], self._pauses[leader]
 
     def _current(self, renewals: list[_Acknowledgement]) -> Steps[list[_Acknowledgement]]:
         """Leave one unasked renewal for each run that is still held. A claim would lock a released message again."""
@@ -400,6 +434,8 @@ class Settler:
         if one.is_asked:
             if answer is not Answer.RENEW:
                 self._held.remove(one.run)
+            if answer is Answer.ACCEPT:
+                self._accepting -= one.count
             self._report(_ids(one), answer, _UNKNOWN if result.error and one.may_be_applied else result)
         elif answer in _KEEPING and result.error:
             for lost in self._held.parts_of(_ids(one)):

@@ -1,7 +1,8 @@
 """Serves one Receive stream: joins the share group, delivers messages within the credit, and reports settlements.
 
 A message uses one credit from its acquisition until its settlement has a result, even if its lock ends before.
-Otherwise a worker that hangs would be sent message after message, and use up their deliveries.
+Otherwise a worker that hangs would be sent message after message, and use up their deliveries. A stream may ask
+that an accept frees its credit on arrival. A release never does, so the next fetch finds the released message.
 
 A worker that can resume keeps its locks when its stream ends without its consent: for a *grace* time, or for their
 duration if this node stops. Its next stream takes them over (`share/claims`), and the leaders then refuse this one.
@@ -25,7 +26,7 @@ from odradek.node.gateway.queue.fetcher import Acquisition, ShareFetcher
 from odradek.node.gateway.queue.held import HeldMessages, HeldRun, PartitionId, Receipt
 from odradek.node.gateway.queue.membership import ShareMember
 from odradek.node.gateway.queue.reading import AcquiredReader
-from odradek.node.gateway.queue.settler import Answer, Settler, SettleResult, Verdict
+from odradek.node.gateway.queue.settler import Answer, Pipelining, Settler, SettleResult, Verdict
 from odradek.node.gateway.queue.trials import PATIENCE_S, Trials, spread
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -40,6 +41,8 @@ from odradek.proto.transcoding import field_head
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.error_pb2 import Error
 
+CREDIT_MAX: Final = 10_000
+"""Also the most messages of a stream with its pending accepts, because the next stream takes over no more."""
 UNASSIGNED_MAX: Final = 32
 """A stream fetches its assigned partitions and so many others, or messages would wait for a busy worker while this one
 is idle. If the queue has more, it moves on to the next ones at each tick."""
@@ -73,6 +76,7 @@ class WorkerSettings(NamedTuple):
     auto_renew_s: float
     stream_number: int
     """0 for a worker that cannot resume."""
+    pipelining: Pipelining
 
 
 class StreamWorker:
@@ -129,7 +133,7 @@ class StreamWorker:
         self.last_seen_id: int | None = None
         """Set by a worker that is closing."""
         self._fetcher = ShareFetcher(self._member, memory, wake)
-        self.settler = Settler(self._member, controller, self._held, wake)
+        self.settler = Settler(self._member, controller, self._held, settings.pipelining, wake)
         self._heartbeats: asyncio.Task[None] | None = None
         self._followed: list[PartitionId] | None = None
         """The assignment that the fetcher follows. None after a change of the topics."""
@@ -380,11 +384,9 @@ class StreamWorker:
     def _room(self) -> int:
         """How many messages may be acquired."""
         is_full = self._is_throttled or self._held.size >= self._settings.credit_bytes
-        return (
-            0
-            if is_full or self._retrial or self._trials.wants_quiet
-            else max(0, self._credit - self._held.count)
-        )
+        if is_full or self._retrial or self._trials.wants_quiet:
+            return 0
+        return max(0, min(self._credit + self.settler.freed_credit, CREDIT_MAX) - self._held.count)
 
     @property
     def _divisor(self) -> int:

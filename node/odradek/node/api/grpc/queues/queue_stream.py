@@ -17,8 +17,8 @@ from odradek.node.api.grpc.records.consume_stream import TOPICS_MAX, first_reque
 from odradek.node.api.grpc.refusal import StatusError, error_of, invalid, refused
 from odradek.node.gateway.admin import queues
 from odradek.node.gateway.queue.held import Receipt
-from odradek.node.gateway.queue.settler import Answer, Verdict
-from odradek.node.gateway.queue.worker import StreamWorker, WorkerSettings
+from odradek.node.gateway.queue.settler import Answer, Pipelining, Verdict
+from odradek.node.gateway.queue.worker import CREDIT_MAX, StreamWorker, WorkerSettings
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.requests.api import Operation
@@ -26,9 +26,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.queue_headers import MAX_TIME_MS
 from odradek.v1 import queue_service_pb2 as pb
 
-CREDIT_MAX: Final = 10_000
 CREDIT_BYTES: Final = 64 * 1024 * 1024
 AUTO_RENEW_MS: Final = 300_000
+LINGER_MS_MAX: Final = 100
 REASON_BYTES_MAX: Final = 1_000
 BACKLOG_MAX: Final = 10 * CREDIT_MAX
 """The most ids in settlements whose results the client has not read."""
@@ -47,7 +47,7 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
     if first.settlements:
         raise invalid("the first request has settlements: a stream settles only its own messages")
     node, context = call.node, replace(call.context, client_id=call.context.client_id or "odradek-grpc")
-    settings = await _settings_of(call, first.join, _credit_of(first))
+    settings = await _settings_of(call, first.join, _number(first, "credit", CREDIT_MAX))
     worker = StreamWorker(
         node.router, node.access, node.controller, node.memory, context, settings, stream.write, error_of
     )
@@ -62,6 +62,10 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
     name = authorized_queue(call, "Receive", Operation.READ, join.queue)
     if join.auto_renew_ms < 0 or join.credit_bytes < 0:
         raise invalid("auto_renew_ms and credit_bytes must not be negative")
+    pipelining = Pipelining(
+        _number(join, "max_pending_accepts", CREDIT_MAX),
+        _number(join, "accept_linger_ms", LINGER_MS_MAX) / 1000,
+    )
     if len(join.topics) > TOPICS_MAX:
         raise invalid(f"join: {len(join.topics)} topics; at most {TOPICS_MAX}")
     for topic in join.topics:
@@ -97,7 +101,7 @@ async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSett
     auto_renew_ms = join.auto_renew_ms if join.HasField("auto_renew_ms") else AUTO_RENEW_MS
     limits = credit, join.credit_bytes or CREDIT_BYTES, auto_renew_ms / 1000
     return WorkerSettings(
-        name, sorted(topics), not join.topics, joined_of, *limits, join.resume.stream_number
+        name, sorted(topics), not join.topics, joined_of, *limits, join.resume.stream_number, pipelining
     )
 
 
@@ -133,7 +137,7 @@ def _hand_on(request: pb.ReceiveRequest, worker: StreamWorker) -> Steps[None]:
     if request.HasField("join"):
         raise invalid("join is allowed only in the first request of a stream: open another stream")
     if request.HasField("credit"):  # first, so that the settlements free no credit that is taken back
-        worker.set_credit(_credit_of(request))
+        worker.set_credit(_number(request, "credit", CREDIT_MAX))
     if request.HasField("last_seen_id"):
         if request.last_seen_id < 0:
             raise invalid("last_seen_id must not be negative")
@@ -150,10 +154,11 @@ def _hand_on(request: pb.ReceiveRequest, worker: StreamWorker) -> Steps[None]:
         yield from worker.settler.settle(list(settlement.ids), verdict)
 
 
-def _credit_of(request: pb.ReceiveRequest) -> int:
-    if not 0 <= request.credit <= CREDIT_MAX:
-        raise invalid(f"credit {request.credit}: allowed are 0 to {CREDIT_MAX}")
-    return request.credit
+def _number(message: pb.ReceiveRequest | pb.Join | pb.Settlement, field: str, most: int) -> int:
+    number: int = getattr(message, field)
+    if not 0 <= number <= most:
+        raise invalid(f"{field} {number}: allowed are 0 to {most}")
+    return number
 
 
 def _verdict_of(settlement: pb.Settlement) -> Verdict:
@@ -167,8 +172,7 @@ def _verdict_of(settlement: pb.Settlement) -> Verdict:
             raise invalid(
                 f"delay_ms is allowed only with OUTCOME_RELEASE, not {_OUTCOMES[settlement.outcome]}"
             )
-        if not 0 <= (delay_ms := settlement.delay_ms) <= MAX_TIME_MS:
-            raise invalid(f"delay_ms {delay_ms}: allowed are 0 to {MAX_TIME_MS}")
+        delay_ms = _number(settlement, "delay_ms", MAX_TIME_MS)
     if answer not in (Answer.RELEASE, Answer.REJECT):
         return Verdict(answer)
     reason = settlement.reason[:REASON_BYTES_MAX].encode()[:REASON_BYTES_MAX].decode(errors="ignore")
