@@ -4,7 +4,6 @@ import gc
 import select
 import socket
 from collections import deque
-from contextlib import suppress
 from dataclasses import replace
 from random import Random
 
@@ -23,6 +22,7 @@ from odradek.proto.kafka.headers import RequestHeader, decode_response_header, e
 NAME = "bench"
 """Of the topic and of the group."""
 _WARM_ROUNDS = 12
+_LIMIT_MS = 20_000
 _SETTINGS = {
     "odradek.grpc.listener": "",
     "odradek.http.listener": "",
@@ -96,11 +96,12 @@ class Cluster:
             self._is_active = False
             for connection in select.select(self._connections, [], [], 0)[0]:
                 connection.read()
-            next(steps)
+            if self.loop.now_ms > _LIMIT_MS:
+                steps.throw(TimeoutError("the clients wait for something that does not happen"))
+            next(steps, None)
             return self._is_active
 
-        with suppress(StopIteration):
-            self.loop.drive(step_clients, self._meter)
+        self.loop.drive(step_clients, self._meter)
 
     def _steps(self, rounds):
         yield from self._start()
@@ -111,6 +112,8 @@ class Cluster:
             yield from one_round()
             yield from self.sleep(1)
         self._meter.stop()
+        self.loop.stop()
+        self._is_active = True
 
     def _start(self):
         nodes = range(1, self._load.nodes + 1)

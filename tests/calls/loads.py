@@ -96,6 +96,16 @@ def _produce(cluster, *, partitions=100, is_idempotent=False):
     return one_round
 
 
+def _heartbeat(cluster):
+    connection = yield from cluster.connect(1)
+    protocols = [{"name": "range", "metadata": b""}]
+    join = {"group_id": NAME, "session_timeout_ms": 45_000, "protocol_type": NAME, "protocols": protocols}
+    joined = yield from connection.ask(ApiKey.JOIN_GROUP, 0, **join)
+    member = {"group_id": NAME, "generation_id": joined.generation_id, "member_id": joined.member_id}
+    yield from connection.ask(ApiKey.SYNC_GROUP, 0, **member)
+    return partial(connection.ask, ApiKey.HEARTBEAT, 4, **member)
+
+
 _in_crowd = partial(Load, operations_per_round=_CROWD, rounds=12)
 _java_record = partial(_record, partitions=6, is_idempotent=True)
 _OPEN = {
@@ -113,5 +123,6 @@ _OPEN = {
         "A one-record request, 100 partitions", partial(_produce, is_idempotent=True)
     ),
     "produce-6": _in_crowd("A one-record request, 6 partitions", partial(_produce, partitions=6)),
+    "heartbeat": Load("A heartbeat in a classic group", _heartbeat),
 }
 LOADS = _OPEN | {f"{name}-acls": load._replace(is_secured=True) for name, load in _OPEN.items()}
