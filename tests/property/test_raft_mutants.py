@@ -82,7 +82,7 @@ def leader_counts_itself_before_durable(patch: pytest.MonkeyPatch) -> None:
 def stale_append_truncates(patch: pytest.MonkeyPatch) -> None:
     def merge(self: LogView, prev_index: int, entries: tuple[Entry, ...]) -> int:
         self._truncate(prev_index + 1)
-        self._entries.extend(entries)
+        self.append(entries)
         return prev_index + 1
 
     patch.setattr(LogView, "merge", merge)

@@ -48,8 +48,6 @@ class HostContext:
     snapshot_queue: SnapshotQueue
     run: Callable[[Steps[None]], asyncio.Future[None]]
     """Runs a generator in short pieces between other work of the event loop, until it ends or Raft stops."""
-    send: Callable[[int, int, Message], None]
-    """Queues a message (to, group id, message), which is sent at the end of this turn of the event loop."""
     now_ms: Callable[[], int]
     wake: Callable[["RaftGroup"], None]
     """Schedules the group to do its pending I/O in the next turn of the event loop."""
@@ -68,6 +66,8 @@ class RaftGroup:
         """If set, applying this group's entries has priority over other work that `common/slices` schedules."""
         # The deadline for which `GroupDeadlines` has queued this group.
         self.scheduled_ms: int | None = None
+        self.outbox: list[Message] = []
+        """The messages that the host sends after the next `process`."""
         self._applied = Applier(group_id, machine)
         self.may_apply = False  # set by `load`; while False, no entries are applied
         self.commit_at_start = raft.log.commit
@@ -313,28 +313,38 @@ class RaftGroup:
         if self._failure is not None:
             return
         while self._unsynced and self._unsynced[0][0] <= number:
-            self._send(self._unsynced.popleft()[1])
+            self.outbox += self._unsynced.popleft()[1]
         self.raft.on_durable(number, self._context.now_ms())
         self._context.wake(self)
 
     def process(self) -> None:
-        """Do the writes, sends and applying that the Raft core has pending. Raises DiskError, ApplyError."""
+        """Do the writes and sends that the Raft core has pending. Raises DiskError, ApplyError."""
         if self._failure is not None:
             return
+        raft, requests = self.raft, self._requests
+        ready = None if self._installing else raft.ready()
         # A change may be complete because it removed this node: that comes before the loss of the leadership.
-        self._requests.settle(self.raft)
-        self._notify_leadership_lost()
-        while not self._installing and (ready := self.raft.ready()) is not None:
-            if ready.snapshot is not None:
-                self._install(ready)
-            else:
-                self._perform(ready)
-        self._requests.settle(self.raft)
-        self._notify_membership()
-        if self._applied.backlog and self.may_apply and not self._is_applying:
-            applying = self._context.run(self._apply_backlog())
-            if self.is_urgent:
-                prioritize(applying)
+        if requests.change or requests.transfer:
+            requests.settle(raft)
+        if self._leading_term is not None and not self.is_leader:
+            self._leading_term = None
+            requests.on_leadership_lost(self.leader_id)
+            self._applied.notify_leadership(False, raft.term)
+        if ready is not None:
+            (self._perform if ready.snapshot is None else self._install)(ready)
+        if raft.configuration is not self._told:
+            told, self._told = self._told, raft.configuration
+            if told != self._told:
+                self._context.on_membership(self)
+
+    def apply(self) -> None:
+        """Apply the next committed entry at once, and any further ones in time slices. Raises ApplyError."""
+        if self._applied.backlog and not self._is_applying and self._may_step:
+            self._step()
+            if self._applied.backlog:
+                applying = self._context.run(self._apply_backlog())
+                if self.is_urgent:
+                    prioritize(applying)
 
     def add_snapshot(self, index: int, data: bytes) -> None:
         """Queue the snapshot from the disk for the state machine. This must come before any entry."""
@@ -376,18 +386,24 @@ class RaftGroup:
         elif self._unsynced:
             self._unsynced[-1][1].extend(ready.messages_after_durable)
         else:
-            self._send(ready.messages_after_durable)
-        self._send(ready.messages_now)
+            self.outbox += ready.messages_after_durable
+        self.outbox += ready.messages_now
         for chunk in ready.chunks:
             self._send_chunk(chunk)
         if ready.committed:
             self._applied.add_entries(ready.committed_first, ready.committed)
+            if self.raft.log.applied < self.raft.log.commit:
+                self._context.wake(self)
         if ready.reads:
             self._requests.on_reads(ready.reads, self._applied.index, self.leader_id)
 
+    @property
+    def _may_step(self) -> bool:
+        return self.may_apply and not self._snapshot_waits and self._failure is None
+
     def _apply_backlog(self) -> Steps[None]:
         self._is_applying = True
-        while self._applied.backlog and self.may_apply and not self._snapshot_waits and self._failure is None:
+        while self._applied.backlog and self._may_step:
             self._step()
             if self._applied.backlog:
                 yield
@@ -398,20 +414,14 @@ class RaftGroup:
         applied.step()
         if applied.index > before:
             self._requests.on_applied(applied.index)
-            self._notify_leadership_gained()
+            if self._leading_term is None and self.raft.role == Role.LEADER:
+                self._notify_leadership_gained()
             if applied.needs_snapshot(self._context.snapshot_log_bytes):
                 self.take_snapshot()
 
-    def _notify_leadership_lost(self) -> None:
-        if self._leading_term is None or self.is_leader:
-            return
-        self._leading_term = None
-        self._requests.on_leadership_lost(self.leader_id)
-        self._applied.notify_leadership(False, self.raft.term)
-
     def _notify_leadership_gained(self) -> None:
         start = self.raft.term_start_index
-        if self._leading_term is None and start is not None and self._applied.index >= start:
+        if start is not None and self._applied.index >= start:
             self._leading_term = self.raft.term
             if emptied := self.raft.emptied_voters:
                 logger.warning(
@@ -424,16 +434,6 @@ class RaftGroup:
             self._applied.notify_leadership(True, self.raft.term)
             self._requests.wake_leader_waiters()
 
-    def _notify_membership(self) -> None:
-        configuration = self.raft.configuration
-        if configuration is not self._told and configuration != self._told:
-            self._told = configuration
-            self._context.on_membership(self)
-
-    def _send(self, messages: Sequence[Message]) -> None:
-        for message in messages:
-            self._context.send(message.to, self.group_id, message)
-
     def _send_chunk(self, chunk: ChunkToSend) -> None:
         data = self._context.snapshots.read(
             self.group_id, chunk.index, chunk.index_term, chunk.offset, chunk.length
@@ -441,7 +441,7 @@ class RaftGroup:
         if data is None or len(data) != chunk.length:
             self.raft.on_snapshot_unreadable(chunk.to)
             return
-        self._context.send(chunk.to, self.group_id, chunk.message(self.raft.node_id, data))
+        self.outbox.append(chunk.message(self.raft.node_id, data))
 
     # -- snapshots
 

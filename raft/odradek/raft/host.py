@@ -119,9 +119,6 @@ class RaftHost:
             self._groups, self._transport, self.settings.raft.heartbeat_interval_ms
         )
         self._woken: dict[int, RaftGroup] = {}
-        self._turn_scheduled = False
-        # The messages to send at the end of this turn, by peer.
-        self._outbox: dict[int, list[tuple[int, Message]]] = {}
         self._deadlines: GroupDeadlines | None = None
         self._context: HostContext | None = None
         self.sync_durations: dict[str, Durations] = {}
@@ -176,7 +173,6 @@ class RaftHost:
             snapshots,
             SnapshotQueue(self.path, self._run_later, loop.time, self._on_broken),
             self._run,
-            self._queue,
             clock.now_ms,
             self._wake,
             self._on_membership,
@@ -350,29 +346,34 @@ class RaftHost:
     # -- turns
 
     def _wake(self, group: RaftGroup) -> None:
+        if not self._woken:
+            self._loop.call_soon(self._guard, self._turn)
         self._woken[group.group_id] = group
-        if not self._turn_scheduled:
-            self._turn_scheduled = True
-            self._loop.call_soon(self._turn)
 
     def _turn(self) -> None:
-        """Run the pending work of all scheduled Raft groups, then write all their entries in one write."""
-        self._turn_scheduled = False
-        self._guard(self._process)
-
-    def _process(self) -> None:
+        """Run the woken groups: one write for all their entries, one batch for each peer, and then their commits."""
         context = self._context
         assert context is not None and self._deadlines is not None
         woken, self._woken = self._woken, {}
-        for group in woken.values():
+        batches: dict[int, list[tuple[int, Message]]] = {}
+        for group_id, group in woken.items():
             try:
                 group.process()
             except ApplyError as error:
                 self._on_broken(error)
-            self._deadlines.schedule(group)
+            for message in group.outbox:
+                batches.setdefault(message.to, []).append((group_id, message))
+            group.outbox.clear()
+        # The write comes first, so that its sync runs during all the rest.
         context.writer.flush()
-        # Why after the flush: the sync runs in its thread while the messages are encoded.
-        self._send_queued()
+        for to, batch in batches.items():
+            self._transport.send(to, batch)
+        for group in woken.values():
+            try:
+                group.apply()
+            except ApplyError as error:
+                self._on_broken(error)
+            self._deadlines.schedule(group)
         # On a full disk the log lives on the reserve, which offset commits must not use up.
         files_max = 1 if self._disk.is_short else self.settings.segments_max
         if holders := context.wal.groups_to_snapshot(files_max):
@@ -385,14 +386,6 @@ class RaftHost:
     def _on_writable(self, is_writable: bool) -> None:
         for group in self._groups.values():
             group.on_writable(is_writable)
-
-    def _queue(self, to: int, group_id: int, message: Message) -> None:
-        self._outbox.setdefault(to, []).append((group_id, message))
-
-    def _send_queued(self) -> None:
-        outbox, self._outbox = self._outbox, {}
-        for to, batch in outbox.items():
-            self._transport.send(to, batch)
 
     def _post(self, callback: Callable[[], None]) -> None:
         try:

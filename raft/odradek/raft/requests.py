@@ -26,9 +26,9 @@ class PendingRequests:
         self._reads: dict[int, list[asyncio.Future[int]]] = {}
         self._reads_at: list[tuple[int, int, list[asyncio.Future[int]]]] = []
         self._confirmations: set[asyncio.Future[int]] = set()  # reads that are done before they are applied
-        self._change: tuple[Configuration, asyncio.Future[None]] | None = None
+        self.change: tuple[Configuration, asyncio.Future[None]] | None = None
         # A leadership transfer: the successor, the term that ends, and the caller's future.
-        self._transfer: tuple[int, int, asyncio.Future[None]] | None = None
+        self.transfer: tuple[int, int, asyncio.Future[None]] | None = None
         self._leader_waiters: list[asyncio.Future[None]] = []
 
     # -- new requests
@@ -44,13 +44,13 @@ class PendingRequests:
             future.add_done_callback(self._confirmations.discard)
 
     def set_change(self, target: Configuration, future: asyncio.Future[None]) -> None:
-        assert self._change is None, self._change
-        self._change = (target, future)
+        assert self.change is None, self.change
+        self.change = (target, future)
 
     def set_transfer(self, to: int, term: int, future: asyncio.Future[None]) -> bool:
         """Register the future of a leadership transfer. Return False if one is pending already."""
-        if self._transfer is None:
-            self._transfer = (to, term, future)
+        if self.transfer is None:
+            self.transfer = (to, term, future)
             return True
         return False
 
@@ -89,18 +89,18 @@ class PendingRequests:
 
     def settle(self, raft: Raft) -> None:
         """Complete the membership change or the leadership transfer, if it has ended."""
-        if self._change is not None and raft.is_membership_committed and not raft.configuration.is_joint:
-            target, future = self._change
+        if self.change is not None and raft.is_membership_committed and not raft.configuration.is_joint:
+            target, future = self.change
             if target == raft.configuration:
-                self._change = None
+                self.change = None
                 _complete(future, None)
-        if self._transfer is not None:
-            to, term, future = self._transfer
+        if self.transfer is not None:
+            to, term, future = self.transfer
             if raft.replication is None or raft.term != term:
-                self._transfer = None
+                self.transfer = None
                 _complete(future, None)
             elif raft.transfer_to == NO_NODE:
-                self._transfer = None
+                self.transfer = None
                 _fail(future, TransferError(f"node {to} did not take over the leadership in time"))
 
     def on_leadership_lost(self, leader_id: int | None) -> None:
@@ -108,9 +108,9 @@ class PendingRequests:
         proposals, self._proposals = self._proposals, deque()
         for _, future in proposals:
             _fail(future, NotLeaderError(leader_id))
-        if self._change is not None:
-            _fail(self._change[1], NotLeaderError(leader_id))
-            self._change = None
+        if self.change is not None:
+            _fail(self.change[1], NotLeaderError(leader_id))
+            self.change = None
 
     def wake_leader_waiters(self) -> None:
         waiters, self._leader_waiters = self._leader_waiters, []
@@ -122,14 +122,14 @@ class PendingRequests:
         futures: list[asyncio.Future[int] | asyncio.Future[None]] = [future for _, future in self._proposals]
         futures += [future for waiting in self._reads.values() for future in waiting]
         futures += [future for _, _, waiting in self._reads_at for future in waiting]
-        if self._change is not None:
-            futures.append(self._change[1])
-        if self._transfer is not None:
-            futures.append(self._transfer[2])
+        if self.change is not None:
+            futures.append(self.change[1])
+        if self.transfer is not None:
+            futures.append(self.transfer[2])
         self._proposals.clear()
         self._reads.clear()
         self._reads_at.clear()
-        self._change = self._transfer = None
+        self.change = self.transfer = None
         for future in futures:
             _fail(future, stopped(self._group_id, failure))
         self.wake_leader_waiters()

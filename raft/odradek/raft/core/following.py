@@ -95,7 +95,7 @@ class FollowerState:
             if isinstance(message, AppendRequest)
             else self._answer_chunk(message)
         )
-        if self._log.last_term == message.term:
+        if self.incomplete and self._log.last_term == message.term:
             # With an entry of this leader, the log has all that was committed before the leader's term.
             self.incomplete = False
         return answer

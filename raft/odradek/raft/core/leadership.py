@@ -110,7 +110,8 @@ class LeaderState:
             self._unsettled_bytes and self._unsettled_bytes + size > self._config.uncommitted_bytes_max
         ):
             return False
-        self._log.append([Entry(self._term, NORMAL, data) for data in proposals])
+        for data in proposals:
+            self._log.append([Entry(self._term, NORMAL, data)])
         self._unsettled.append((self._log.last_index, size))
         self._unsettled_bytes += size
         return True
@@ -151,7 +152,7 @@ class LeaderState:
         if not is_news:
             return
         membership = self._membership
-        if membership.configuration.is_joint and index >= membership.index:
+        if membership.configuration.outgoing and index >= membership.index:
             self._append_configuration(left(membership.configuration), now_ms)
 
     # -- transfer
@@ -235,9 +236,10 @@ class LeaderState:
         else:
             progress.on_snapshot_progress(message.index, message.next_offset)
         progress.on_contact(now_ms, self._log.last_index)
-        self.replication.readmit_recovered()
-        if news:
+        if news and progress.match_index > self._log.commit:
             self.maybe_commit(now_ms)
+        else:
+            self.replication.readmit_recovered()
 
     def on_read_request(self, message: ReadIndexRequest) -> bool:
         """Queue a read of another node. Return False if too many reads wait."""

@@ -15,30 +15,28 @@ class LogView:
 
     __slots__ = (
         "_entries",
-        "_handed_out",
         "_writes",
         "applied",
         "base_index",
         "base_term",
         "commit",
         "durable_index",
+        "last_index",
+        "written_index",
     )
 
     def __init__(self, base_index: int, base_term: int, entries: list[Entry]) -> None:
         self.base_index = base_index
         self.base_term = base_term
         self._entries = entries
+        self.last_index = base_index + len(entries)
         self.commit = base_index
         self.applied = base_index
         # Invariant: everything up to here survives a crash, and no write under way can change it.
-        self.durable_index = base_index + len(entries)
-        self._handed_out = self.durable_index
+        self.durable_index = self.last_index
+        self.written_index = self.last_index  # how far the caller has taken entries to write them
         # Writes given to the caller and not synced yet: (write number, last index that the write makes durable).
         self._writes: deque[tuple[int, int]] = deque()
-
-    @property
-    def last_index(self) -> int:
-        return self.base_index + len(self._entries)
 
     @property
     def last_term(self) -> int:
@@ -68,6 +66,7 @@ class LogView:
 
     def append(self, entries: Sequence[Entry]) -> None:
         self._entries.extend(entries)
+        self.last_index += len(entries)
 
     def merge(self, prev_index: int, entries: Sequence[Entry]) -> int | None:
         """Merge a leader's entries that follow a matching `prev_index`. Return the first index that changed, or None.
@@ -79,7 +78,7 @@ class LogView:
             index += 1
             if self.term_at(index) != entry.term:
                 self._truncate(index)
-                self._entries.extend(entries[position:])
+                self.append(entries[position:])
                 return index
         return None
 
@@ -88,12 +87,13 @@ class LogView:
         if index > self.last_index:
             return
         del self._entries[index - self.base_index - 1 :]
+        self.last_index = index - 1
         # Why: a write that is still under way may hold the dropped entries. Confirming it later must not
         # vouch for what has taken their place, even where the same entry comes back (scenario: (5, term 1)
         # written, replaced by (5, term 2), replaced by (5, term 1) again; the first confirmation arrives
         # between the second and third write).
         self.durable_index = min(self.durable_index, index - 1)
-        self._handed_out = min(self._handed_out, index - 1)
+        self.written_index = min(self.written_index, index - 1)
         self._writes = deque((number, min(last, index - 1)) for number, last in self._writes)
 
     def commit_to(self, index: int) -> bool:
@@ -106,16 +106,12 @@ class LogView:
 
     def take_unwritten(self, number: int) -> tuple[int, list[Entry]]:
         """Return (first index, entries) for the caller to write to disk. `on_durable` confirms them by `number`."""
-        first = self._handed_out + 1
-        entries = self._entries[self._handed_out - self.base_index :]
+        first = self.written_index + 1
+        entries = self._entries[self.written_index - self.base_index :]
         if entries:
-            self._handed_out = self.last_index
+            self.written_index = self.last_index
             self._writes.append((number, self.last_index))
         return first, entries
-
-    @property
-    def has_unwritten(self) -> bool:
-        return self._handed_out < self.base_index + len(self._entries)
 
     def on_durable(self, number: int) -> None:
         """Note that all writes up to `number` are synced."""
@@ -161,12 +157,12 @@ class LogView:
         self.base_index, self.base_term = index, term
         # The snapshot makes these entries durable, even if their own write is not synced yet.
         self.durable_index = max(self.durable_index, index)
-        self._handed_out = max(self._handed_out, index)
+        self.written_index = max(self.written_index, index)
 
     def reset(self, index: int, term: int) -> None:
         """Replace the log by the snapshot (index, term). The caller stores that snapshot before any later write."""
         assert index > self.commit, (index, self.commit)
         self.base_index, self.base_term = index, term
         self._entries = []
-        self.commit = self.applied = self.durable_index = self._handed_out = index
+        self.commit = self.applied = self.durable_index = self.written_index = self.last_index = index
         self._writes.clear()

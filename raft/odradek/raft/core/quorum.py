@@ -5,7 +5,7 @@ majority of both halves. Source: Raft thesis 3.4, 3.6, 4.3.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 
 
@@ -53,25 +53,21 @@ class Configuration:
     incoming: frozenset[int]
     outgoing: frozenset[int] = frozenset()
     learners: frozenset[int] = frozenset()
+    voters: frozenset[int] = field(init=False, repr=False, compare=False)
+    members: frozenset[int] = field(init=False, repr=False, compare=False)
+    """All nodes that get the log: voters and learners."""
 
     def __post_init__(self) -> None:
         if not self.incoming:
             raise ValueError("a configuration needs at least one voter")
         if both := self.incoming & self.learners:
             raise ValueError(f"voters cannot be learners at once: {sorted(both)}")
+        object.__setattr__(self, "voters", self.incoming | self.outgoing)
+        object.__setattr__(self, "members", self.voters | self.learners)
 
     @property
     def is_joint(self) -> bool:
         return bool(self.outgoing)
-
-    @property
-    def voters(self) -> frozenset[int]:
-        return self.incoming | self.outgoing
-
-    @property
-    def members(self) -> frozenset[int]:
-        """All nodes that get the log: voters and learners."""
-        return self.incoming | self.outgoing | self.learners
 
     def vote_result(self, votes: Mapping[int, bool], incomplete: Collection[int] = ()) -> VoteResult:
         result = vote_result(self.incoming, votes, incomplete)

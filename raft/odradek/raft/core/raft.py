@@ -44,7 +44,7 @@ from odradek.raft.core.messages import (
 )
 from odradek.raft.core.progress import ProgressState
 from odradek.raft.core.quorum import Configuration, VoteResult
-from odradek.raft.core.read_index import PendingReads
+from odradek.raft.core.read_index import PendingReads, ReadResult
 from odradek.raft.core.ready import ChunkToSend, Ready
 from odradek.raft.core.replication import RaftReplicator
 from odradek.raft.core.types import NO_NODE, HardState, Random, Role, SnapshotMeta
@@ -53,7 +53,7 @@ from odradek.raft.core.types import NO_NODE, HardState, Random, Role, SnapshotMe
 class Raft:
     """Runs the Raft algorithm for one group on this node.
 
-    After each input, the caller does the I/O that `ready()` returns until that is None, and calls `on_timer` at
+    After each input, the caller does the I/O that `ready()` returns, and calls `on_timer` at
     `next_deadline`. The initial `voters` apply only if the log and snapshot name none, and need not include this node.
     """
 
@@ -76,8 +76,8 @@ class Raft:
         self.log = log
         self.role = Role.FOLLOWER
         self.leader_id = NO_NODE
-        self._term = max(hard_state.term, log.last_term)
-        self._vote = hard_state.vote if self._term == hard_state.term else NO_NODE
+        self.term = max(hard_state.term, log.last_term)
+        self._vote = hard_state.vote if self.term == hard_state.term else NO_NODE
         incomplete = hard_state.incomplete or log.last_index == 0
         self._following = FollowerState(
             config, log, self._membership, snapshot, hard_state.damaged, incomplete
@@ -100,13 +100,9 @@ class Raft:
     # -- queries
 
     @property
-    def term(self) -> int:
-        return self._term
-
-    @property
     def hard_state(self) -> HardState:
         following = self._following
-        return HardState(self._term, self._vote, self.log.commit, following.damaged, following.incomplete)
+        return HardState(self.term, self._vote, self.log.commit, following.damaged, following.incomplete)
 
     @property
     def term_start_index(self) -> int | None:
@@ -144,7 +140,7 @@ class Raft:
     def next_deadline(self) -> int | None:
         """When `on_timer` wants to be called (ms, same clock as `now_ms`)."""
         deadline = self._leadership.next_deadline if self._leadership is not None else self._election_deadline
-        read_ms = self._reads.next_deadline
+        read_ms = self._reads.next_deadline if self._reads.deadlines else None
         if deadline is None or read_ms is None:
             return read_ms if deadline is None else deadline
         return min(deadline, read_ms)
@@ -152,7 +148,7 @@ class Raft:
     @property
     def _election_deadline(self) -> int | None:
         # A single voter that waits for the sync of its own vote gains nothing by campaigning again.
-        is_waiting = self._is_alone and self.role == Role.CANDIDATE
+        is_waiting = self.role == Role.CANDIDATE and self._is_alone
         return self._election.deadline_ms if self._may_campaign and not is_waiting else None
 
     @property
@@ -224,7 +220,7 @@ class Raft:
         self.log.on_durable(number)
         while self._hard_state_writes and self._hard_state_writes[0][0] <= number:
             self._durable = self._hard_state_writes.popleft()[1]
-        if self.role == Role.CANDIDATE and self._durable[:2] == (self._term, self.node_id):
+        if self.role == Role.CANDIDATE and self._durable[:2] == (self.term, self.node_id):
             # A candidate's own vote counts like any other: only once it is durable.
             self._election.record(self.node_id, True, self._following.incomplete)
             self._count_votes(now_ms)
@@ -236,10 +232,10 @@ class Raft:
         if not self._concerns(message):
             return
         self._check_quorum(now_ms)
-        if message.term > self._term:
+        if message.term > self.term:
             if not self._accept_newer_term(message, now_ms):
                 return
-        elif message.term < self._term and not isinstance(message, PreVoteResponse):
+        elif message.term < self.term and not isinstance(message, PreVoteResponse):
             self._reject_older_term(message)
             return
         if isinstance(message, FromLeader):
@@ -263,10 +259,10 @@ class Raft:
     def idle_heartbeats(self, now_ms: int) -> list[Heartbeat] | None:
         """Stand in for `on_timer` on a leader that has only heartbeats due, and return them."""
         leadership = self._leadership
-        if leadership is None or leadership.transfer_to != NO_NODE or not leadership.reads.is_idle:
+        if leadership is None or leadership.transfer_to != NO_NODE or leadership.reads.waiting:
             return None
         replication = leadership.replication
-        if now_ms < replication.heartbeat_deadline_ms or self._reads.next_deadline is not None:
+        if now_ms < replication.heartbeat_deadline_ms or self._reads.deadlines:
             return None
         # The quorum is checked early if that saves a wake-up before the next heartbeat.
         is_check_near = replication.quorum_deadline_ms <= now_ms + self.config.heartbeat_interval_ms
@@ -278,7 +274,7 @@ class Raft:
         """Stand in for `step` with a heartbeat of the known leader that commits nothing, and return the response."""
         following = self._following
         if (
-            message.term != self._term
+            message.term != self.term
             or message.sender != self.leader_id
             or message.commit > self.log.commit
             or following.damaged
@@ -286,12 +282,12 @@ class Raft:
             or not self._election.extend_contact(now_ms)
         ):
             return None
-        return same_response(self.node_id, message.sender, self._term, message.read_round)
+        return same_response(self.node_id, message.sender, self.term, message.read_round)
 
     def take_idle_response(self, message: HeartbeatResponse, now_ms: int) -> bool:
         """Stand in for `step` with the response of a follower that has the whole log, if no read waits for it."""
         leadership, last_index = self._leadership, self.log.last_index
-        if leadership is None or message.term != self._term or message.in_memory_index:
+        if leadership is None or message.term != self.term or message.in_memory_index:
             return False
         progress = leadership.replication.progress.get(message.sender)
         if (
@@ -299,7 +295,7 @@ class Raft:
             or progress.match_index != last_index
             or progress.state is not ProgressState.REPLICATE
             or now_ms >= leadership.replication.quorum_deadline_ms
-            or (message.read_round and not leadership.reads.is_idle)
+            or (message.read_round and leadership.reads.waiting)
             or self._election.is_leader_unproven
             or not self._following.is_writable
         ):
@@ -310,36 +306,34 @@ class Raft:
     # -- output
 
     def ready(self) -> Ready | None:
-        """Return what the caller has to write, send and apply now, or None. Nothing is returned twice."""
-        chunks: list[ChunkToSend] = []
-        if self._leadership is not None:
-            self._collect_leader_output(self._leadership, chunks)
-        self._forward_reads()
-        log, following = self.log, self._following
-        state = HardState(self._term, self._vote, 0, following.damaged, following.incomplete)
+        """Return what the caller has to write, send and apply now, or None. Nothing is returned twice, and nothing is
+        left for the next call but committed entries beyond `apply_bytes_max`."""
+        log, following, leadership = self.log, self._following, self._leadership
+        chunks = self._lead(leadership) if leadership is not None and leadership.replication.progress else ()
+        reads: Sequence[ReadResult] = ()
+        if self._reads.has_news or (leadership is not None and leadership.reads.waiting):
+            self._forward_reads()
+            reads = self._reads.take_results()
+        state = self.term, self._vote, 0, following.damaged, following.incomplete
         changed = state != self._handed_out
+        must_write, must_apply = changed or log.written_index < log.last_index, log.applied < log.commit
         if not (
-            changed
-            or chunks
-            or self._now
-            or self._after
-            or log.has_unwritten
-            or log.commit > log.applied
-            or self._reads.has_news
-            or following.installed is not None
+            must_write or must_apply or self._now or self._after or chunks or reads or following.installed
         ):
             return None
         self._number += 1
         if changed:
-            self._handed_out = state
-            self._hard_state_writes.append((self._number, state))
-        first_index, entries = log.take_unwritten(self._number)
-        prev_term = log.term_at(first_index - 1)
+            self._handed_out = HardState(*state)
+            self._hard_state_writes.append((self._number, self._handed_out))
+        first_index, entries = log.take_unwritten(self._number) if must_write else (0, [])
+        prev_term = log.term_at(first_index - 1) if must_write else 0
         assert prev_term is not None, (first_index, log.base_index)
-        committed_first, committed = log.take_committed(self.config.apply_bytes_max)
+        committed_first, committed = (
+            log.take_committed(self.config.apply_bytes_max) if must_apply else (0, [])
+        )
         ready = Ready(
             self._number,
-            self._following.take_installed(),
+            following.installed and following.take_installed(),
             self.hard_state if changed else None,
             log.commit,
             first_index,
@@ -350,21 +344,25 @@ class Raft:
             chunks,
             committed_first,
             committed,
-            self._reads.take_results(),
+            reads,
         )
         self._now, self._after = [], []
         return ready
 
-    def _collect_leader_output(self, leadership: LeaderState, chunks: list[ChunkToSend]) -> None:
-        for item in leadership.replication.appends(self.snapshot):
+    def _lead(self, leadership: LeaderState) -> list[ChunkToSend]:
+        """Queue a leader's appends and its handover, and return the snapshot chunks that it has to send."""
+        chunks = []
+        for item in leadership.replication.appends(self._following.snapshot):
             if isinstance(item, ChunkToSend):
                 chunks.append(item)
             else:
                 self._now.append(item)
-        self._now.extend(leadership.handover())
-        if leadership.is_over:
-            # The last messages of the removed leader still leave with this `Ready`.
-            self._become_follower(self._term, None)
+        if leadership.transfer_to != NO_NODE or self.node_id not in self._membership.configuration.voters:
+            self._now.extend(leadership.handover())
+            if leadership.is_over:
+                # The last messages of the removed leader still leave with this `Ready`.
+                self._become_follower(self.term, None)
+        return chunks
 
     def _forward_reads(self) -> None:
         """Ask the leader for the read index of new reads. On the leader, answer those that a quorum has confirmed."""
@@ -372,7 +370,7 @@ class Raft:
         if self._leadership is not None:
             self._now.extend(self._leadership.serve_reads(read_id, self._reads))
         elif read_id is not None and self.leader_id != NO_NODE:
-            self._now.append(ReadIndexRequest(self.node_id, self.leader_id, self._term, read_id))
+            self._now.append(ReadIndexRequest(self.node_id, self.leader_id, self.term, read_id))
         elif read_id is not None:
             self._reads.finish(read_id, None)
 
@@ -385,7 +383,7 @@ class Raft:
         if message.to != self.node_id or sender == self.node_id:
             return False
         is_request = isinstance(message, _REQUESTS)
-        return is_request or sender in self.configuration.members or sender == self.leader_id
+        return is_request or sender in self._membership.configuration.members or sender == self.leader_id
 
     def _accept_newer_term(self, message: Message, now_ms: int) -> bool:
         """Adopt the newer term of `message`, except for pre-votes. Return False if the message is to be ignored."""
@@ -401,7 +399,7 @@ class Raft:
     def _reject_older_term(self, message: Message) -> None:
         """Answer a request of an older term with the current term. A stale leader is answered too, so that it steps
         down: voters ignore a node whose term ran ahead while they have a leader, so it could never rejoin otherwise."""
-        header = self.node_id, message.sender, self._term
+        header = self.node_id, message.sender, self.term
         if isinstance(message, FromLeader):
             self._now.append(HeartbeatResponse(*header))
         elif isinstance(message, PreVoteRequest):
@@ -415,8 +413,8 @@ class Raft:
         return self.role == Role.LEADER or (self.leader_id != NO_NODE and self._election.has_lease(now_ms))
 
     def _become_follower(self, term: int, now_ms: int | None) -> None:
-        if term > self._term:
-            self._term, self._vote = term, NO_NODE
+        if term > self.term:
+            self.term, self._vote = term, NO_NODE
         if self._leadership is not None:
             self._leadership = None
             if now_ms is not None:  # a node that was removed has no deadline to set
@@ -427,10 +425,10 @@ class Raft:
         self._reads.fail_all()
 
     def _follow(self, leader_id: int, now_ms: int) -> None:
-        assert self.role != Role.LEADER, f"two leaders in term {self._term}: {self.node_id} and {leader_id}"
+        assert self.role != Role.LEADER, f"two leaders in term {self.term}: {self.node_id} and {leader_id}"
         if self.role != Role.FOLLOWER:
-            self._become_follower(self._term, now_ms)
-        assert self.leader_id in (NO_NODE, leader_id), (self._term, self.leader_id, leader_id)
+            self._become_follower(self.term, now_ms)
+        assert self.leader_id in (NO_NODE, leader_id), (self.term, self.leader_id, leader_id)
         self.leader_id = leader_id
         self._election.on_leader_contact(leader_id, now_ms)
 
@@ -441,20 +439,20 @@ class Raft:
         if self._is_alone:
             self._become_candidate(now_ms, is_transfer=False)
             return
-        self._become_follower(self._term, now_ms)
+        self._become_follower(self.term, now_ms)
         self._election.begin(now_ms, is_pre_vote=True)
         self.role = Role.PRE_CANDIDATE
         self._election.record(self.node_id, True, self._following.incomplete)
-        self._now.extend(pre_vote_requests(self.node_id, self.configuration, self._term + 1, self.log))
+        self._now.extend(pre_vote_requests(self.node_id, self.configuration, self.term + 1, self.log))
 
     def _become_candidate(self, now_ms: int, *, is_transfer: bool) -> None:
-        self._become_follower(self._term, now_ms)
+        self._become_follower(self.term, now_ms)
         self.role = Role.CANDIDATE
-        self._term += 1
+        self.term += 1
         self._vote = self.node_id
         self._election.on_new_term(now_ms, is_transfer=is_transfer)
         self._election.begin(now_ms)
-        self._after.extend(vote_requests(self.node_id, self.configuration, self._term, self.log, is_transfer))
+        self._after.extend(vote_requests(self.node_id, self.configuration, self.term, self.log, is_transfer))
 
     def _count_votes(self, now_ms: int) -> None:
         result = self._election.result(self.configuration)
@@ -472,35 +470,37 @@ class Raft:
         self.emptied_voters = lacking if self.log.last_index else frozenset()
         self._following.incomplete = False
         self._leadership = LeaderState(
-            self.node_id, self._term, self.config, self.log, self._membership, now_ms
+            self.node_id, self.term, self.config, self.log, self._membership, now_ms
         )
 
     def _check_quorum(self, now_ms: int) -> None:
         """Step down if no quorum was heard for as long as followers wait for a silent leader."""
-        replication = self.replication
-        if replication is None or not replication.progress or now_ms < replication.quorum_deadline_ms:
+        if self._leadership is None:
+            return
+        replication = self._leadership.replication
+        if not replication.progress or now_ms < replication.quorum_deadline_ms:
             return
         if not replication.has_quorum(now_ms, self._election.patience_ms):
-            self._become_follower(self._term, now_ms)
+            self._become_follower(self.term, now_ms)
 
     # -- one method per message
 
     def _on_pre_vote_request(self, message: PreVoteRequest, now_ms: int) -> None:
         granted = (
-            message.term > self._term
+            message.term > self.term
             and self._following.can_vote
             and not self._has_lease(now_ms)
             and accepts_log(self.config, self.log, message)
         )
         if granted and self.role == Role.PRE_CANDIDATE and message.sender < self.node_id:
             self._election.give_way(now_ms)
-        term = message.term if granted else self._term
+        term = message.term if granted else self.term
         self._now.append(
             PreVoteResponse(self.node_id, message.sender, term, granted, self._following.incomplete)
         )
 
     def _on_pre_vote_response(self, message: PreVoteResponse, now_ms: int) -> None:
-        if self.role == Role.PRE_CANDIDATE and (not message.granted or message.term == self._term + 1):
+        if self.role == Role.PRE_CANDIDATE and (not message.granted or message.term == self.term + 1):
             self._election.record(message.sender, message.granted, message.incomplete)
             self._count_votes(now_ms)
 
@@ -511,7 +511,7 @@ class Raft:
             self._vote = message.sender
             self._election.reset_deadline(now_ms)
         incomplete = self._following.incomplete
-        self._after.append(VoteResponse(self.node_id, message.sender, self._term, granted, incomplete))
+        self._after.append(VoteResponse(self.node_id, message.sender, self.term, granted, incomplete))
 
     def _on_vote_response(self, message: VoteResponse, now_ms: int) -> None:
         if self.role == Role.CANDIDATE:
@@ -543,7 +543,7 @@ class Raft:
 
     def _on_read_index_request(self, message: ReadIndexRequest, now_ms: int) -> None:
         if self._leadership is None or not self._leadership.on_read_request(message):
-            self._now.append(ReadIndexRejected(self.node_id, message.sender, self._term, message.read_id))
+            self._now.append(ReadIndexRejected(self.node_id, message.sender, self.term, message.read_id))
 
     def _on_read_index(self, message: ReadIndexAccepted | ReadIndexRejected, now_ms: int) -> None:
         index = message.index if isinstance(message, ReadIndexAccepted) else None

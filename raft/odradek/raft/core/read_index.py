@@ -25,27 +25,23 @@ class ReadResult:
 class ReadRounds:
     """Batches linearizable reads on the leader. A batch is served once a quorum answers a round of heartbeats."""
 
-    __slots__ = ("_acknowledged", "_gathered", "_node_id", "_rounds", "_waiting", "_waiting_max", "number")
+    __slots__ = ("_acknowledged", "_gathered", "_node_id", "_rounds", "_waiting_max", "number", "waiting")
 
     def __init__(self, node_id: int, waiting_max: int) -> None:
         self._node_id = node_id
         self._waiting_max = waiting_max
-        self._waiting = 0
+        self.waiting = 0
         # The newest round; 0 before the first.
         self.number = 0
         self._gathered: list[tuple[int, int]] = []
         self._rounds: deque[tuple[int, int, list[tuple[int, int]]]] = deque()
         self._acknowledged: dict[int, int] = {}
 
-    @property
-    def is_idle(self) -> bool:
-        return not self._waiting
-
     def gather(self, reader: int, read_id: int) -> bool:
         """Queue a read of node `reader` for the next round. Return False if too many wait."""
-        if self._waiting >= self._waiting_max:
+        if self.waiting >= self._waiting_max:
             return False
-        self._waiting += 1
+        self.waiting += 1
         self._gathered.append((reader, read_id))
         return True
 
@@ -74,28 +70,30 @@ class ReadRounds:
         while self._rounds and self._rounds[0][0] <= number:
             _, index, readers = self._rounds.popleft()
             confirmed += [(reader, read_id, index) for reader, read_id in readers]
-        self._waiting -= len(confirmed)
+        self.waiting -= len(confirmed)
         return confirmed
 
 
 class PendingReads:
     """Tracks this node's linearizable reads until the leader answers or they time out."""
 
-    __slots__ = ("_deadlines", "_next_id", "_open", "_results")
+    __slots__ = ("_next_id", "_open", "_results", "deadlines", "has_news")
 
     def __init__(self, random: Random) -> None:
         self._next_id = random.randrange(1, READ_ID_MAX)
         self._open: int | None = None
         # By read id, oldest first. No read times out before an older one.
-        self._deadlines: dict[int, int] = {}
+        self.deadlines: dict[int, int] = {}
         self._results: list[ReadResult] = []
+        self.has_news = False
+        """Whether a read has begun or ended since the last `take_results`."""
 
     def open(self, deadline_ms: int) -> int:
         """Begin a read and return its id. It shares the id of a read that is not sent to the leader yet, if any."""
         if self._open is None:
-            self._open = self._next_id
+            self._open, self.has_news = self._next_id, True
             self._next_id += 1
-            self._deadlines[self._open] = deadline_ms
+            self.deadlines[self._open] = deadline_ms
         return self._open
 
     def take_open(self) -> int | None:
@@ -105,19 +103,20 @@ class PendingReads:
 
     def finish(self, read_id: int, index: int | None) -> None:
         """Complete a read with its index, or fail it with None. Only the first result counts."""
-        if self._deadlines.pop(read_id, None) is not None:
+        if self.deadlines.pop(read_id, None) is not None:
             self._results.append(ReadResult(read_id, index))
+            self.has_news = True
 
     def fail_all(self) -> None:
         """Fail all reads, because the leader that was asked will not answer."""
         self._open = None
-        for read_id in list(self._deadlines):
+        for read_id in list(self.deadlines):
             self.finish(read_id, None)
 
     def on_timer(self, now_ms: int) -> None:
         """Fail the reads that have timed out."""
-        while self._deadlines:
-            read_id, deadline_ms = next(iter(self._deadlines.items()))
+        while self.deadlines:
+            read_id, deadline_ms = next(iter(self.deadlines.items()))
             if deadline_ms > now_ms:
                 return
             if read_id == self._open:
@@ -126,12 +125,8 @@ class PendingReads:
 
     @property
     def next_deadline(self) -> int | None:
-        return next(iter(self._deadlines.values()), None)
+        return next(iter(self.deadlines.values()), None)
 
     def take_results(self) -> list[ReadResult]:
-        results, self._results = self._results, []
+        results, self._results, self.has_news = self._results, [], False
         return results
-
-    @property
-    def has_news(self) -> bool:
-        return bool(self._results) or self._open is not None

@@ -150,40 +150,36 @@ class RaftReplicator:
         commit = min(self.progress[member].match_index, self._log.commit)
         return Heartbeat(self._node_id, member, self._term, commit, read_round)
 
-    def appends(self, snapshot: SnapshotMeta | None) -> Iterator[AppendRequest | ChunkToSend]:
-        """Yield all appends and snapshot chunks that flow control allows now. `snapshot` is the newest stored one."""
+    def appends(self, snapshot: SnapshotMeta | None) -> list[AppendRequest | ChunkToSend]:
+        """Return all appends and snapshot chunks that flow control allows now. `snapshot` is the newest stored one."""
+        config, log, messages = self._config, self._log, []
+        announced = log.commit
+        if not config.announces_commits:  # a new leader and new members are announced all the same
+            announced = min(announced, max(self.term_start_index, self._membership.index))
         for voter, progress in self.progress.items():
-            while (message := self._next_for(voter, progress, snapshot)) is not None:
-                yield message
+            while (
+                progress.next_index <= log.last_index
+                or progress.sent_commit < announced
+                or progress.state != ProgressState.REPLICATE
+            ) and not progress.is_paused(config.inflight_appends_max, config.inflight_bytes_max):
+                messages.append(self._next_for(voter, progress, snapshot))
+        return messages
 
     def _next_for(
         self, voter: int, progress: PeerProgress, snapshot: SnapshotMeta | None
-    ) -> AppendRequest | ChunkToSend | None:
-        config, log = self._config, self._log
-        if progress.is_paused(config.inflight_appends_max, config.inflight_bytes_max):
-            return None
+    ) -> AppendRequest | ChunkToSend:
         if progress.state == ProgressState.SNAPSHOT:
             return self._next_chunk(voter, progress)
-        prev_index = progress.next_index - 1
+        log, prev_index = self._log, progress.next_index - 1
         prev_term = log.term_at(prev_index)
         if prev_term is None:
             # The entries it needs were compacted.
             assert snapshot is not None and snapshot.index >= log.base_index, (snapshot, log.base_index)
             progress.begin_snapshot(snapshot)
             return self._next_chunk(voter, progress)
-        last_index = log.last_index
-        announced = log.commit
-        if not config.announces_commits:  # a new leader and new members are announced all the same
-            announced = min(announced, max(self.term_start_index, self._membership.index))
-        nothing_new = prev_index >= last_index and progress.sent_commit >= announced
-        if nothing_new and progress.state == ProgressState.REPLICATE:
-            return None
-        entries = (
-            log.entries(prev_index + 1, last_index, config.append_bytes_max)
-            if prev_index < last_index
-            else []
-        )
-        size = sum(len(entry.data) for entry in entries)
+        entries, size = log.entries(prev_index + 1, log.last_index, self._config.append_bytes_max), 0
+        for entry in entries:
+            size += len(entry.data)
         # A committed entry of this term would tell a follower that lost its log that it counts again.
         commit = min(log.commit, self.term_start_index - 1) if progress.recovery_index else log.commit
         progress.on_sent(prev_index + len(entries), size, commit)

@@ -71,7 +71,8 @@ def test_reads_of_one_turn_share_an_id_and_later_ones_do_not():
     subject = PendingReads(Random(1))
     first = subject.open(100)
     assert subject.open(105) == first and subject.has_news
-    assert subject.take_open() == first and subject.take_open() is None and not subject.has_news
+    assert subject.take_open() == first and subject.take_open() is None
+    assert not subject.take_results() and not subject.has_news
     assert subject.open(110) == first + 1
 
 
