@@ -5,8 +5,9 @@ majority of both halves. Source: Raft thesis 3.4, 3.6, 4.3.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import IntEnum
+from functools import cached_property
 
 
 class VoteResult(IntEnum):
@@ -45,7 +46,7 @@ def vote_result(
     return VoteResult.PENDING if is_open else VoteResult.LOST
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Configuration:
     """The voters and learners of a Raft group. Learners get the log, but never count towards a quorum. During a change
     of voters (joint consensus), `incoming` has the new ones and `outgoing` the old ones, which may be learners too."""
@@ -53,21 +54,25 @@ class Configuration:
     incoming: frozenset[int]
     outgoing: frozenset[int] = frozenset()
     learners: frozenset[int] = frozenset()
-    voters: frozenset[int] = field(init=False, repr=False, compare=False)
-    members: frozenset[int] = field(init=False, repr=False, compare=False)
-    """All nodes that get the log: voters and learners."""
 
     def __post_init__(self) -> None:
         if not self.incoming:
             raise ValueError("a configuration needs at least one voter")
         if both := self.incoming & self.learners:
             raise ValueError(f"voters cannot be learners at once: {sorted(both)}")
-        object.__setattr__(self, "voters", self.incoming | self.outgoing)
-        object.__setattr__(self, "members", self.voters | self.learners)
 
     @property
     def is_joint(self) -> bool:
         return bool(self.outgoing)
+
+    @cached_property
+    def voters(self) -> frozenset[int]:
+        return self.incoming | self.outgoing
+
+    @cached_property
+    def members(self) -> frozenset[int]:
+        """All nodes that get the log: voters and learners."""
+        return self.voters | self.learners
 
     def vote_result(self, votes: Mapping[int, bool], incomplete: Collection[int] = ()) -> VoteResult:
         result = vote_result(self.incoming, votes, incomplete)
