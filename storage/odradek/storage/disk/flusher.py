@@ -83,6 +83,10 @@ class Flusher(ABC):
 
         It submits nothing. A DiskError from it counts as a failed sync.
         """
+        self.is_eager = False
+        """Whether a round may begin inside `submit`. For a user that collects the writes of a turn itself."""
+        self.guard: Post = operator.call
+        """Runs a report that arises on the loop thread, and so does not pass `post`."""
         self._ended_syncs = 0
         self._beside: dict[_RunningSync, str] = {}  # with its path
 

@@ -173,6 +173,12 @@ class OsFile:
         fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
         self._used = True
         try:
+            if os.pwrite(fd, data, offset) == len(data):
+                return
+        except OSError as error:
+            if error.errno not in NO_SPACE:
+                raise _translate(self.path, error) from error
+        try:  # a file system that copies on write needs space even for this
             self._disk.reserves.call(self.path, _write_all, fd, data, offset)
         except OSError as error:
             raise _translate(self.path, error) from error

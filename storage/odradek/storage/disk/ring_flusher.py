@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import select
 from collections.abc import Collection, Container
 from time import perf_counter_ns
 
@@ -47,12 +46,12 @@ class RingFlusher(Flusher):
         self._next = SyncRound()
         self._running: SyncRound | None = None
         self._waiting: list[OsFile] = []  # files of the running round that are not in the ring yet
-        self._held: list[tuple[OsFile, int]] = []  # files in the ring, in the order of submission
-        self._left = 0
+        self._held: dict[int, OsFile] = {}  # files in the ring, by their pinned descriptors
+        self._in_thread = 0
         self._scheduled = False
         self._thread = ThreadFlusher(name, loop.call_soon_threadsafe, self._fail)
         self._started_ns = 0
-        loop.add_reader(self._ring.event, self._on_completed)
+        loop.add_reader(self._ring.fd, self._on_completed)
 
     @property
     def progress(self) -> int:
@@ -63,53 +62,51 @@ class RingFlusher(Flusher):
         next_round.targets[target] = None
         next_round.logs[log] = (end_offset, generation)
         if self._running is None and not self._scheduled:
-            self._scheduled = True
-            self._loop.call_soon(self._begin)
+            if self.is_eager:
+                self._begin()
+            else:
+                self._scheduled = True
+                self._loop.call_soon(self._begin)
 
     def has_failed_after(self, paths: Container[str]) -> bool:
         if self._held and self._running is not None and self._running.syncs_any(paths):
-            while self._left and not self.failed:
-                select.select([self._ring.event], [], [])
-                self._take_completions()
-            os.eventfd_write(self._ring.event, 1)  # the loop ends the round, as the caller expects no reports
+            self._wait_for_ring()
+            self._loop.call_soon(self._go_on)  # not at once, as the caller expects no reports
         return self.failed or self._thread.has_failed_after(paths) or super().has_failed_after(paths)
 
+    def _wait_for_ring(self) -> None:
+        while self._held and not self.failed:
+            self._ring.wait()
+            self._take_completions()
+
     def close(self) -> None:
-        """Sync and report what was submitted, blocking until that is done, and close the ring."""
+        """Sync and report what was submitted, blocking until that is done, and close the ring. Idempotent."""
+        if self._ring.fd < 0:
+            return
+        self._wait_for_ring()
+        self._thread.close()  # waits for a round that runs in the thread
+        self._loop.remove_reader(self._ring.fd)
+        self._ring.close()
+        running, self._running, self.is_syncing = self._running, None, False
+        self._scheduled = True  # so that no submission begins a round
         try:
-            self._end_running()
+            if running is not None:
+                self._end_blocking(running, self._waiting)
         finally:
-            try:
-                self._end_next()
-            finally:
-                self._loop.remove_reader(self._ring.event)
-                self._ring.close()
+            last, self._next = self._next, SyncRound()
+            self._end_blocking(last, last.targets)
 
-    def _end_running(self) -> None:
-        try:
-            while self._held and not self.failed:
-                select.select([self._ring.event], [], [])
-                self._on_completed()
-        finally:
-            self._thread.close()  # waits for a round that runs in the thread
-        if self._running is not None and not self._thread.failed:
-            self._left = 0
-            sync_each(self._syncs_beside(self._running))
-            self._finish_running()
-
-    def _end_next(self) -> None:
-        last, self._next = self._next, SyncRound()
-        if self.failed:
+    def _end_blocking(self, round_: SyncRound, unsynced: Collection[Syncable]) -> None:
+        if self.failed or self._thread.failed:
             return
         try:
             self.before_round()
-            sync_each(last.targets)
+            sync_each(unsynced)
         except DiskError as error:
             self._fail(error)
-            return
-        sync_each(self._syncs_beside(last))
+        sync_each(self._syncs_beside(round_))
         if not self.failed:
-            last.report()
+            self.guard(round_.report)
 
     # -- a round
 
@@ -126,97 +123,89 @@ class RingFlusher(Flusher):
         self.is_syncing = True
         self._started_ns = perf_counter_ns()
         self._next = SyncRound()
-        held = [target for target in running.targets if isinstance(target, OsFile)]
-        if len(held) == len(running.targets):
-            self._waiting = held
-            self._submit_some()
-        else:
-            self._begin_in_thread(running.targets)
+        for target in running.targets:
+            if not isinstance(target, OsFile):
+                self._sync_in_thread(running.targets)
+                return
+            self._waiting.append(target)
+        self._sync_in_ring()
 
-    def _submit_some(self) -> None:
-        running, waiting = self._running, self._waiting
-        assert running is not None
+    def _sync_in_ring(self) -> None:
+        """Start the syncs of as many waiting files as there are places and descriptors."""
+        waiting, held = self._waiting, self._held
         try:
-            while waiting and len(self._held) < self._ring.capacity:
+            while waiting and len(held) < self._ring.capacity:
                 try:
                     descriptor = waiting[-1].pin()
                 except DiskFullError:
-                    if self._held:
-                        break  # the syncs under way will free their descriptors
-                    self._waiting = []
-                    self._begin_in_thread(running.targets)  # a thread can wait for a descriptor
-                    return
-                target = waiting.pop()
+                    break
                 if descriptor >= 0:
-                    self._held.append((target, descriptor))
+                    held[descriptor] = waiting.pop()
                 else:
-                    target.unpin(descriptor)
-            started = self._ring.submit([descriptor for _, descriptor in self._held])
-            self._left = started
-            if started < len(self._held):
-                refused, self._held = self._held[started:], self._held[:started]
-                for target, descriptor in refused:
-                    target.unpin(descriptor)
-                    waiting.append(target)
-                if not started:
-                    self._waiting = []
-                    self._begin_in_thread(waiting)
-                    return
+                    waiting.pop().unpin(descriptor)
+            started = self._ring.submit(held)
         except (DiskError, OSError) as error:
             self._fail(error if isinstance(error, DiskError) else DiskSyncError(self._name, str(error)))
             return
-        if not self._left:
+        while len(held) > started:
+            descriptor, refused = held.popitem()
+            refused.unpin(descriptor)
+            waiting.append(refused)
+        if held:
+            return
+        if waiting:
+            self._sync_in_thread(
+                waiting
+            )  # a thread can wait for a descriptor, and needs no place in the ring
+        else:
             self._go_on()
 
     def _on_completed(self) -> None:
-        self._take_completions()
-        if not self._left:
-            self._held.clear()
+        if self._take_completions() and not self._held:
             self._go_on()
 
-    def _take_completions(self) -> None:
+    def _take_completions(self) -> bool:
+        """Note the syncs that have ended in the ring. Returns False if there are none."""
         failure: DiskError | None = None
-        for number, result in self._ring.completed():
-            target, descriptor = self._held[number]
-            target.unpin(descriptor)
-            self._left -= 1
+        for descriptor, result in (completed := self._ring.completed()):
+            file = self._held.pop(descriptor)
+            file.unpin(descriptor)
             self._ended_syncs += 1
             if result < 0:
-                failure = DiskSyncError(target.path, os.strerror(-result))
+                failure = DiskSyncError(file.path, os.strerror(-result))
         if failure is not None:
             self._fail(failure)
+        return bool(completed)
 
     def _go_on(self) -> None:
-        if self._waiting and not self.failed:
-            self._submit_some()
-        elif self._beside and self._running is not None and (others := self._syncs_beside(self._running)):
-            self._begin_in_thread(others)
-        else:
-            self._finish_running()
-
-    def _finish_running(self) -> None:
-        running, self._running = self._running, None
-        self.is_syncing = False
+        """Continue the running round when its started syncs have ended: start the others, or report it."""
+        running = self._running
         if self.failed or running is None:
-            return
-        self._count(running, perf_counter_ns() - self._started_ns)
-        try:
-            running.report()
-        finally:
-            if self._next.targets and not self._scheduled:
-                # Not at once, so that appends which the reports trigger in this turn join the next round.
-                self._scheduled = True
-                self._loop.call_soon(self._begin)
+            self._running, self.is_syncing = None, False
+        elif self._waiting:
+            self._sync_in_ring()
+        elif self._beside and (others := self._syncs_beside(running)):
+            self._sync_in_thread(others)
+        else:
+            self._running, self.is_syncing = None, False
+            self._count(running, perf_counter_ns() - self._started_ns)
+            try:
+                if not self.failed:  # a sync beside the round may just have failed
+                    self.guard(running.report)
+            finally:
+                if self._next.targets and not self._scheduled:
+                    # Not at once, so that appends which the reports trigger in this turn join the next round.
+                    self._scheduled = True
+                    self._loop.call_soon(self._begin)
 
-    def _begin_in_thread(self, targets: Collection[Syncable]) -> None:
-        self._left = len(targets)
-        for number, target in enumerate(targets):
-            self._thread.submit(self, number + 1, 0, target)
+    def _sync_in_thread(self, rest: Collection[Syncable]) -> None:
+        self._waiting, self._in_thread = [], len(rest)
+        for number, target in enumerate(rest, 1):
+            self._thread.submit(self, number, 0, target)
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
-        """Called when the fallback thread has synced the first `end_offset` targets of the running round."""
-        if self._running is not None and end_offset == self._left:
-            self._left = 0
+        """Called when the fallback thread has synced the first `end_offset` of its targets."""
+        if end_offset == self._in_thread:
             self._go_on()
 
     def _fail(self, error: DiskError) -> None:

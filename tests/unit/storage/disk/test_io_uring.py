@@ -1,8 +1,9 @@
 """The ring itself: numbers come back, errors too, and the counters wrap."""
 
+import ctypes
 import errno
 import os
-import select
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -20,21 +21,20 @@ def _ring():
 def _all(ring, count):
     found = {}
     while len(found) < count:
-        select.select([ring.event], [], [])
+        ring.wait()
         found.update(ring.completed())
     return found
 
 
-def test_every_descriptor_is_answered_by_its_place(tmp_path):
+def test_every_descriptor_is_answered(tmp_path):
     ring = _ring()
     assert ring.capacity >= 8
     good = os.open(tmp_path / "f", os.O_CREAT | os.O_RDWR)
     pipe, other = os.pipe()
     for _ in range(100):  # several times around the ring
-        ring.submit([good, pipe, good])
-        results = _all(ring, 3)
-        assert results[0] == results[2] == 0 and results[1] < 0
-    assert ring.completed() == []
+        ring.submit([good, pipe, other])
+        assert _all(ring, 3) == {good: 0, pipe: -errno.EINVAL, other: -errno.EINVAL}
+    assert ring.completed() == [] and not ring.wait(0)
     for descriptor in (good, pipe, other):
         os.close(descriptor)
     ring.close()
@@ -55,26 +55,29 @@ def test_other_systems_are_told_apart(monkeypatch):
         SyncRing()
 
 
-@pytest.mark.parametrize("missing", ["one mapping", "entering", "an answer"])
+@pytest.mark.parametrize("missing", ["one mapping", "entering", "an answer", "more workers"])
 def test_a_kernel_that_serves_half_of_it_is_told_at_once(missing, monkeypatch):
     """Older kernels map each ring apart; a sandbox may let a ring be made and not used."""
     _ring().close()
     before = os.listdir("/proc/self/fd")
-    call = SyncRing._system_call
+    library = ctypes.PyDLL(None, use_errno=True)
+    call, forbidden = library.syscall, {"entering": io_uring._ENTER, "more workers": io_uring._REGISTER}
 
-    def restricted(ring, number, *rest):
-        if number == io_uring._ENTER and missing == "entering":
-            raise PermissionError(errno.EPERM, "forbidden")
+    def restricted(number, *rest):
+        if number == forbidden.get(missing):
+            ctypes.set_errno(errno.EPERM)
+            return -1
         if number == io_uring._ENTER and missing == "an answer":
             return int(rest[1])
-        result = call(ring, number, *rest)
-        if number == io_uring._SETUP and missing == "one mapping":
-            rest[1][20] = b"\xfe"
+        result = call(number, *rest)
+        if number == io_uring._SETUP:
+            rest[1][20:22] = b"\xfe\xff" if missing == "one mapping" else b"\xff\xff"
         return result
 
-    monkeypatch.setattr(SyncRing, "_system_call", restricted)
-    monkeypatch.setattr(io_uring, "_PROBE_S", 0.001)
-    with pytest.raises(OSError, match=r"forbidden|mapping|answer"):
+    library.syscall = restricted
+    monkeypatch.setattr(ctypes, "PyDLL", lambda *_, **__: library)
+    monkeypatch.setattr(io_uring, "_PROBE_MS", 1)
+    with pytest.raises(OSError, match=r"permitted|mapping|answer"):
         SyncRing(8)
     assert os.listdir("/proc/self/fd") == before
 
@@ -82,22 +85,19 @@ def test_a_kernel_that_serves_half_of_it_is_told_at_once(missing, monkeypatch):
 def test_what_the_kernel_does_not_take_is_told_and_not_under_way(tmp_path, monkeypatch):
     ring = _ring()
     good = os.open(tmp_path / "f", os.O_CREAT | os.O_RDWR)
-    call = ring._system_call
-    answers = [errno.EINTR, 0, errno.EAGAIN]
+    call, answers = ring._call, [errno.EINTR, errno.EAGAIN]
 
     def scripted(number, descriptor, count, *rest):
-        answer = answers.pop(0) if answers else 0
-        if answer:
-            raise OSError(answer, os.strerror(answer))
-        return call(number, descriptor, min(count, 2), *rest)
+        if answers:
+            ctypes.set_errno(answers.pop())
+            return -1
+        return call(number, descriptor, 1, *rest)
 
-    monkeypatch.setattr(ring, "_system_call", scripted)
-    assert ring.submit([good, good, good]) == 2
-    assert _all(ring, 2) == {0: 0, 1: 0}
-    assert ring.submit([good]) == 1
-    assert _all(ring, 1) == {0: 0} and ring.completed() == []
-    answers[:] = [errno.EINTR] * 1000
-    assert ring.submit([good]) == 0
+    monkeypatch.setattr(ring, "_call", scripted)
+    assert ring.submit([0]) == ring.submit([0]) == 0
+    for _ in range(2):
+        assert ring.submit([good, 0]) == 1
+        assert _all(ring, 1) == {good: 0} and ring.completed() == []
     answers[:] = [errno.EBADF]
     with pytest.raises(OSError, match=os.strerror(errno.EBADF)):
         ring.submit([good])
@@ -108,3 +108,16 @@ def test_what_the_kernel_does_not_take_is_told_and_not_under_way(tmp_path, monke
 def test_a_processor_that_reorders_reads_gets_no_ring(monkeypatch):
     monkeypatch.setattr(os, "uname", lambda: os.uname_result(("Linux", "host", "6.1", "1", "aarch64")))
     assert not is_supported()
+
+
+def test_a_full_ring_leaves_workers_for_the_others():
+    def limit_of_thread():
+        ring, limits = _ring(), (ctypes.c_uint * 2)()
+        refused = ring._call(io_uring._REGISTER, ring.fd, io_uring._REGISTER_MAX_WORKERS, limits, 2)
+        ring.close()
+        if refused:
+            pytest.skip("in this kernel each ring has its own workers")
+        return limits[0]
+
+    with ThreadPoolExecutor(1) as new_thread:
+        assert new_thread.submit(limit_of_thread).result() > 64

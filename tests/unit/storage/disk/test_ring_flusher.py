@@ -153,7 +153,7 @@ async def test_what_the_kernel_does_not_take_is_synced_here(tmp_path, monkeypatc
     failures = []
     ring = flusher(failures)
     submit = ring._ring.submit
-    monkeypatch.setattr(ring._ring, "submit", lambda descriptors: submit(descriptors[:taken]) if taken else 0)
+    monkeypatch.setattr(ring._ring, "submit", lambda descriptors: submit(list(descriptors)[:taken]))
     log = Log()
     for number, file in enumerate(files(tmp_path, 3)):
         ring.submit(log, number + 1, 0, file)
@@ -183,7 +183,7 @@ async def test_a_listener_that_raises_stops_neither_the_next_round_nor_the_end(t
     ring.submit(Raising(), 2, 0, first)
     with pytest.raises(ValueError, match="listener"):
         ring.close()
-    assert ring._ring.event < 0
+    assert ring._ring.fd < 0
 
 
 async def test_without_io_uring_a_thread_does_it(monkeypatch):
@@ -221,3 +221,31 @@ async def test_a_file_without_a_descriptor_is_synced_when_there_is_one(tmp_path,
     await until(lambda: bool(log.flushed))
     assert log.flushed == [(5, 0)] and set(synced) == set(targets) and not failures
     ring.close()
+
+
+@needs_ring
+async def test_an_eager_round_begins_at_once_and_reports_through_the_guard(tmp_path):
+    ring, log, (file,), reports = flusher([]), Log(), files(tmp_path, 1), []
+    ring.is_eager, ring.guard = True, reports.append
+    ring.submit(log, 1, 0, file)
+    assert ring.is_syncing
+    await until(lambda: bool(reports))
+    ring.submit(log, 2, 0, file)
+    ring.close()
+    ring.close()
+    assert not log.flushed
+    for report in reports:
+        report()
+    assert log.flushed == [(1, 0), (2, 0)]
+
+
+@needs_ring
+@pytest.mark.parametrize("in_thread", [False, True])
+async def test_closing_reports_nothing_after_a_round_that_fails_meanwhile(tmp_path, in_thread):
+    ring, log, (file, *others) = flusher([]), Log(), files(tmp_path, 70)
+    for target in Broken(), *([Target()] if in_thread else others):  # the first gets no place in the ring
+        ring.submit(log, 1, 0, target)
+    ring._begin()
+    ring.submit(log, 2, 0, file)
+    ring.close()
+    assert not log.flushed and ring.has_failed_after(())
