@@ -178,7 +178,7 @@ class SimDisk(MemoryDisk):
         loop = asyncio.get_running_loop()
         return Worker(lambda step: loop.call_later(self.sync_time_s(), step))
 
-    def flusher(self, name, post, on_failure, *, is_isolated=True):
+    def flusher(self, name, post, on_failure):
         """See `FlusherFactory`."""
         return DelayedFlusher(self, name, post, on_failure)
 

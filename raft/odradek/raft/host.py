@@ -183,7 +183,8 @@ class RaftHost:
     def _new_flusher(self, name: str) -> Flusher:
         """Create a flusher (it runs fsyncs) for one kind of Raft file, so that it never waits for other files'
         syncs."""
-        flusher = self._flusher_factory(name, self._post, self._fail, is_isolated=True)
+        flusher = self._flusher_factory(name, self._post, self._fail)
+        flusher.guard = self._guard
         self.sync_durations[name] = flusher.durations
         self._flushers.append(flusher)
         return flusher

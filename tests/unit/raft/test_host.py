@@ -1,7 +1,6 @@
 """A host with its groups: start and stop, shared writes, snapshots, and disks that fail."""
 
 import asyncio
-import threading
 from copy import deepcopy
 from dataclasses import replace
 from random import Random
@@ -146,7 +145,6 @@ class TestOneNode:
         path = f"{tmp_path}/raft"
         host = RaftHost(1, OsDisk(), path, flusher=ring_or_thread(asyncio.get_running_loop()))
         group, machine = await open_one(host)
-        assert "flush raft-wal" in [thread.name for thread in threading.enumerate()], "not behind bulk data"
         assert any(host.sync_durations["raft-wal"])
         await asyncio.gather(*(group.propose(b"%d" % number) for number in range(500)))
         group.take_snapshot()
@@ -158,6 +156,16 @@ class TestOneNode:
 
 
 class TestFailures:
+    async def test_an_error_after_a_real_sync_stops_the_host(self, tmp_path):
+        flusher = ring_or_thread(asyncio.get_running_loop())
+        host = RaftHost(1, OsDisk(), f"{tmp_path}/raft", flusher=flusher)
+        group, _ = await open_one(host)
+        host._context.wal.append(lambda number: 1 / number, 0, group.group_id, None, 0, 0, (), 0)
+        with pytest.raises(RaftStoppedError):
+            await asyncio.wait_for(group.propose(b"a"), 10)
+        assert isinstance(host.failure, ZeroDivisionError)
+        await host.stop()
+
     @in_virtual_time
     async def test_a_failed_sync_acknowledges_nothing_any_more(self):
         disk, failures = new_disk(), list[Exception]()

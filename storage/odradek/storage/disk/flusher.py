@@ -142,11 +142,8 @@ class Flusher(ABC):
 class FlusherFactory(Protocol):
     """Creates the flusher of a directory. The classes `ThreadFlusher` and `SteppedFlusher` are such factories."""
 
-    def __call__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = False) -> Flusher:
-        """Create a flusher. With `is_isolated` it syncs in its own thread, so that another slow disk cannot delay it.
-
-        It then also reports only through `post`, which schedules a callback on the event loop.
-        """
+    def __call__(self, name: str, post: Post, on_failure: OnFailure) -> Flusher:
+        """Create a flusher that no other disk can delay. `post` schedules a callback on the event loop."""
 
 
 class _Callback:
@@ -250,7 +247,7 @@ def sync_each(targets: Iterable[Syncable]) -> None:
 class ThreadFlusher(Flusher):
     """A flusher that syncs in a thread of its own, and uses a pool of threads for a large round."""
 
-    def __init__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = True) -> None:
+    def __init__(self, name: str, post: Post, on_failure: OnFailure) -> None:
         super().__init__(name, on_failure)
         self._queue: SimpleQueue[_Entry | None] = SimpleQueue()
         self._post = post
@@ -362,9 +359,7 @@ class ThreadFlusher(Flusher):
 class SteppedFlusher(Flusher):
     """A flusher without a thread, for an in-memory disk. It syncs on the event loop, or when a test calls `step`."""
 
-    def __init__(
-        self, name: str, post: Post | None, on_failure: OnFailure, *, is_isolated: bool = True
-    ) -> None:
+    def __init__(self, name: str, post: Post | None, on_failure: OnFailure) -> None:
         super().__init__(name, on_failure)
         self._post = post
         self._round = SyncRound()

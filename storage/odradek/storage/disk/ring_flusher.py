@@ -217,11 +217,7 @@ class RingFlusher(Flusher):
 def ring_or_thread(loop: asyncio.AbstractEventLoop) -> FlusherFactory:
     """Return the flusher factory of production: `RingFlusher` where io_uring works, else `ThreadFlusher`."""
 
-    def make(name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = False) -> Flusher:
-        if is_isolated:
-            # All rings of a thread share the kernel's workers, four for each core. The syncs of one slow disk can
-            # occupy them all.
-            return ThreadFlusher(name, post, on_failure)
+    def make(name: str, post: Post, on_failure: OnFailure) -> Flusher:
         try:
             return RingFlusher(name, loop, on_failure)
         except (OSError, NotImplementedError) as refusal:
