@@ -241,6 +241,9 @@ class Node:
 
     # -- the thread that syncs the write-ahead log
 
+    def submit(self, log, end_offset, generation, target):
+        self.sync_then(target, lambda: log.on_flushed(end_offset, generation))
+
     def sync_then(self, target, done):
         """See `Flusher.sync_then`. They end in order: one that would end early waits for the earlier ones."""
         self.sync_number += 1

@@ -3,6 +3,9 @@
 All appends between two `flush` calls are one write, and writes are confirmed in order once they are synced. A file is
 removed only when snapshots cover all its entries and a newer, synced file repeats every group's term and vote. After a
 failure nothing is written or confirmed.
+
+The newest file is filled with zeros a little ahead, so most syncs change no metadata. To recovery the zeros are a torn
+tail like any other, and a start cuts them off together with all that a crash has left in them.
 """
 
 from collections import deque
@@ -31,6 +34,8 @@ from odradek.storage.disk.port import Disk, DiskFullError, DiskSyncError, File, 
 DEFAULT_SEGMENT_BYTES: Final = 4 * 1024 * 1024
 """Files are small because a start reads all of them before the node serves: about 0.1 s each with small entries."""
 _SUFFIX: Final = ".wal"
+_ZEROS_MAX: Final = 64 * 1024
+"""A file doubles in size when it needs room, by at most this many zeros."""
 
 
 OnDurable = Callable[[int], None]
@@ -44,6 +49,8 @@ class _GroupState:
     hard_state: HardState
     last_index: int
     last_term: int
+    commit: int = 0
+    """The highest commit index that came with entries after `hard_state`."""
     snapshot_index: int = 0
     shortened_in: int = 0
     """The number of the last write that truncated the group's log. Until it is synced, a crash may undo that."""
@@ -51,10 +58,8 @@ class _GroupState:
     def parts(self, group_id: int) -> list[Part]:
         """Encode this state for the log. The log end comes first, so that no crash leaves a commit index beyond it."""
         end = end_part(group_id, self.last_index, self.last_term)
-        return [end, hard_state_part(group_id, self.hard_state, self.last_index)]
-
-
-_Confirmation = tuple[OnDurable, int]
+        state = self.hard_state._replace(commit=max(self.hard_state.commit, self.commit))
+        return [end, hard_state_part(group_id, state, self.last_index)]
 
 
 class Wal:
@@ -65,6 +70,7 @@ class Wal:
         self._path = path
         self._node_id = node_id
         self._flusher = flusher
+        flusher.is_eager = True
         self._names = PathSync(disk, path, is_directory=True, must_exist=True)
         self._segment_bytes = segment_bytes
         self._segments: deque[WalSegment] = deque()
@@ -78,8 +84,10 @@ class Wal:
         self._durable_batch = 0
         # The batch that opened the newest file: older files stay until it is durable.
         self._opening_batch = 0
+        # The last batch that opened a file or truncated a group's log. The sync of no other frees a file.
+        self._freeing_batch = 0
         self._parts: list[Part] = []
-        self._confirmations: list[_Confirmation] = []
+        self._confirmations: deque[tuple[int, OnDurable, int]] = deque()  # each with its batch
         self._removing = False
         self.corrupt_frames = 0
 
@@ -126,6 +134,7 @@ class Wal:
         self.corrupt_frames = recovery.corrupt_frames
         self._segments.extend(recovery.segments)
         self._batch = self._durable_batch = self._opening_batch = recovery.last_batch
+        self._freeing_batch = self._batch + 1  # the last process may have left a file that is not needed
         for group_id, record in recovery.groups.items():
             self._states[group_id] = _GroupState(record.hard_state, record.last_index, record.last_term)
 
@@ -155,6 +164,7 @@ class Wal:
         self._parts.extend(self._state_parts())
         self.flush()
         self._flusher.close()
+        self._file.truncate(self._segments[-1].size)
         self._close_files()
 
     def halt(self, error: Exception) -> None:
@@ -191,19 +201,20 @@ class Wal:
             # Entries come first: a crash before the hard state must not leave a commit index beyond the log.
             self._parts += entries_parts(group_id, first_index, prev_term, entries, commit)
             if first_index <= state.last_index:
-                state.shortened_in = self._batch + 1
+                state.shortened_in = self._freeing_batch = self._batch + 1
             state.last_index, state.last_term = first_index + len(entries) - 1, entries[-1].term
-        if commit > state.hard_state.commit:
-            state.hard_state = state.hard_state._replace(commit=commit)
+        if commit > state.commit:
+            state.commit = commit
         if hard_state is not None:
-            state.hard_state = hard_state
+            state.hard_state, state.commit = hard_state, 0
             self._parts += state.parts(group_id)
-        self._confirmations.append((on_durable, number))
+        self._confirmations.append((self._batch + 1, on_durable, number))
 
     def note_reset(self, group_id: int, index: int, term: int) -> None:
         """Record that a group's log now ends at (`index`, `term`), after a received snapshot or a loss of entries."""
         state = self._states[group_id]
-        state.last_index, state.last_term, state.shortened_in = index, term, self._batch + 1
+        state.last_index, state.last_term = index, term
+        state.shortened_in = self._freeing_batch = self._batch + 1
         self._parts.append(end_part(group_id, index, term))
 
     def flush(self) -> None:
@@ -213,33 +224,52 @@ class Wal:
         """
         if not self._parts or self._file is None:
             return
-        if self._file.size >= self._segment_bytes:
+        if self._segments[-1].size >= self._segment_bytes:
             self._roll(self._parts)
         else:
             self._write(self._parts)
         self._parts = []
-        confirmations, self._confirmations = self._confirmations, []
-        batch = self._batch
-        self._flusher.sync_then(self._file, lambda: self._on_synced(batch, confirmations))
+        self._flusher.submit(self, self._batch, 0, self._file)
 
     def _write(self, parts: Sequence[Part]) -> None:
-        assert self._file is not None
-        segment = self._segments[-1]
-        segment.size = self._file.append(encode_batch(parts, self._batch + 1, self._durable_batch))
+        file, segment = self._file, self._segments[-1]
+        assert file is not None
+        data = encode_batch(parts, self._batch + 1, self._durable_batch)
+        room = file.size - segment.size
+        if len(data) > room:
+            file.append((data[room:],))  # first, because a full disk refuses this part
+            self._fill_ahead(file)
+        if room:
+            file.pwrite(segment.size, data[:room])
+        segment.size += len(data)
         self._batch += 1
-        for part in parts:
-            if part.last_index > segment.last_indexes.get(part.group_id, 0) and part.kind == ENTRIES:
-                segment.last_indexes[part.group_id] = part.last_index
+        for group_id, kind, last_index, _ in parts:
+            if last_index > segment.last_indexes.get(group_id, 0) and kind == ENTRIES:
+                segment.last_indexes[group_id] = last_index
 
-    def _on_synced(self, batch: int, confirmations: list[_Confirmation]) -> None:
+    def _fill_ahead(self, file: File) -> None:
+        """Append zeros if the disk can spare the space. They end where the file is full.
+
+        A file without entries gets none, because `wal_format.is_blank` could not tell them from lost entries.
+        """
+        count = min(file.size, _ZEROS_MAX, self._segment_bytes - file.size)
+        if count > 0 and any(self._segments[-1].last_indexes.values()) and not self._disk.is_short:
+            with suppress(DiskFullError):
+                file.append((bytes(count),))
+
+    def on_flushed(self, end_offset: int, generation: int) -> None:
+        """Called by the flusher when the batches up to the number `end_offset` are synced."""
         if self._file is None:
             return
-        self._durable_batch = batch
-        for on_durable, number in confirmations:
+        may_free_files = self._durable_batch < self._freeing_batch
+        self._durable_batch = end_offset
+        confirmations = self._confirmations
+        while confirmations and confirmations[0][0] <= end_offset:
+            _, on_durable, number = confirmations.popleft()
             on_durable(number)
-        if self._full is not None and batch >= self._opening_batch:
+        if self._full is not None and end_offset >= self._opening_batch:
             self._end_full()
-        if len(self._segments) > 1:
+        if may_free_files:
             self._remove_covered()
 
     # -- files
@@ -256,7 +286,7 @@ class Wal:
         self._file = self._disk.open(self._name(number), create=True)
         self._segments.append(WalSegment(number, 0))
         self._write([segment_part(self._node_id, number), *parts, *self._state_parts()])
-        self._opening_batch = self._batch
+        self._opening_batch = self._freeing_batch = self._batch
 
     def _roll(self, parts: Sequence[Part]) -> None:
         full = self._file

@@ -4,7 +4,8 @@ A *batch* is the frames of one write to the file; batches are numbered without g
 length, its batch, the newest batch that was synced at the time, last index, Raft group, kind, the bytes left in the
 batch, the payload's CRC-32C, and its own CRC-32C, so that the group of a corrupt payload is still known.
 
-A bad frame is corruption if a later frame says that its batch was synced. Otherwise it is a write torn by a crash.
+A bad frame is corruption if a later frame says that its batch was synced. Otherwise it is a write torn by a crash,
+or the zeros that the writer keeps ahead.
 """
 
 import struct
@@ -118,19 +119,17 @@ def entries_parts(
 ) -> list[Part]:
     """Encode Raft entries as write-ahead log records: one per run of the same term and kind, so nearly always one."""
     parts: list[Part] = []
-    start = 0
-    while start < len(entries):
-        term, kind = entries[start].term, entries[start].kind
-        end = start + 1
-        while end < len(entries) and entries[end].term == term and entries[end].kind == kind:
-            end += 1
-        run = [entry.data for entry in entries[start:end]]
+    run: list[bytes] = []
+    for end, (term, kind, data) in enumerate(entries, 1):
+        run.append(data)
+        if end < len(entries) and entries[end].term == term and entries[end].kind == kind:
+            continue
+        last_index = first_index + len(run) - 1
         # Why the minimum: a crash between two parts must not leave a commit index beyond the entries.
-        noted = min(commit, first_index + end - 1)
-        head = _ENTRIES.pack(first_index + start, prev_term, term, noted, kind, 0, len(run))
+        head = _ENTRIES.pack(first_index, prev_term, term, min(commit, last_index), kind, 0, len(run))
         lengths = struct.pack(f"<{len(run)}I", *map(len, run))
-        parts.append(Part(group_id, ENTRIES, first_index + end - 1, b"".join([head, lengths, *run])))
-        start, prev_term = end, term
+        parts.append(_new(Part, (group_id, ENTRIES, last_index, b"".join([head, lengths, *run]))))
+        first_index, prev_term, run = last_index + 1, term, []
     return parts
 
 
@@ -155,43 +154,24 @@ def decode_entries(payload: bytes) -> EntriesRecord:
     return _new(EntriesRecord, (first_index, prev_term, term, commit, entries))
 
 
-def encode_batch(parts: Sequence[Part], batch: int, durable: int) -> list[bytes]:
-    """Encode records, with their headers, as the buffers of write number `batch`. `durable` is the last synced one."""
-    remaining = sum(HEADER_SIZE + _padded(len(part.payload)) for part in parts)
-    buffers: list[bytes] = []
-    for part in parts:
-        payload = part.payload
+def encode_batch(parts: Sequence[Part], batch: int, durable: int, remaining: int = 0) -> bytes:
+    """Encode records, with their headers, as write number `batch`. `durable` is the last synced one."""
+    backwards: list[bytes] = []  # because a header has the size of what follows
+    for group_id, kind, last_index, payload in reversed(parts):
         size = len(payload)
-        remaining -= HEADER_SIZE + _padded(size)
-        header = _header(size, batch, durable, part.last_index, part.group_id, part.kind, remaining, payload)
-        buffers += (header, payload)
-        if size % ALIGNMENT:
-            buffers.append(_PADDING[-size % ALIGNMENT])
-    return buffers
+        header = HEADER.pack(
+            MAGIC, size, batch, durable, last_index, group_id, kind, remaining, crc32c(payload)
+        )
+        padding = _PADDING[-size % ALIGNMENT]
+        backwards += padding, payload, _HEADER_CRC.pack(crc32c(header)), header
+        remaining += HEADER_SIZE + size + len(padding)
+    return b"".join(reversed(backwards))
 
 
 def continued(batch: int) -> bytes:
     """Encode the record that ends a full log file. It says that write number `batch`, the first of the next file, is
     synced and follows, so that recovery notices if that file is lost."""
-    return _header(0, batch, batch, 0, 0, CONTINUED, 1, b"")
-
-
-def _header(
-    size: int,
-    batch: int,
-    durable: int,
-    last_index: int,
-    group_id: int,
-    kind: int,
-    remaining: int,
-    payload: bytes,
-) -> bytes:
-    header = HEADER.pack(MAGIC, size, batch, durable, last_index, group_id, kind, remaining, crc32c(payload))
-    return header + _HEADER_CRC.pack(crc32c(header))
-
-
-def _padded(size: int) -> int:
-    return size + -size % ALIGNMENT
+    return encode_batch([Part(0, CONTINUED, 0, b"")], batch, batch, remaining=1)
 
 
 def decode_frame(data: bytes, position: int) -> Frame | None:
@@ -204,7 +184,7 @@ def decode_frame(data: bytes, position: int) -> Frame | None:
     )
     if magic != MAGIC or crc32c(data[position : body - 4]) != header_crc:
         return None
-    end = body + _padded(size)
+    end = body + size + -size % ALIGNMENT
     if size > PAYLOAD_BYTES_MAX or end > len(data):
         return None
     payload: bytes | None = data[body : body + size]

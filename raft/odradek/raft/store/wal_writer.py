@@ -54,13 +54,11 @@ class WalWriter:
     def is_writable(self) -> bool:
         return not (self._stays_full or self._is_hanging)
 
-    def flush(self) -> None:
+    def flush(self, is_retry: bool = False) -> None:
         """Write what all groups have queued, in one write; while the disk is full that happens at the next attempt.
         Raises DiskError."""
-        if not self._is_full:
-            self._write()
-
-    def _write(self) -> None:
+        if self._is_full and not is_retry:
+            return
         try:
             self._wal.flush()
         except DiskFullError as error:
@@ -69,7 +67,7 @@ class WalWriter:
             else:
                 self._is_full = True
                 logger.error("%s: the disk of the Raft log is full: %s", self._path, error)
-            self._attempt = self._call_later(ROOM_RETRY_S, self._write)
+            self._attempt = self._call_later(ROOM_RETRY_S, lambda: self.flush(is_retry=True))
             return
         if self._is_full:
             self._is_full = False

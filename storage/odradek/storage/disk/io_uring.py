@@ -4,7 +4,7 @@ A Python thread that waits for a sync has to get the interpreter lock back twice
 is busy exactly then. The kernel's own workers do not. This binding needs Linux 5.4 or newer, where both rings are one
 mapping. A container, a kernel setting or a limit may forbid some of its calls, so the constructor tries a sync first.
 
-From Linux 5.12 on, all rings of a thread share its workers, by default four for each core, and one disk that hangs would
+From Linux 5.12 on, all rings of a thread share its workers, by default four for each core, and a hanging disk would
 occupy them all. So a ring lifts that limit, and only its capacity bounds its workers. Linux 5.12 to 5.14 refuse that.
 
 Memory order: entries are published by the system call that submits them. But the kernel adds completions at any time,

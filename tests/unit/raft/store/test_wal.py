@@ -1,14 +1,17 @@
 """The write-ahead log against torn tails, bit rot, lost pages and full files."""
 
 from collections import deque
+from itertools import product
 from random import Random
 
 import pytest
 
 from odradek.raft.core.types import NORMAL, Entry, HardState
 from odradek.raft.store.wal import Wal
+from odradek.raft.store.wal_format import decode_frame, is_blank
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
+from odradek.storage.disk.port import DiskFullError
 
 FIRST = "w/00000000000000000001.wal"
 
@@ -72,7 +75,12 @@ def data_of(record):
 
 
 def image(disk, path=FIRST):
-    return disk.read(path)
+    """The frames of a file, without the zeros after them."""
+    data, end = disk.read(path), 0
+    while frame := decode_frame(data, end):
+        end = frame.end
+    assert not any(data[end:])
+    return data[:end]
 
 
 def disk_with(content):
@@ -315,8 +323,9 @@ def test_the_next_process_does_not_trust_what_a_failed_sync_left_in_the_page_cac
     bench.append(0, [b"a"])
     bench.flush()
     bench.append(0, [b"b"])
-    bench.disk.fail_call(2)
-    bench.flush()
+    bench.wal.flush()
+    bench.disk.fail_call(1)
+    bench.run()
     assert len(bench.failures) == 1
     bench.wal.halt(bench.failures[0])
     again = Bench(bench.disk).take(0)  # the same machine, without a power cut between
@@ -327,3 +336,94 @@ def test_the_next_process_does_not_trust_what_a_failed_sync_left_in_the_page_cac
     again.disk.crash()
     assert data_of(Bench(again.disk).take(0).groups[0]) == [b"a", b"b", b"c"]
     assert again.disk.listdir("w") == [FIRST.removeprefix("w/")]
+
+
+def with_zeros_ahead():
+    bench = Bench(MemoryDisk()).take(0)
+    for text in b"a" * 3000, b"b":
+        bench.append(0, [text])
+        bench.flush()
+    assert bench.disk.used_bytes > bench.wal.size_bytes + 3000
+    return bench
+
+
+def test_few_writes_grow_a_file_and_only_the_one_in_use_has_zeros():
+    bench, sizes = Bench(MemoryDisk(), segment_bytes=30_000).take(0), set()
+    for _ in range(400):
+        bench.append(0, [b"a"])
+        bench.flush()
+        sizes.add(bench.disk.used_bytes)
+        assert bench.disk.used_bytes < 2 * bench.wal.size_bytes + 1
+    disk = bench.close()
+    assert len(sizes) < 20
+    assert [image(disk, f"w/{name}") == disk.read(f"w/{name}") for name in disk.listdir("w")] == [True, True]
+
+
+def test_a_log_of_votes_is_provably_blank_after_each_kill():
+    disk = MemoryDisk()
+    for term in 1, 2, 3:
+        bench = Bench(disk).take(0)
+        bench.vote(0, term, 2)
+        bench.flush()
+        assert is_blank(disk.read(FIRST))
+
+
+def test_any_sectors_of_unsynced_writes_are_a_torn_tail_and_never_come_back():
+    bench, texts = with_zeros_ahead(), [bytes([letter]) * 700 for letter in b"cde"]
+    before = bench.disk.read(FIRST)
+    for text in texts:
+        bench.append(0, [text])
+        bench.wal.flush()
+    after = bench.disk.read(FIRST)
+    assert len(after) == len(before)
+    sectors, counts = (
+        [{before[at : at + 512], after[at : at + 512]} for at in range(0, len(after), 512)],
+        set(),
+    )
+    for content in product(*sectors):
+        torn = Bench(disk_with(b"".join(content))).take(0)
+        kept = data_of(torn.groups[0])
+        assert kept[1:] == [b"b", *texts][: len(kept) - 1] and not torn.groups[0].is_damaged(0)
+        counts.add(len(kept))
+        torn.append(0, [b"N" * 700])  # ends where a write of the last process began
+        torn.flush()
+        again = Bench(torn.disk).take(0).groups[0]
+        assert data_of(again) == [*kept, b"N" * 700] and not again.is_damaged(0)
+    assert counts == {2, 3, 4, 5}
+
+
+def test_zeros_in_place_of_a_synced_write_are_damage():
+    bench = with_zeros_ahead()
+    start = bench.wal.size_bytes
+    for text in b"c", b"d":
+        end = bench.wal.size_bytes
+        bench.append(0, [text])
+        bench.flush()
+    bench.disk.open(FIRST).pwrite(start, bytes(end - start))
+    assert Bench(bench.disk).take(0).groups[0].is_damaged(0)
+
+
+def test_a_write_needs_only_its_own_space_and_leaves_nothing_if_that_is_missing():
+    bench = with_zeros_ahead()
+    disk, before = bench.disk, bench.disk.read(FIRST)
+    disk.capacity = disk.used_bytes
+    bench.append(0, [b"c" * 5000])
+    with pytest.raises(DiskFullError):
+        bench.flush()
+    assert disk.read(FIRST) == before
+    disk.capacity += 2000
+    bench.flush()
+    disk.capacity, disk.is_short = None, True
+    bench.append(0, [b"d"])
+    bench.flush()
+    assert bench.durable == [1, 2, 3, 4] and disk.used_bytes == bench.wal.size_bytes
+    assert data_of(Bench(disk).take(0).groups[0])[2:] == [b"c" * 5000, b"d"]
+
+
+def test_a_sync_confirms_no_later_write():
+    bench = Bench(MemoryDisk()).take(0)
+    bench.append(0, [b"a"])
+    bench.wal.flush()
+    bench.append(0, [b"b"])
+    bench.run()
+    assert bench.durable == [1]

@@ -46,7 +46,7 @@ def test_hard_state(state):
 
 def test_a_batch_says_how_much_of_it_follows():
     parts = [hard_state_part(-3, HardState(1), 0), *entries_parts(4, 1, 0, LOG, 0)]
-    data = b"".join(encode_batch(parts, 8, 6))
+    data = encode_batch(parts, 8, 6)
     position, frames = 0, []
     while position < len(data):
         frame = decode_frame(data, position)
@@ -62,7 +62,7 @@ def test_a_batch_says_how_much_of_it_follows():
 
 def test_every_flipped_bit_of_a_frame_is_noticed():
     payload_size = len(entries_parts(4, 1, 0, LOG[1:3], 0)[0].payload)
-    data = b"".join(encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6))
+    data = encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6)
     padding = -payload_size % ALIGNMENT
     for position in range(len(data) - padding):
         for bit in range(8):
@@ -73,7 +73,7 @@ def test_every_flipped_bit_of_a_frame_is_noticed():
 
 
 def test_the_next_frame_is_found_after_garbage():
-    frame = b"".join(encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6))
+    frame = encode_batch(entries_parts(4, 1, 0, LOG[1:3], 0), 8, 6)
     data = b"DOWL" * 10 + frame
     assert find_frame(data, 0) == 40
     assert find_frame(frame, 0) is None

@@ -14,7 +14,7 @@ def entry_parts(first, prev_term, *terms, group=0, commit=0):
 
 
 def batch(number, *parts, durable=None):
-    return b"".join(encode_batch(parts, number, number - 1 if durable is None else durable))
+    return encode_batch(parts, number, number - 1 if durable is None else durable)
 
 
 def read(*batches):

@@ -37,6 +37,9 @@ class Bench:
         self.timers.append((seconds, callback))
         return Mock(spec=asyncio.TimerHandle)
 
+    def submit(self, log, end_offset, generation, target):
+        self.sync_then(target, lambda: log.on_flushed(end_offset, generation))
+
     def sync_then(self, target, done):
         self.syncs.append(done)
 
