@@ -82,9 +82,10 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
 
 
 @pytest.mark.ci
-def test_queues_of_format_11_open_whole(tmp_path):
-    """`format-11.tar.xz` has only what `sample_data` wrote in that format, after a kill."""
-    unpack("format-11", tmp_path)
+@pytest.mark.parametrize("number", [11, 13])
+def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
+    """These archives have only what `sample_data` wrote, after a kill. In format 13, Raft's log ends with zeros."""
+    unpack(f"format-{number}", tmp_path)
     with BrokerThread(settings=sample_data.SETTINGS, data=tmp_path, grpc=True) as broker:
         sample_data.check(broker)
         sample_data.check_format_11(broker)

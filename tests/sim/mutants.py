@@ -53,6 +53,7 @@ class Mutant(NamedTuple):
 _SHARD = "tests/unit/node/transactions/test_shard.py"
 _HANDLERS = "tests/unit/node/api/kafka/handlers/test_transactions.py"
 _STREAMS_PROTOCOL = "tests/unit/node/groups/streams/test_protocol.py"
+_WAL = "tests/unit/raft/store/test_wal.py"
 _JOURNAL = "tests/unit/storage/log/test_journal.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
@@ -60,6 +61,19 @@ _IMPATIENT = ("impatient_clients", "separate_roles")
 
 MUTANTS = [
     Mutant(consensus.vote_not_persisted, 80, incident="PySyncObj 201"),
+    Mutant(consensus.wal_sync_confirms_later_writes, 20),
+    Mutant(
+        consensus.wal_takes_a_torn_tail_for_zeros,
+        scenario=f"{_WAL}::test_any_sectors_of_unsynced_writes_are_a_torn_tail_and_never_come_back",
+    ),
+    Mutant(
+        consensus.wal_ends_at_the_first_zeros,
+        scenario=f"{_WAL}::test_zeros_in_place_of_a_synced_write_are_damage",
+    ),
+    Mutant(
+        consensus.wal_without_entries_gets_zeros,
+        scenario=f"{_WAL}::test_a_log_of_votes_is_provably_blank_after_each_kill",
+    ),
     Mutant(consensus.raft_acknowledges_before_it_is_durable, 20),
     Mutant(consensus.leader_counts_itself_before_it_is_durable, 20, incident="etcd 14370"),
     Mutant(consensus.commit_by_count_of_an_older_term, 100),

@@ -16,7 +16,9 @@ from odradek.raft.core.damage import RecoveredGroup
 from odradek.raft.core.election import ElectionState
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.types import NO_NODE
+from odradek.raft.store import wal_recovery
 from odradek.raft.store.wal import Wal
+from odradek.storage.disk.memory_disk import MemoryFile
 
 
 def vote_not_persisted(patch: Patches) -> None:
@@ -27,6 +29,24 @@ def vote_not_persisted(patch: Patches) -> None:
         original(self, listener, number, group_id, kept, *rest)
 
     patch.setattr(Wal, "append", forgetful)
+
+
+def wal_sync_confirms_later_writes(patch: Patches) -> None:
+    original = Wal.on_flushed
+    patch.setattr(Wal, "on_flushed", lambda self, batch, generation: original(self, self._batch, generation))
+
+
+def wal_takes_a_torn_tail_for_zeros(patch: Patches) -> None:
+    """A start does not cut it off, and new writes go over it."""
+    patch.setattr(MemoryFile, "truncate", lambda self, size: None)
+
+
+def wal_ends_at_the_first_zeros(patch: Patches) -> None:
+    patch.setattr(wal_recovery, "find_frame", lambda data, position: None)
+
+
+def wal_without_entries_gets_zeros(patch: Patches) -> None:
+    patch.setattr(Wal, "_fill_ahead", lambda self, file: file.append((bytes(file.size),)))
 
 
 def raft_acknowledges_before_it_is_durable(patch: Patches) -> None:

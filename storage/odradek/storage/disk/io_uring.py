@@ -51,7 +51,7 @@ def is_supported() -> bool:
 
 
 class SyncRing:
-    """An io_uring for fdatasync calls. The descriptor `fd` is readable while it has results. Not thread-safe."""
+    """An io_uring for fdatasync calls. Its descriptor `event` is readable while it has results. Not thread-safe."""
 
     def __init__(self, entries: int = 64) -> None:
         if not is_supported():
@@ -61,7 +61,7 @@ class SyncRing:
         self._call = ctypes.PyDLL(None, use_errno=True).syscall
         params = bytearray(_PARAMS_SIZE)
         pointer = (ctypes.c_char * _PARAMS_SIZE).from_buffer(params)
-        self.fd = self._system_call(_SETUP, entries, pointer)
+        self.event = self._system_call(_SETUP, entries, pointer)
         self._maps: list[mmap.mmap] = []
         try:
             features = int.from_bytes(params[_OFFSET_OF_FEATURES : _OFFSET_OF_FEATURES + 4], "little")
@@ -71,7 +71,7 @@ class SyncRing:
             self._try()
             if features & _FEATURE_NATIVE_WORKERS:
                 limits = (ctypes.c_uint * 2)(_ANY_NUMBER, 0)  # for files, and unchanged for sockets
-                self._system_call(_REGISTER, self.fd, _REGISTER_MAX_WORKERS, limits, 2)
+                self._system_call(_REGISTER, self.event, _REGISTER_MAX_WORKERS, limits, 2)
         except OSError:
             self.close()
             raise
@@ -96,8 +96,8 @@ class SyncRing:
         cq_head, cq_tail, cq_mask, _, _, cq_entries, _ = _OFFSETS.unpack_from(params, 80)
         size = max(sq_array + 4 * self.capacity, cq_entries + _COMPLETION.size * completions)
         flags = mmap.MAP_SHARED | _MAP_POPULATE
-        self._ring = mmap.mmap(self.fd, size, flags=flags)
-        self._entries = mmap.mmap(self.fd, 64 * self.capacity, flags=flags, offset=_OFFSET_OF_ENTRIES)
+        self._ring = mmap.mmap(self.event, size, flags=flags)
+        self._entries = mmap.mmap(self.event, 64 * self.capacity, flags=flags, offset=_OFFSET_OF_ENTRIES)
         self._words = memoryview(self._ring).cast("I")
         self._maps += self._ring, self._entries
         for place in range(self.capacity):
@@ -119,7 +119,7 @@ class SyncRing:
             position = 64 * (number & self._sq_mask)
             _ENTRY.pack_into(self._entries, position, _OP_FSYNC, 0, 0, fd, 0, 0, 0, _FSYNC_DATASYNC, fd)
         words[self._sq_tail] = (tail + count) & 0xFFFFFFFF
-        started: int = self._call(_ENTER, self.fd, count, 0, 0, None, 0)
+        started: int = self._call(_ENTER, self.event, count, 0, 0, None, 0)
         if started < count:
             if started < 0 and (error := ctypes.get_errno()) not in (errno.EAGAIN, errno.EBUSY, errno.EINTR):
                 raise OSError(error, os.strerror(error))
@@ -130,7 +130,7 @@ class SyncRing:
     def wait(self, timeout_ms: int | None = None) -> bool:
         """Block until there is a result. Returns False after the timeout."""
         poll = select.poll()
-        poll.register(self.fd, select.POLLIN)
+        poll.register(self.event, select.POLLIN)
         return bool(poll.poll(timeout_ms))
 
     def completed(self) -> list[tuple[int, int]]:
@@ -152,6 +152,6 @@ class SyncRing:
         for mapped in self._maps:
             mapped.close()  # each mapping holds a descriptor of its own
         self._maps.clear()
-        if self.fd >= 0:
-            os.close(self.fd)
-            self.fd = -1
+        if self.event >= 0:
+            os.close(self.event)
+            self.event = -1

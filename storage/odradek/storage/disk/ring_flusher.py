@@ -51,7 +51,7 @@ class RingFlusher(Flusher):
         self._scheduled = False
         self._thread = ThreadFlusher(name, loop.call_soon_threadsafe, self._fail)
         self._started_ns = 0
-        loop.add_reader(self._ring.fd, self._on_completed)
+        loop.add_reader(self._ring.event, self._on_completed)
 
     @property
     def progress(self) -> int:
@@ -81,11 +81,11 @@ class RingFlusher(Flusher):
 
     def close(self) -> None:
         """Sync and report what was submitted, blocking until that is done, and close the ring. Idempotent."""
-        if self._ring.fd < 0:
+        if self._ring.event < 0:
             return
         self._wait_for_ring()
         self._thread.close()  # waits for a round that runs in the thread
-        self._loop.remove_reader(self._ring.fd)
+        self._loop.remove_reader(self._ring.event)
         self._ring.close()
         running, self._running, self.is_syncing = self._running, None, False
         self._scheduled = True  # so that no submission begins a round

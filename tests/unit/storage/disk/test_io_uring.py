@@ -113,7 +113,7 @@ def test_a_processor_that_reorders_reads_gets_no_ring(monkeypatch):
 def test_a_full_ring_leaves_workers_for_the_others():
     def limit_of_thread():
         ring, limits = _ring(), (ctypes.c_uint * 2)()
-        refused = ring._call(io_uring._REGISTER, ring.fd, io_uring._REGISTER_MAX_WORKERS, limits, 2)
+        refused = ring._call(io_uring._REGISTER, ring.event, io_uring._REGISTER_MAX_WORKERS, limits, 2)
         ring.close()
         if refused:
             pytest.skip("in this kernel each ring has its own workers")

@@ -183,7 +183,7 @@ async def test_a_listener_that_raises_stops_neither_the_next_round_nor_the_end(t
     ring.submit(Raising(), 2, 0, first)
     with pytest.raises(ValueError, match="listener"):
         ring.close()
-    assert ring._ring.fd < 0
+    assert ring._ring.event < 0
 
 
 async def test_without_io_uring_a_thread_does_it(monkeypatch):
