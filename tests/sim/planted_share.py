@@ -9,7 +9,6 @@ from tests.sim.cluster import Patches, everywhere
 
 from odradek.node.gateway.admin import queue_start
 from odradek.node.gateway.queue.settler import Settler
-from odradek.node.runtime.deferred import Deferred
 from odradek.node.share import claims, dead_letters, management, redrive
 from odradek.node.share.acknowledgements import RENEW, ShareError
 from odradek.node.share.open_records import OpenRecords
@@ -18,7 +17,6 @@ from odradek.node.share.queue import ShareQueue
 from odradek.node.share.queue_upkeep import QueueUpkeep
 from odradek.node.share.reader import BatchReader
 from odradek.node.share.sweeping import Sweeper
-from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.routes import Bindings
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue import entries, marks
@@ -29,9 +27,10 @@ from odradek.storage.queue.skipped import Skipped
 def share_acknowledgement_confirmed_before_it_is_stored(patch: Patches) -> None:
     original = SharePartition.acknowledge
 
-    def hasty(self: SharePartition, *arguments: Any, **keywords: Any) -> Deferred[ErrorCode]:
+    def hasty(self: SharePartition, *arguments: Any, **keywords: Any) -> bool:
         original(self, *arguments, **keywords)
-        return Deferred.resolved(ErrorCode.NONE)
+        self.stored()
+        return False
 
     patch.setattr(SharePartition, "acknowledge", hasty)
 
@@ -76,7 +75,13 @@ def share_acknowledgement_taken_from_one_who_lost_the_lock(patch: Patches) -> No
 
 
 def share_replaced_leader_delivers_on(patch: Patches) -> None:
-    patch.setattr(SharePartition, "_is_confirmed", lambda *_: True)
+    original = SharePartition.on_stored
+
+    def for_good(self: SharePartition) -> None:
+        original(self)
+        self.owned_until_ms = 1 << 62
+
+    patch.setattr(SharePartition, "on_stored", for_good)
 
 
 def share_renewal_does_not_extend_the_lock(patch: Patches) -> None:

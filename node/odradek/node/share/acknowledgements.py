@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import groupby
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest
 from odradek.proto.kafka.request_error import RequestError
 from odradek.storage.log.partition_log import PartitionLog
 
@@ -25,7 +27,8 @@ class ShareError(RequestError):
     """Refuses a request to a share session or a share partition, which is then unchanged."""
 
 
-class Acknowledgement(NamedTuple):
+@dataclass(slots=True, unsafe_hash=True)
+class Acknowledgement:
     """What a member says of consecutive records. Only a node's own consumers give a delay or a reason."""
 
     first: int
@@ -44,39 +47,40 @@ def parse_acknowledgements(
 ) -> list[Acknowledgement]:
     """Return the ranges of a request's `AcknowledgementBatch` list. Raises ShareError."""
     parsed: list[Acknowledgement] = []
-    delay_ms_max = log.config.queue_max_delay_ms
     for batch in batches:
         first, end, kinds = batch.first_offset, batch.last_offset + 1, batch.acknowledge_types
-        delay_ms, reason = getattr(batch, "delay_ms", -1), getattr(batch, "reason", "")
-        own_type = getattr(batch, "own_type", 0)
-        claim = getattr(batch, "claimed_count", 0), getattr(batch, "claimed_epoch", 0)
         if not (parsed[-1].end if parsed else 0) <= first < end:
-            raise _invalid(f"The acknowledged offsets must ascend, but {first} to {end - 1} do not.")
+            raise invalid(f"The acknowledged offsets must ascend, but {first} to {end - 1} do not.")
         if end > log.offsets.log_end:
-            raise _invalid(f"The log has no offset {end - 1}.")
+            raise invalid(f"The log has no offset {end - 1}.")
         if len(kinds) not in (1, end - first):
-            raise _invalid(f"Offsets {first} to {end - 1} need one type or one each, not {len(kinds)}.")
-        if own_type == ABANDON_SEVERAL:  # a node has chosen this delay
-            delay_ms = min(delay_ms, delay_ms_max)
-        if delay_ms > delay_ms_max:
-            raise _invalid(f"The delay of {delay_ms} ms is above odradek.queue.max.delay.ms={delay_ms_max}.")
+            raise invalid(f"Offsets {first} to {end - 1} need one type or one each, not {len(kinds)}.")
         for kind, same in groupby(kinds):
             if not GAP <= kind <= RENEW:
-                raise _invalid(f"{kind} is no acknowledgement type.")
+                raise invalid(f"{kind} is no acknowledgement type.")
             if kind == RENEW and not allows_renew:
-                raise _invalid("A renewal needs IsRenewAck in the request.")
+                raise invalid("A renewal needs IsRenewAck in the request.")
             if len(parsed) == _RANGES_MAX:
-                raise _invalid(
-                    f"A partition may have at most {_RANGES_MAX} acknowledged ranges in a request."
-                )
+                raise invalid(f"A partition may have at most {_RANGES_MAX} acknowledged ranges in a request.")
             stop = end if len(kinds) == 1 else first + len(list(same))
-            meant = own_type if KAFKA_TYPES.get(own_type) == kind else kind
-            parsed.append(
-                Acknowledgement(first, stop, meant, delay_ms, reason[:_REASON_CHARACTERS_MAX], *claim)
-            )
+            parsed.append(Acknowledgement(first, stop, kind))
+            if type(batch) is ShareAcknowledgeRequest.AcknowledgementBatch:
+                _add_own_fields(parsed[-1], batch, log.config.queue_max_delay_ms)
             first = stop
     return parsed
 
 
-def _invalid(message: str) -> ShareError:
+def _add_own_fields(
+    parsed: Acknowledgement, batch: ShareAcknowledgeRequest.AcknowledgementBatch, delay_ms_max: int
+) -> None:
+    """Add what a node's own consumers say in tagged fields. Raises ShareError."""
+    if batch.delay_ms > delay_ms_max and batch.own_type != ABANDON_SEVERAL:  # a node has chosen that delay
+        raise invalid(f"The delay of {batch.delay_ms} ms is above odradek.queue.max.delay.ms={delay_ms_max}.")
+    if KAFKA_TYPES.get(batch.own_type) == parsed.kind:
+        parsed.kind = batch.own_type
+    parsed.delay_ms, parsed.reason = min(batch.delay_ms, delay_ms_max), batch.reason[:_REASON_CHARACTERS_MAX]
+    parsed.claimed_count, parsed.claimed_epoch = batch.claimed_count, batch.claimed_epoch
+
+
+def invalid(message: str) -> ShareError:
     return ShareError(ErrorCode.INVALID_REQUEST, message)

@@ -7,9 +7,7 @@ acquire, so that a consumer with a small credit can wait at several leaders.
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -17,9 +15,8 @@ from odradek.common.slices import Steps, begin
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.requests.api import Operation
 from odradek.node.requests.context import RequestContext
-from odradek.node.runtime.deferred import Deferred
-from odradek.node.security.authorization.access import Access
-from odradek.node.share.acknowledgements import ShareError
+from odradek.node.security.authorization.access import Access, Denial
+from odradek.node.share.acknowledgements import ShareError, invalid
 from odradek.node.share.acquired import AcquiredBatches
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.service import ShareService
@@ -31,25 +28,27 @@ from odradek.proto.kafka.messages.share import ShareAcknowledgeRequest, ShareFet
 
 BATCH_OPTIMIZED: Final = 0
 _MEMBER_ID_LENGTH_MAX: Final = 255
-_UNPAUSED_STEPS: Final = 64
+_FEW_PARTITIONS: Final = 64
+"""A request with no more partitions, also in its session, needs no time slices."""
+_UNPAUSED_STEPS: Final = 16
 _LOOK_AGAIN_MS: Final = 500
 """A parked fetch tries again after so long, because the wall clock may have jumped, or the lease come back."""
 
 
-@dataclass(slots=True)
-class ShareOutcome:
-    """What a response says of one partition."""
+class ShareRemark:
+    """What a response says of one partition besides its records. A Kafka client needs one only for an error."""
 
     failure: ShareError | None = None
     acknowledge_failure: ShareError | None = None
-    acquired: AcquiredBatches | None = None
-    has_records: bool = False
-    leader_epoch: int = -1
-    """That of `acquired`."""
+    has_records = False
+    lock_epoch = -1
+    """The leader epoch in which a stream has acquired its records."""
 
 
 class ShareRequest:
-    """One ShareFetch or ShareAcknowledge in progress. A subclass builds the response from `outcomes` or `failure`."""
+    """One ShareFetch or ShareAcknowledge, which begins at once. Unless it `is_over` then, its owner sets `on_answer`.
+
+    `readable` has the ids of topics that the client is known to be allowed to read. The request adds to it."""
 
     def __init__(
         self,
@@ -58,250 +57,265 @@ class ShareRequest:
         context: RequestContext,
         request: ShareFetchRequest | ShareAcknowledgeRequest,
         bytes_max: int,
+        readable: set[bytes],
     ) -> None:
         self.context = context
-        self.request = request
-        self.outcomes: dict[PartitionKey, ShareOutcome] = {}
+        self.request: Any = request
+        self.is_fetch = type(request) is ShareFetchRequest
+        self.is_over = False
+        self.on_answer: Callable[[Any], None] | None = None
+        """Called with this request when it is over, unless it was abandoned."""
         self.failure: ShareError | None = None
+        """That of the whole request."""
+        self.answered: dict[PartitionKey, AcquiredBatches | None] = {}
+        """The partitions of the response, with their records."""
+        self.remarks: dict[PartitionKey, ShareRemark] = {}
+        self.lock_ms = 0
+        self.batch_size: int | None = None
+        """That of a fetch which acquires whole batches."""
         self._shares = shares
         self._access = access
-        self._acls = access.image().acls
+        self._acls = access.image().acls if access.is_enabled else None
+        self._readable = readable
+        self._refusals: dict[bytes, Denial] = {}
         self._bytes_max = bytes_max
         self._started_ms = shares.timer.monotonic_ms()
-        self._refusals: dict[bytes, ShareError | None] = {}
-        self._session: ShareSession | None = None
-        self._sources: list[tuple[PartitionKey, SharePartition]] = []
-        self._unstored = 1
-        self._is_over = self._is_parked = False
-
-    @abstractmethod
-    def respond(self) -> None:
-        """Called once, when the response is ready."""
-
-    def start(self) -> None:
+        self._session: ShareSession | None = None  # while this is its fetch
+        self._sources: list[SharePartition] = []
+        self._awaited = 1  # the answers of the coordinator, and the end of `_prepare`
+        self._is_parked = False
         begin(self._prepare(), _UNPAUSED_STEPS)
 
     def _prepare(self) -> Steps[None]:
         request, shares = self.request, self._shares
         try:
-            _check(request)
+            _check(request, self.is_fetch)
             # With ACLs, a request that another node forwards has the context of its gRPC call.
             if request.stream_number and self._access.is_enabled and self.context.connected_ms is not None:
-                raise ShareError(ErrorCode.INVALID_REQUEST, "Only a node speaks for a Receive stream.")
-            assert request.group_id is not None and request.member_id is not None
-            session = shares.sessions.use(
-                request.group_id,
-                request.member_id,
-                request.share_session_epoch,
-                self.context.liveness,
-                self._started_ms,
-                is_unordered=request.is_unordered,
-                stream_number=request.stream_number,
-            )
+                raise invalid("Only a node speaks for a Receive stream.")
+            session = shares.sessions.use(request, self.context.liveness, self._started_ms)
             if request.stream_number != session.stream_number:
                 shares.follow_stream(session, request.stream_number)
+            named: list[PartitionKey] = []
             for topic in request.topics:
                 for one in topic.partitions:
+                    named.append(key := (topic.topic_id, one.partition_index))
                     if one.acknowledgement_batches:
-                        key = topic.topic_id, one.partition_index
                         yield from self._acknowledge(session, key, one.acknowledgement_batches)
-                    yield
+                    if len(named) > _FEW_PARTITIONS:
+                        yield
             if request.share_session_epoch == CLOSING:
                 for released in shares.close_session(session):
-                    self._await(released, None)
-            elif isinstance(request, ShareFetchRequest):
-                yield from self._open_sources(session, request)
+                    self._awaited += 1
+                    released.then(partial(self._on_stored, None))
+            elif self.is_fetch:
+                if request.share_acquire_mode == BATCH_OPTIMIZED:
+                    self.batch_size = request.batch_size
+                yield from self._open_sources(session, named)
         except ShareError as failure:
             self.failure, self._sources = failure.with_traceback(None), []
-        self._on_stored(None, ErrorCode.NONE)
+        self._awaited -= 1
+        if not self._awaited:
+            self._fetch()
 
-    def _outcome(self, key: PartitionKey) -> ShareOutcome:
-        return self.outcomes.get(key) or self.outcomes.setdefault(key, ShareOutcome())
+    def _remark(self, key: PartitionKey) -> ShareRemark:
+        self.answered.setdefault(key)
+        return self.remarks.get(key) or self.remarks.setdefault(key, ShareRemark())
 
     def _authorize(self, topic_id: bytes) -> None:
         """Raise ShareError unless the client may read the topic. A session has topics that no request names."""
-        if not self._access.is_enabled:
-            return
-        if topic_id not in self._refusals:
-            api = "SHARE_FETCH" if isinstance(self.request, ShareFetchRequest) else "SHARE_ACKNOWLEDGE"
-            refusal = self._access.topic_refusal(self.context, api, Operation.READ, None, topic_id)
-            self._refusals[topic_id] = refusal and ShareError(*refusal)
-        if (error := self._refusals[topic_id]) is not None:
-            raise ShareError(error.error, error.message)
+        api = "SHARE_FETCH" if self.is_fetch else "SHARE_ACKNOWLEDGE"
+        if refusal := self._refusals.get(topic_id) or self._access.topic_refusal(
+            self.context, api, Operation.READ, None, topic_id
+        ):
+            self._refusals[topic_id] = refusal
+            raise ShareError(*refusal)
+        self._readable.add(topic_id)
 
     # -- acknowledging
 
     def _acknowledge(self, session: ShareSession, key: PartitionKey, batches: list[Any]) -> Steps[None]:
-        outcome, request, shares = self._outcome(key), self.request, self._shares
+        request, self.answered[key] = self.request, None
         try:
-            self._authorize(key[0])
-            partition = shares.loaded(session.group_id, key) or (
-                yield from shares.find(session.group_id, key)
-            )
+            if self._acls is not None and key[0] not in self._readable:
+                self._authorize(key[0])
+            partition = session.partitions.get(key)
+            if partition is None or not partition.is_led:
+                partition = yield from self._shares.find(session.group_id, key)
             if session.stream_number:
                 partition.add_stream(session.member_id)
-            stored = partition.acknowledge(
-                session.member_id,
-                batches,
-                allows_renew=request.is_renew_ack,
-                is_strict=request.is_unordered,
-                may_linger=bool(partition.fetches) and self._will_park(session),
-            )
+            if partition.acknowledge(
+                session.member_id, batches, allows_renew=request.is_renew_ack, is_strict=request.is_unordered
+            ):
+                self._awaited += 1
+                may_linger = bool(partition.fetches) and self._will_park(session)
+                partition.confirm(partial(self._on_stored, key), self._started_ms, may_linger)
         except ShareError as failure:
-            outcome.acknowledge_failure = failure.with_traceback(None)
-        else:
-            self._await(stored, outcome)
+            self._remark(key).acknowledge_failure = failure.with_traceback(None)
 
     def _will_park(self, session: ShareSession) -> bool:
         """Whether this is a fetch that will probably be parked behind others, in each of its few partitions."""
-        request, partitions = self.request, session.partitions.values()
-        return (
-            isinstance(request, ShareFetchRequest)
-            and min(request.max_records, request.min_bytes, request.max_wait_ms - LINGER_MS) > 0
-            and len(partitions) <= _UNPAUSED_STEPS
-            and all(one is not None and one.fetches for one in partitions)
-        )
+        request = self.request
+        if not self.is_fetch or len(session.partitions) > _FEW_PARTITIONS:
+            return False
+        for one in session.partitions.values():
+            if one is None or not one.fetches:
+                return False
+        return bool(request.max_records > 0 and request.min_bytes > 0 and request.max_wait_ms > LINGER_MS)
 
-    def _await(self, stored: Deferred[ErrorCode], outcome: ShareOutcome | None) -> None:
-        self._unstored += 1
-        stored.then(partial(self._on_stored, outcome))
-
-    def _on_stored(self, outcome: ShareOutcome | None, error: ErrorCode) -> None:
-        if error and outcome is not None:
-            outcome.acknowledge_failure = ShareError(error)
-        self._unstored -= 1
-        if not self._unstored and not self._is_over:
+    def _on_stored(self, acknowledged: PartitionKey | None, error: ErrorCode) -> None:
+        if error and acknowledged is not None:
+            self._remark(acknowledged).acknowledge_failure = ShareError(error)
+        self._awaited -= 1
+        if not self._awaited:
             self._fetch()
 
     # -- fetching
 
-    def _open_sources(self, session: ShareSession, request: ShareFetchRequest) -> Steps[None]:
+    def _open_sources(self, session: ShareSession, named: list[PartitionKey]) -> Steps[None]:
         """Apply the request to its session, and find the share partitions to fetch from."""
-        shares = self._shares
-        named: dict[PartitionKey, None] = {}
-        for topic in request.topics:
-            for one in topic.partitions:
-                shares.sessions.add_partition(session, key := (topic.topic_id, one.partition_index))
-                named[key] = None
-                if request.share_session_epoch == OPENING:
-                    self._outcome(key)
+        request, sessions, sources = self.request, self._shares.sessions, self._sources
+        is_large = len(named) > _FEW_PARTITIONS or len(session.partitions) > _FEW_PARTITIONS
+        for key in named:
+            if key not in session.partitions:
+                sessions.add_partition(session, key)
+            if request.share_session_epoch == OPENING:
+                self.answered[key] = None
+            if is_large:
                 yield
         for gone in request.forgotten_topics_data:
             for index in gone.partitions:
-                shares.sessions.forget_partition(session, (gone.topic_id, index))
+                sessions.forget_partition(session, (gone.topic_id, index))
                 yield
         if request.is_renew_ack or (request.max_records <= 0 and not request.is_unordered):
             return
-        for key in list(named if request.is_unordered else session.partitions):
+        for key in dict.fromkeys(named) if request.is_unordered else [*session.partitions]:
             try:
-                self._authorize(key[0])
+                if self._acls is not None and key[0] not in self._readable:
+                    self._authorize(key[0])
                 partition = session.partitions.get(key)
                 if partition is None or partition.error:
-                    partition = yield from shares.find(session.group_id, key)
-                    if session.stream_number:
-                        partition.add_stream(session.member_id)
-                    partition.verify()
-                    if key in session.partitions:
-                        session.partitions[key] = partition
-                elif partition.needs_confirmation(session.member_id, self._started_ms):
-                    self._await(
-                        partition.confirmed(), None
-                    )  # or those with acknowledgements would always win
-                self._sources.append((key, partition))
+                    partition = yield from self._join(session, key)
+                else:
+                    if partition.absent:
+                        partition.on_heard(session.member_id)
+                    if self._started_ms >= partition.owned_until_ms:
+                        self._await_ownership(session, partition)
+                sources.append(partition)
             except ShareError as failure:
-                self._outcome(key).failure = failure.with_traceback(None)
-            yield
+                self._remark(key).failure = failure.with_traceback(None)
+            if is_large:
+                yield
         if request.stream_number != session.stream_number:  # replaced meanwhile
             return
         if session.end_fetch is not None:
             session.end_fetch()
-        if shares.sessions.is_open(session) and not self._is_over:
+        if session.is_open and not self.is_over:
             self._session, session.end_fetch = session, self._displace
             session.fetch_count += 1
-            turn = session.fetch_count % max(len(self._sources), 1)
-            self._sources = self._sources[turn:] + self._sources[:turn]
+            if sources and (turn := session.fetch_count % len(sources)):
+                self._sources = sources[turn:] + sources[:turn]
+
+    def _join(self, session: ShareSession, key: PartitionKey) -> Steps[SharePartition]:
+        """Find a share partition that the session has not fetched from yet. Raises ShareError."""
+        partition = yield from self._shares.find(session.group_id, key)
+        if session.stream_number:
+            partition.add_stream(session.member_id)
+        partition.verify()
+        if key in session.partitions:
+            session.partitions[key] = partition
+        return partition
+
+    def _await_ownership(self, session: ShareSession, partition: SharePartition) -> None:
+        """Wait until a partition with records may deliver, or those with acknowledgements would always win."""
+        if partition.has_records(session.member_id, self._shares.timer.monotonic_ms()):
+            self._awaited += 1
+            partition.confirm(partial(self._on_stored, None), self._started_ms)
 
     def _displace(self) -> None:
         """Give up fetching. The acknowledgements are still answered when they are stored."""
         self._leave()
-        if not self._unstored:
+        if not self._awaited:
             self._finish()
 
     def _fetch(self) -> None:
-        request = self.request
-        now_ms = self._shares.timer.monotonic_ms()
-        left_ms = self._started_ms + getattr(request, "max_wait_ms", 0) - now_ms
+        """Answer, or else park the request. Its timer calls this again."""
+        request, shares = self.request, self._shares
+        if self.is_over:
+            return
+        now_ms = shares.timer.monotonic_ms()
+        left_ms = self._started_ms + request.max_wait_ms - now_ms if self.is_fetch else 0
         if self.failure is not None:  # clients that get no session try again without a pause
             is_answer = (
                 self.failure.error is not ErrorCode.SHARE_SESSION_LIMIT_REACHED or request.is_unordered
             )
+        elif self._session is None:
+            is_answer = True
         else:
-            is_answer = self._session is None or self._acquire(self._sources) or self._cannot_wait()
+            may_park = left_ms > 0 and not request.min_bytes <= 0 < request.max_records
+            if self.remarks and any(map(self._ends_wait, self.remarks.values())):
+                may_park = False
+            is_answer = self._acquire(self._sources, now_ms, may_park) or not may_park
         if is_answer or left_ms <= 0:
             self._finish()
             return
-        assert isinstance(request, ShareFetchRequest)
         if not self._is_parked:
             self._is_parked = True
-            for _, partition in self._sources:
+            for partition in self._sources:
                 (partition.fetches if request.max_records > 0 else partition.watchers)[self] = None
         deadline_ms = now_ms + min(left_ms, _LOOK_AGAIN_MS)
-        self._shares.deadlines.add(self._expire, deadline_ms)
-        self._shares.timer.schedule(deadline_ms)
+        shares.deadlines.add(self._fetch, deadline_ms)
+        shares.timer.schedule(deadline_ms)
 
-    def _cannot_wait(self) -> bool:
-        assert isinstance(self.request, ShareFetchRequest)
-        has_failed = any(self._ends_wait(one.failure) for one in self.outcomes.values() if one.failure)
-        return has_failed or self.request.min_bytes <= 0 < self.request.max_records
-
-    def _ends_wait(self, failure: ShareError) -> bool:
-        """Whether a partition's error is answered before the deadline. Kafka clients repeat most without a pause."""
-        return self.request.is_unordered or failure.error in LED_ELSEWHERE
-
-    def _expire(self) -> None:
-        if not self._is_over:
-            self._fetch()
+    def _ends_wait(self, remark: ShareRemark) -> bool:
+        """Whether a partition has an error to answer before the deadline. Kafka clients repeat most without a pause."""
+        failure = remark.failure
+        return failure is not None and (self.request.is_unordered or failure.error in LED_ELSEWHERE)
 
     def attempt(self, woken_by: SharePartition) -> bool:
-        key = woken_by.partition.topic_id, woken_by.partition.index
-        if self._is_parked and self._acquire([(key, woken_by)]):
+        if self._is_parked and self._acquire([woken_by], self._shares.timer.monotonic_ms(), False):
             self._finish()
         return not self._is_parked
 
-    def _acquire(self, sources: list[tuple[PartitionKey, SharePartition]]) -> bool:
+    def _acquire(self, sources: list[SharePartition], now_ms: int, skips_empty: bool) -> bool:
         """Acquire from these partitions, and return whether the request is to be answered now."""
         request, session = self.request, self._session
-        assert isinstance(request, ShareFetchRequest) and session is not None
-        if self._access.image().acls is not self._acls:
+        assert session is not None
+        if self._acls is not None and self._access.image().acls is not self._acls:
             return True  # the next request is authorized anew
         most, room = request.max_records, min(request.max_bytes, self._bytes_max)
         is_answer, is_first = False, True
-        risk_max = SUSPECT if session.has_trial() else RISK_MAX[request.caution]
-        for key, partition in sources:
+        risk_max = SUSPECT if session.trial_in and session.has_trial() else RISK_MAX[request.caution]
+        for partition in sources:
+            if skips_empty and now_ms < partition.empty_until_ms and partition.has_not_grown():
+                continue
             try:
                 if request.max_records <= 0:
-                    if partition.has_records(session.member_id, risk_max):
-                        is_answer = self._outcome(key).has_records = True
+                    if partition.has_records(session.member_id, now_ms, risk_max):
+                        is_answer = self._remark(partition.key).has_records = True
                     continue
                 acquired = partition.acquire(
                     session.member_id,
                     most,
                     room,
                     self._started_ms,
+                    now_ms,
                     is_first=is_first,
-                    whole_batches=request.share_acquire_mode == BATCH_OPTIMIZED,
+                    whole_batches=self.batch_size is not None,
                     risk_max=risk_max if is_first else min(risk_max, SUSPECT),
                 )
             except ShareError as failure:
-                self._outcome(key).failure = failure.with_traceback(None)
-                is_answer = is_answer or self._ends_wait(failure)
+                remark = self._remark(partition.key)
+                remark.failure = failure.with_traceback(None)
+                is_answer = is_answer or self._ends_wait(remark)
                 partition.fetches.pop(self, None)
                 partition.watchers.pop(self, None)
                 continue
             if acquired is not None:
-                outcome = self._outcome(key)
-                outcome.acquired, outcome.failure, is_answer, is_first = acquired, None, True, False
-                outcome.leader_epoch = partition.partition.replica.leader_epoch
+                self.answered[partition.key], is_answer, is_first = acquired, True, False
+                if session.stream_number or self.remarks:
+                    remark = self._remark(partition.key)
+                    remark.failure, remark.lock_epoch = None, partition.partition.replica.leader_epoch
                 if acquired.risk >= TRIAL:  # it comes alone. A stream looks after its own, at all leaders
                     session.trial_in = None if session.stream_number else partition
                     break
@@ -315,31 +329,33 @@ class ShareRequest:
             self._session.end_fetch, self._session = None, None
         if self._is_parked:
             self._is_parked = False
-            self._shares.deadlines.discard(self._expire)
-            for _, partition in self._sources:
+            self._shares.deadlines.discard(self._fetch)
+            for partition in self._sources:
                 partition.fetches.pop(self, None)
                 partition.watchers.pop(self, None)
 
     def _finish(self) -> None:
-        if not self._is_over:
-            self.abandon()
-            self.respond()
+        self._leave()
+        if (group := self._shares.groups.get(self.request.group_id)) is not None:
+            self.lock_ms = group.settings.lock_ms
+        self.is_over, on_answer, self.on_answer = True, self.on_answer, None
+        if on_answer is not None:
+            on_answer(self)
 
     def abandon(self) -> None:
         """Stop waiting for records, because nobody waits for the response."""
-        self._is_over = True
-        self._leave()
+        self.on_answer = None
+        self._finish()
 
 
-def _check(request: ShareFetchRequest | ShareAcknowledgeRequest) -> None:
+def _check(request: Any, is_fetch: bool) -> None:
     """Raise ShareError for a request that is wrong as a whole."""
-    invalid: Callable[[str], ShareError] = partial(ShareError, ErrorCode.INVALID_REQUEST)
     if not request.group_id:
         raise invalid("The group id is missing.")
     if not 0 < len(request.member_id or "") <= _MEMBER_ID_LENGTH_MAX:
         raise invalid(f"The member id must have 1 to {_MEMBER_ID_LENGTH_MAX} characters.")
     is_opening = request.share_session_epoch == OPENING
-    if isinstance(request, ShareAcknowledgeRequest):
+    if not is_fetch:
         if is_opening:
             raise ShareError(ErrorCode.INVALID_SHARE_SESSION_EPOCH, "Only a ShareFetch opens a session.")
         return
@@ -347,8 +363,9 @@ def _check(request: ShareFetchRequest | ShareAcknowledgeRequest) -> None:
         one.acknowledgement_batches for topic in request.topics for one in topic.partitions
     ):
         raise invalid("The request that opens a session may have no acknowledgements.")
-    limits = request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms
-    if request.is_renew_ack and any(limits):
+    if request.is_renew_ack and (
+        request.max_bytes or request.min_bytes or request.max_records or request.max_wait_ms
+    ):
         raise invalid("With IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0.")
     if request.share_acquire_mode not in (0, 1):
         raise invalid(f"{request.share_acquire_mode} is no acquire mode.")

@@ -26,6 +26,7 @@ from odradek.node.runtime.running_timer import RunningTimer
 from odradek.node.share import claims
 from odradek.node.share.accepted import AcceptedRecords
 from odradek.node.share.acknowledgements import (
+    ACCEPT,
     HOLD,
     RENEW,
     Acknowledgement,
@@ -61,6 +62,8 @@ _BUSY_MS: Final = 20
 """A partition reads ahead while its fetches are no further apart than this."""
 _KEPT_MS: Final = 1_000
 """How long batches stay in memory for the next fetch, at most."""
+_EMPTY_MS: Final = 100
+"""How long new fetches rely on an earlier look that found nothing. The wall clock may jump meanwhile."""
 _WATCHER_MS: Final = 10
 """How long a watcher that was woken has to fetch its record, before the next one is woken."""
 _ATTEMPTS_MAX: Final = 4
@@ -99,6 +102,7 @@ class SharePartition:
         self.ports = ports
         self.group_id = group_id
         self.partition = partition
+        self.key = partition.topic_id, partition.index
         self.settings = settings
         self.queue: ShareQueue | None = None
         self.error = ErrorCode.NONE
@@ -110,6 +114,12 @@ class SharePartition:
         """Why the queue index does not reach the high watermark, such as a damaged batch."""
         self.pauses = 0
         """While above 0, no records are handed out."""
+        self.owned_until_ms = 0
+        """A fetch that arrives later gets no records before the coordinator has confirmed the owner again."""
+        self.empty_until_ms = 0
+        """Until then a fetch may park here without a look. All that would wake a parked fetch resets it."""
+        self.absent: set[str] = set()
+        """The members with stored locks and no request since the load."""
         self.dead_letters = DeadLetters(ports, group_id, partition, self.stored)
         self.sweeper = Sweeper(partition.log)
         self._request_store = request_store
@@ -122,16 +132,15 @@ class SharePartition:
         self._lock_timer = RunningTimer(ports.new_timer, self._expire_locks)
         """Locks do not count the pauses of this node, but its ownership must."""
         self._used_ms = self._checked_ms = self._timer.monotonic_ms()
-        self._view = self._now()  # that of the last `_choose`
+        self._view = self._now()  # the last result of `view`
         self._owner = self._version = 0
         self._streams: set[str] = set()
-        self._absent: set[str] = set()  # members with stored locks and no request since the load
         self._accepted: AcceptedRecords  # set with `queue`
         self._confirmed_ms = self._read_ms = 0
-        self._owned_from_ms = self._owned_until_ms = 0
+        self._owned_from_ms = self._viewed_ms = 0
         self._unconfirmed: SharePartitionUpdate | None = None  # a WRITE whose outcome is not known
-        self._waiting: list[Deferred[ErrorCode]] = []  # for the next update
-        self._sent: list[Deferred[ErrorCode]] = []  # for the update in flight
+        self._waiting: list[Callable[[ErrorCode], None]] = []  # for the next update
+        self._sent: list[Callable[[ErrorCode], None]] = []  # for the update in flight
         self._must_write = self._is_indexing = self._will_serve = False
         ports.replicas.watchers.add(self, partition)
         self._timer.schedule(self._used_ms + _IDLE_MS)
@@ -159,7 +168,7 @@ class SharePartition:
         """Drop the state and its locks, and fail all that waits for it."""
         if self.error:
             return
-        self.error, self.queue = error, None
+        self.error, self.queue, self.empty_until_ms = error, None, 0
         self._timer.cancel()
         self._reader.forget()
         self.dead_letters.stop()
@@ -171,8 +180,10 @@ class SharePartition:
         for fetch in [*self.fetches, *self.watchers]:
             fetch.attempt(self)
 
-    def view(self) -> LogMoment:
-        """Return the log's offsets and the time, and start to index the records that are new."""
+    def view(self, now_ms: int = -1) -> LogMoment:
+        """Return the log's offsets and the time, and start to index the records that are new.
+
+        The fetches of one millisecond, which they give as `now_ms`, share the result."""
         offsets, index = self.partition.replica.offsets, self.partition.log.queue
         if index is None or index.end_offset >= offsets.high_watermark:
             self.index_error = ErrorCode.NONE
@@ -186,7 +197,10 @@ class SharePartition:
         end = offsets.last_stable if self.settings.reads_committed else offsets.high_watermark
         if self._restore_id:  # the queue's state and the topic's index are yet to come
             end = offsets.log_start
-        return LogMoment(offsets.log_start, end, index, self.ports.wall_ms(), self._lock_timer.monotonic_ms())
+        seen = offsets.log_start, end, index, self.ports.wall_ms()
+        if not 0 <= now_ms == self._viewed_ms or seen != self._view[:4]:
+            self._view, self._viewed_ms = LogMoment(*seen, self._lock_timer.monotonic_ms()), now_ms
+        return self._view
 
     def _on_indexed(self, indexing: asyncio.Future[ErrorCode]) -> None:
         self._is_indexing, self.index_error = False, indexing.result()
@@ -198,20 +212,21 @@ class SharePartition:
 
     # -- storing
 
-    def stored(self, *, may_linger: bool = False) -> Deferred[ErrorCode]:
+    def stored(self) -> Deferred[ErrorCode]:
         """Resolves to NONE when the state is loaded, is still this leader's, and all changes so far are stored."""
-        self._must_write = True
-        return self.confirmed(may_linger=may_linger)
-
-    def confirmed(self, *, may_linger: bool = False) -> Deferred[ErrorCode]:
-        """Resolves to NONE when the state is loaded and is still this leader's."""
-        if self.error:
-            return Deferred.resolved(self.error)
-        self._used_ms = self._timer.monotonic_ms()
         done: Deferred[ErrorCode] = Deferred()
-        self._waiting.append(done)
-        (self._linger if may_linger else self._request_store)(self)
+        self._must_write = True
+        self.confirm(done.resolve, 0 if self.error else self._timer.monotonic_ms())
         return done
+
+    def confirm(self, on_done: Callable[[ErrorCode], None], now_ms: int, may_linger: bool = False) -> None:
+        """Call back with NONE when the state is loaded, is still this leader's, and its acknowledgements are stored."""
+        if self.error:
+            on_done(self.error)
+            return
+        self._used_ms = now_ms
+        self._waiting.append(on_done)
+        (self._linger if may_linger else self._request_store)(self)
 
     def _write_soon(self) -> None:
         self._must_write = True
@@ -251,10 +266,10 @@ class SharePartition:
         self._unconfirmed, sent, self._sent = None, self._sent, []
         if self._waiting or self._must_write:  # a repeated WRITE has taken the place of their request
             self._linger(self)
-        self._owned_until_ms, self._confirmed_ms = self._checked_ms + _OWNED_MS, self._timer.monotonic_ms()
+        self.owned_until_ms, self._confirmed_ms = self._checked_ms + _OWNED_MS, self._timer.monotonic_ms()
         self._serve_rest()
-        for one in sent:
-            one.resolve(ErrorCode.NONE)
+        for on_done in sent:
+            on_done(ErrorCode.NONE)
 
     def on_stalled(self) -> None:
         """Fail what waits for the coordinator, because that has not answered for some time."""
@@ -272,8 +287,8 @@ class SharePartition:
 
     def _fail_waiting(self, error: ErrorCode) -> None:
         failed, self._sent, self._waiting = self._sent + self._waiting, [], []
-        for one in failed:
-            one.resolve(error)
+        for on_done in failed:
+            on_done(error)
 
     def load(self, state: SharePartitionUpdate) -> Steps[None]:
         """Build the queue from the stored state. It serves once its start offset is stored too."""
@@ -311,7 +326,7 @@ class SharePartition:
             self._owned_from_ms = self._timer.monotonic_ms() + claims.CLAIMS_WAIT_MS
         queue.streams = self._streams
         self._note_streams()
-        self._absent = claims.on_loaded(queue, self._lock_timer.monotonic_ms())
+        self.absent = claims.on_loaded(queue, self._lock_timer.monotonic_ms())
         self._lock_timer.schedule(_unlock_at(queue))
         self.dead_letters.write_soon(queue)
         if queue.is_changed:
@@ -345,6 +360,7 @@ class SharePartition:
         most: int,
         room: int,
         arrived_ms: int,
+        now_ms: int,
         *,
         is_first: bool,
         whole_batches: bool,
@@ -353,18 +369,20 @@ class SharePartition:
         """Lock and read up to `most` records in `room` bytes. The first batch of a response may be larger.
 
         With `whole_batches`, also lock the rest of the last batch. Raises ShareError."""
-        if not self._is_confirmed(arrived_ms):
-            if self.has_records(member_id, risk_max):
+        if now_ms >= self.owned_until_ms and not self._has_waited(arrived_ms, now_ms):
+            if self.has_records(member_id, now_ms, risk_max):
                 self._request_store(self)
             return None
         for attempt in range(_ATTEMPTS_MAX):
-            spans = self._choose(member_id, max(most, _AFTER_VOID) if attempt else most, risk_max)
+            spans = self._choose(member_id, max(most, _AFTER_VOID) if attempt else most, risk_max, now_ms)
             if not spans:
                 return None
             assert self.queue is not None
             acquired = AcquiredBatches(most, room, is_first)
             self._reader.ahead_end = self._view.end_offset if self._used_ms < self._read_ms + _BUSY_MS else 0
-            self._read_ms = self._used_ms
+            if self._read_ms != now_ms:
+                self._read_ms = now_ms
+                self._timer.schedule(now_ms + _KEPT_MS)
             try:
                 acquired.read(
                     self.queue, self._reader, spans, self.serve_soon, self._view, whole_batches=whole_batches
@@ -375,7 +393,8 @@ class SharePartition:
                 self.partition.traffic.bytes_out += room - acquired.room
                 if member_id in self._streams:
                     self._lock_timer.schedule(self._view.monotonic_ms + claims.STORE_AFTER_MS)
-                self._serve_rest()
+                if self.fetches or self.watchers:
+                    self._serve_rest()
                 return acquired
             if acquired.has_read_enough:
                 break
@@ -384,51 +403,50 @@ class SharePartition:
         self._timer.schedule(self._used_ms)
         return None
 
-    def needs_confirmation(self, member_id: str, arrived_ms: int) -> bool:
-        """Whether there are records that a fetch which arrived at that time may not get yet. Raises ShareError."""
-        if self._absent:
-            self._on_heard(member_id)
-        return not self._is_confirmed(arrived_ms) and self.has_records(member_id)
+    def _has_waited(self, arrived_ms: int, now_ms: int) -> bool:
+        """Whether a fetch has waited for a slow confirmation. That still serves it, but only as it comes."""
+        return arrived_ms < self.owned_until_ms and now_ms < self._confirmed_ms + _SLOW_CONFIRMATION_MS
 
-    def _is_confirmed(self, arrived_ms: int) -> bool:
-        # A confirmation that was slow still serves the fetches that have waited for it, but only as it comes.
-        until_ms = max(self._owned_until_ms, self._confirmed_ms + _SLOW_CONFIRMATION_MS)
-        return not self.error and arrived_ms < self._owned_until_ms and self._timer.monotonic_ms() < until_ms
+    def has_not_grown(self) -> bool:
+        """Whether the last look has seen the whole log. `on_change` may come a turn later."""
+        return self._view.end_offset == self.partition.log.offsets.high_watermark
 
-    def has_records(self, member_id: str, risk_max: int = FURTHER_RETRIAL) -> bool:
+    def has_records(self, member_id: str, now_ms: int, risk_max: int = FURTHER_RETRIAL) -> bool:
         """Whether a member would find something to acquire. Raises ShareError."""
-        spans = self._choose(member_id, 1, risk_max)
+        spans = self._choose(member_id, 1, risk_max, now_ms)
         if spans and self.queue is not None:
             self.queue.put_back(spans[0].first, spans[0].end)
         return bool(spans)
 
-    def _choose(self, member_id: str, most: int, risk_max: int) -> list[Span]:
+    def _choose(self, member_id: str, most: int, risk_max: int, now_ms: int) -> list[Span]:
         queue = self.queue
         if not self.is_led:
             raise ShareError(self.error or ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if queue is None or self.pauses or not self.ports.lease.is_held():
             return []
-        view = self._view = self.view()
-        now_ms = self._used_ms = self._timer.monotonic_ms()
+        view, unlock_ms = self.view(now_ms), queue.next_unlock_ms
+        self._used_ms, self.empty_until_ms = now_ms, 0
         if now_ms < self._owned_from_ms:
             self._timer.schedule(self._owned_from_ms)
             return []
-        if self.follow_log_start(view):
+        if view.start_offset and self.follow_log_start(view):
             self._timer.schedule(now_ms)
             return []
         try:
             spans = queue.acquire(member_id, most, view, risk_max)
         except DiskError as error:
             raise self._on_disk_error(error) from None
-        if spans:
-            self._lock_timer.schedule(queue.next_unlock_ms + _UNLOCK_SLACK_MS)
-            self._timer.schedule(now_ms + _KEPT_MS)
-        else:
+        if queue.next_unlock_ms < unlock_ms:
+            self._lock_timer.schedule(_unlock_at(queue))
+        if not spans:
             waiting = queue.open.backing_off
             next_ms = min(queue.next_ms, waiting[0].due_ms if waiting else NEVER)
             if next_ms < NEVER:
                 self._timer.schedule(now_ms + max(next_ms - view.wall_ms, 1))
-        self.dead_letters.write_soon(queue)
+            if not (queue.is_refusing or self.index_error):
+                self.empty_until_ms = now_ms + _EMPTY_MS
+        if queue.open.archiving:
+            self.dead_letters.write_soon(queue)
         if now_ms > self._checked_ms + _CHECK_MS:
             self._write_soon()
         elif spans and now_ms > self._checked_ms + _OWNED_MS // 2:
@@ -463,18 +481,21 @@ class SharePartition:
         log.warning("%s: retention or DeleteRecords removed %d %s", self, count, what)
 
     def serve_soon(self) -> None:
+        self.empty_until_ms = 0
         if not self._will_serve and (self.fetches or self.watchers):
             self._will_serve = True
             asyncio.get_running_loop().call_soon(self.wake)
 
     def _serve_rest(self) -> None:
         """Wake the parked fetches, unless there is surely nothing for them."""
-        if self.fetches or self.watchers:
-            log = self.partition.log
-            if self.queue is None or not self.queue.is_drained(log.offsets.high_watermark, log.queue):
-                self.serve_soon()
+        log = self.partition.log
+        if self.queue is None or not self.queue.is_drained(log.offsets.high_watermark, log.queue):
+            self.serve_soon()
+        else:
+            self.empty_until_ms = self._viewed_ms + _EMPTY_MS
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
+        self.empty_until_ms = 0
         return bool(self.fetches or self.watchers) or not self.is_led
 
     def wake(self) -> None:
@@ -531,12 +552,14 @@ class SharePartition:
     # -- acknowledging
 
     def acknowledge(
-        self, member_id: str, batches: Sequence[Any], *, allows_renew: bool, is_strict: bool, may_linger: bool
-    ) -> Deferred[ErrorCode]:
-        """Apply a member's acknowledgements, and resolve when they are stored. Raises ShareError."""
+        self, member_id: str, batches: Sequence[Any], *, allows_renew: bool, is_strict: bool
+    ) -> bool:
+        """Apply a member's acknowledgements, and return whether their answer must wait for `confirm`.
+
+        The caller has checked `is_led`. Raises ShareError."""
         # A successor may have delivered records that this log lacks.
-        is_beyond = bool(batches) and batches[-1].last_offset >= self.partition.log.offsets.log_end
-        if not self.is_led or ((allows_renew or is_beyond) and not self.ports.lease.is_held()):
+        is_beyond = batches[-1].last_offset >= self.partition.log.offsets.log_end
+        if (allows_renew or is_beyond) and not self.ports.lease.is_held():
             raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         parsed = parse_acknowledgements(batches, allows_renew, self.partition.log)
         is_stream = member_id in self._streams
@@ -544,18 +567,23 @@ class SharePartition:
             if is_stream:
                 raise ShareError(ErrorCode.OFFSET_NOT_AVAILABLE, "The new leader is loading the locks.")
             raise ShareError(ErrorCode.INVALID_RECORD_STATE, "The locks have ended with a change of leader.")
-        if claimed := [one for one in parsed if is_stream and one.claimed_count > 0]:
+        if claimed := [one for one in parsed if one.claimed_count > 0] if is_stream else None:
             repeated = self._claim(self.queue, member_id, claimed)
             parsed = [one for one in parsed if one not in repeated]
-        self.queue.acknowledge(member_id, parsed, self._now(), is_strict=is_strict)
+        only_accepts = len(parsed) == 1 and parsed[0].kind == ACCEPT  # which needs no clock
+        self.queue.acknowledge(
+            member_id, parsed, self._view if only_accepts else self._now(), is_strict=is_strict
+        )
         if is_stream:
             self._accepted.add(member_id, parsed)
         if allows_renew and all(one.kind in (RENEW, HOLD) for one in parsed):
             self._lock_timer.schedule(_unlock_at(self.queue))
             if not claimed:
-                return Deferred.resolved(ErrorCode.NONE)
-        self._after_release(self.queue)
-        return self.stored(may_linger=may_linger)
+                return False
+        if not only_accepts or self.fetches or self.watchers or self.empty_until_ms:
+            self._after_release(self.queue)
+        self._must_write = True
+        return True
 
     def _claim(
         self, queue: ShareQueue, member_id: str, claimed: list[Acknowledgement]
@@ -589,13 +617,13 @@ class SharePartition:
         if member_id not in self._streams:
             self._streams.add(member_id)
             self._note_streams()
-        if self._absent:
-            self._on_heard(member_id)
+        if self.absent:
+            self.on_heard(member_id)
 
-    def _on_heard(self, member_id: str) -> None:
+    def on_heard(self, member_id: str) -> None:
         # A request from before the load does not count: its node may have stopped before it could claim anything.
-        if member_id in self._absent and self.queue is not None:
-            self._absent.remove(member_id)
+        if member_id in self.absent and self.queue is not None:
+            self.absent.remove(member_id)
             claims.end_unclaimed_soon(self.queue, member_id, self._lock_timer.monotonic_ms())
             self._lock_timer.schedule(_unlock_at(self.queue))
 
@@ -616,7 +644,7 @@ class SharePartition:
 
     def release_all(self, member_id: str, *, is_alone: bool) -> Deferred[ErrorCode]:
         self._streams.discard(member_id)
-        self._on_heard(member_id)
+        self.on_heard(member_id)
         was_last, queue = self._note_streams(), self.queue
         if queue is None or not (
             queue.release_all(member_id, self.ports.wall_ms(), is_alone=is_alone) or was_last

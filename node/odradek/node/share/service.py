@@ -43,6 +43,8 @@ class ShareService:
 
     def find(self, group_id: str, key: PartitionKey) -> Steps[SharePartition]:
         """Return a share partition, and begin to load it if necessary. Raises ShareError."""
+        if (found := self.loaded(group_id, key)) is not None:
+            return found
         topic = self.ports.image().topics_by_id.get(key[0])
         if topic is not None:
             yield from self.ports.replicas.prepare(topic.name, key[1])
@@ -55,7 +57,7 @@ class ShareService:
             raise ShareError(
                 ErrorCode.NOT_LEADER_OR_FOLLOWER if self._is_stopped else ErrorCode.KAFKA_STORAGE_ERROR
             )
-        if (found := self.loaded(group_id, key)) is not None:
+        if (found := self.loaded(group_id, key)) is not None:  # by another request, during a pause
             return found
         if group_id not in self.groups:
             self.groups[group_id] = GroupStore(self.ports, group_id, self.groups.pop)

@@ -8,7 +8,7 @@ node runs for gRPC clients share connections, and must acknowledge while a fetch
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.share.acknowledgements import ShareError
@@ -41,6 +41,7 @@ class ShareSession:
         self.group_id = group_id
         self.member_id = member_id
         self.connection = connection
+        self.is_open = True
         self.next_epoch = 1
         self.stream_number = 0
         """That of the worker's latest Receive stream. 0 for a Kafka client."""
@@ -78,21 +79,14 @@ class ShareSessions:
         self._last_streams: dict[tuple[str, str], int] = {}
         """The stream numbers of the latest removed sessions. An earlier stream may still be half-open."""
 
-    def use(
-        self,
-        group_id: str,
-        member_id: str,
-        epoch: int,
-        connection: ClientLiveness | None,
-        now_ms: int,
-        *,
-        is_unordered: bool,
-        stream_number: int,
-    ) -> ShareSession:
-        """Return the session of a request, and advance its epoch. Raises ShareError."""
+    def use(self, request: Any, connection: ClientLiveness | None, now_ms: int) -> ShareSession:
+        """Return the session of a ShareFetch or ShareAcknowledge, and advance its epoch. Raises ShareError."""
+        group_id, member_id, epoch = request.group_id, request.member_id, request.share_session_epoch
         session = self._sessions.get((group_id, member_id))
-        if is_unordered:
-            if session is None and 0 < stream_number < self._last_streams.get((group_id, member_id), 0):
+        if request.is_unordered:
+            if session is None and 0 < request.stream_number < self._last_streams.get(
+                (group_id, member_id), 0
+            ):
                 raise ShareError(ErrorCode.FENCED_INSTANCE_ID, "The worker has opened a later stream.")
             session = session or self._open(group_id, member_id, None, now_ms)
         elif session is not None and session.stream_number:
@@ -129,15 +123,12 @@ class ShareSessions:
             connection.holders.append(session.holds_locks)
         return session
 
-    def is_open(self, session: ShareSession) -> bool:
-        return self._sessions.get((session.group_id, session.member_id)) is session
-
     def add_partition(self, session: ShareSession, key: PartitionKey) -> None:
-        """If the sessions have too many partitions, remove the largest. Raises ShareError if that is this one."""
-        if key not in session.partitions and self.is_open(session):
+        """Add a new partition. If the sessions have too many, remove the largest: ShareError if that is this one."""
+        if session.is_open:
             if self._partition_count >= _PARTITIONS_MAX:
                 self.remove(max(self._sessions.values(), key=lambda one: len(one.partitions)))
-            if not self.is_open(session):
+            if not session.is_open:
                 raise ShareError(
                     ErrorCode.SHARE_SESSION_LIMIT_REACHED, "The sessions have too many partitions."
                 )
@@ -150,8 +141,9 @@ class ShareSessions:
             self._partition_count -= 1
 
     def remove(self, session: ShareSession) -> None:
-        if not self.is_open(session):
+        if not session.is_open:
             return
+        session.is_open = False
         del self._sessions[session.group_id, session.member_id]
         if session.stream_number > 1:
             self._last_streams[session.group_id, session.member_id] = session.stream_number

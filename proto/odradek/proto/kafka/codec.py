@@ -24,6 +24,7 @@ __all__ = [
     "decode_exactly",
     "decode_from",
     "decode_steps",
+    "decoder_of",
     "encode",
     "encode_onto",
     "encode_steps",
@@ -41,7 +42,7 @@ def decode(cls: type[M], version: int, data: Buffer, offset: int = 0) -> M:
     try:
         decoder = cls.DECODERS[version]
     except KeyError:
-        decoder = cls.DECODERS[version] = _decoder(cls, version)
+        decoder = cls.DECODERS[version] = decoder_of(cls, version)
     message: M = decoder(data, offset)[0]
     return message
 
@@ -51,7 +52,7 @@ def decode_from(cls: type[M], version: int, data: Buffer, offset: int = 0) -> tu
     try:
         decoder = cls.DECODERS[version]
     except KeyError:
-        decoder = cls.DECODERS[version] = _decoder(cls, version)
+        decoder = cls.DECODERS[version] = decoder_of(cls, version)
     found: tuple[M, int] = decoder(data, offset)
     return found
 
@@ -88,7 +89,7 @@ def encode_to_bytes(message: Message, version: int) -> bytes:
 
 def decode_steps(cls: type[M], version: int, data: Buffer, offset: int = 0) -> Generator[None, None, M]:
     """Decode a message as a generator that yields to the event loop, so that a large one does not block it."""
-    message: M = (yield from _decoder(cls, version, True)(data, offset))[0]
+    message: M = (yield from decoder_of(cls, version, True)(data, offset))[0]
     return message
 
 
@@ -102,7 +103,8 @@ def encode_steps(
 
 
 @cache
-def _decoder(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
+def decoder_of(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
+    """Return the function from data and an offset to the message and the position after it."""
     if version not in cls.INFO.versions:
         raise DecodeError(f"{cls.__name__} has no version {version}")
     return compile_decoder(cls, version, in_steps)

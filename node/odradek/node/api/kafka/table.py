@@ -60,8 +60,10 @@ TABLE: Final = (
         by.fetched_partition),
     Api(Key.DELETE_RECORDS, 0, 2, partitions.delete_records, LEADER, TOPIC, Op.DELETE, by.named_partition),
     Api(Key.DESCRIBE_PRODUCERS, 0, 0, partitions.describe_producers, LEADER, TOPIC, Op.READ, by.indexed_partition),
-    Api(Key.SHARE_FETCH, 1, 2, share_fetch.share_request, BROKER, GROUP, Op.READ, once=True),
-    Api(Key.SHARE_ACKNOWLEDGE, 1, 2, share_fetch.share_request, BROKER, GROUP, Op.READ, once=True),
+    Api(Key.SHARE_FETCH, 1, 2, share_fetch.share_request, BROKER, GROUP, Op.READ, once=True,
+        fast_path=share_fetch.fast_path),
+    Api(Key.SHARE_ACKNOWLEDGE, 1, 2, share_fetch.share_request, BROKER, GROUP, Op.READ, once=True,
+        fast_path=share_fetch.fast_path),
     # Transactions
     Api(Key.INIT_PRODUCER_ID, 0, 6, transactions.init_producer_id, COORDINATOR, TXN_ID, Op.WRITE,
         by.transactional_id, own_version=5),

@@ -5,9 +5,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from struct import Struct
 from typing import Any, Final
 
 from odradek.node.api.kafka.leader_hints import add_leader_hint
+from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.groups.group import SHARE
 from odradek.node.groups.shard import GroupShard
@@ -18,8 +21,11 @@ from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.node.share.acknowledgements import ShareError
-from odradek.node.share.fetch import BATCH_OPTIMIZED, ShareOutcome, ShareRequest
+from odradek.node.share.acquired import AcquiredBatches
+from odradek.node.share.fetch import ShareRemark, ShareRequest
 from odradek.node.share.management import manage
+from odradek.proto.kafka.api import request_class
+from odradek.proto.kafka.codec import Buffer, decoder_of
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -35,6 +41,7 @@ from odradek.proto.kafka.messages.share import (
     ShareFetchRequest,
     ShareFetchResponse,
 )
+from odradek.proto.kafka.primitives import LENGTHS, uvarint
 
 _RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
 """The records of a response are copied into memory, without a pause."""
@@ -49,6 +56,14 @@ _KNOWN_TO_CLIENTS: Final = frozenset(
     )
 )
 """The errors of a fetched partition that Java's consumer handles. For most others its `poll` throws."""
+_NO_REMARK: Final = ShareRemark()
+_DECODED_AT_ONCE_BYTES_MAX: Final = 4096
+_PACKED_MAX: Final = 126
+"""The most elements of an array whose count takes one byte."""
+# The parts of a response without errors. The pad bytes are zeros, nulls and empty lists of tagged fields.
+_HEAD: Final = Struct(">ii8xiB")  # size, correlation id, lock duration, count of topics
+_PARTITION: Final = Struct(">i15x")
+_RANGE: Final = Struct(">qqhx")
 
 
 def share_request(
@@ -56,76 +71,128 @@ def share_request(
 ) -> Any:
     if not node.image.features.get(SHARE_VERSION):
         return error_response(request, ErrorCode.UNSUPPORTED_VERSION, f"The feature {SHARE_VERSION} is 0.")
-    pending = _PendingShareRequest(node, context, request)
-    pending.start()
-    return pending.response
+    served = ShareRequest(node.shares, node.access, context, request, _bytes_max(node), set())
+    if served.is_over:
+        return _response(node, served)
+    response: Deferred[Any] = Deferred(served.abandon)
+    served.on_answer = lambda _: response.resolve(_response(node, served))
+    return response
 
 
-class _PendingShareRequest(ShareRequest):
-    """A ShareFetch or ShareAcknowledge whose client waits for the response."""
+def fast_path(node: Node, route: SessionRoute) -> FastPath:
+    """Begin a short request without the router. What the client may do is decided again when the metadata changes."""
+    decode, metadata = decoder_of(request_class(route.api.key), route.version), node.controller.machine
+    allowed_group, allowed_at, readable = "", -1, set[bytes]()
 
-    def __init__(
-        self, node: Node, context: RequestContext, request: ShareFetchRequest | ShareAcknowledgeRequest
-    ) -> None:
-        bytes_max = SMALL_BYTES if node.memory.is_tight else min(node.fetch.bytes_max, _RESPONSE_BYTES_MAX)
-        super().__init__(node.shares, node.access, context, request, bytes_max)
-        self._node = node
-        self.response: Deferred[Any] = Deferred(self.abandon)
+    def take(frame: memoryview, correlation_id: int) -> Reply | None:
+        nonlocal allowed_group, allowed_at, readable
+        if len(frame) > _DECODED_AT_ONCE_BYTES_MAX:
+            return None
+        request, image = decode(frame, route.body_at)[0], metadata.image
+        if request.group_id != allowed_group or image.applied_index != allowed_at:
+            is_valid = request.group_id and image.features.get(SHARE_VERSION)
+            if not (is_valid and node.access.fast_path_allows(route.api, route.context, request.group_id)):
+                return None
+            allowed_group, allowed_at, readable = request.group_id, image.applied_index, set()
+        reply = _ShareReply(node.shares, node.access, route.context, request, _bytes_max(node), readable)
+        reply.node, reply.route, reply.correlation_id = node, route, correlation_id
+        if reply.is_over:
+            reply.buffers = reply.encode()
+        else:
+            reply.buffers, reply.on_answer = None, route.complete
+        return reply
 
-    def respond(self) -> None:
-        node, is_fetch = self._node, isinstance(self.request, ShareFetchRequest)
-        response: Any = ShareFetchResponse() if is_fetch else ShareAcknowledgeResponse()
-        new_topic = (
-            response.ShareFetchableTopicResponse if is_fetch else response.ShareAcknowledgeTopicResponse
+    return take
+
+
+def _bytes_max(node: Node) -> int:
+    return SMALL_BYTES if node.memory.is_tight else min(node.fetch.bytes_max, _RESPONSE_BYTES_MAX)
+
+
+class _ShareReply(ShareRequest, Reply):
+    """A request on the fast path. It packs a ShareFetch response that has only records without message objects."""
+
+    node: Node
+
+    def encode(self) -> Sequence[Buffer] | None:
+        if self.failure or self.remarks or not self.is_fetch or len(self.answered) > _PACKED_MAX:
+            self.outcome = _response(self.node, self)
+            return super().encode()
+        topics: dict[bytes, list[Buffer]] = {}  # three parts for each partition
+        parts: tuple[Buffer, Buffer, Buffer]
+        for (topic_id, index), acquired in self.answered.items():
+            if acquired is None:
+                parts = _PARTITION.pack(index), b"\1", b"\1\0"
+            else:
+                records, ranges = acquired.records(), acquired.ranges(self.batch_size)
+                tail = bytearray(uvarint(len(ranges) + 1))
+                for first, end, count in ranges:
+                    tail += _RANGE.pack(first, end - 1, count)
+                parts = _PARTITION.pack(index) + uvarint(len(records) + 1), records, tail + b"\0"
+            topics.setdefault(topic_id, []).extend(parts)
+        body: list[Buffer] = []
+        for topic_id, of_topic in topics.items():
+            body += topic_id, LENGTHS[len(of_topic) // 3 + 1], *of_topic, b"\0"
+        body.append(b"\1\0")
+        size = _HEAD.size - 4 + sum(map(len, body))
+        body.insert(0, _HEAD.pack(size, self.correlation_id, self.lock_ms, len(topics) + 1))
+        return body if size > SMALL_BYTES else (b"".join(body),)
+
+
+def _response(node: Node, served: ShareRequest) -> Any:
+    response: Any = ShareFetchResponse() if served.is_fetch else ShareAcknowledgeResponse()
+    if served.failure is not None:
+        response.error_code, response.error_message = served.failure.error, served.failure.message
+        return response
+    response.acquisition_lock_timeout_ms = served.lock_ms
+    new_topic = (
+        response.ShareFetchableTopicResponse if served.is_fetch else response.ShareAcknowledgeTopicResponse
+    )
+    topics: dict[bytes, Any] = {}
+    for key, acquired in served.answered.items():
+        (topic_id, index), remark = key, served.remarks.get(key, _NO_REMARK)
+        answer = (
+            _fetched(served, index, acquired, remark) if served.is_fetch else _acknowledged(index, remark)
         )
-        if self.failure is not None:
-            response.error_code, response.error_message = self.failure.error, self.failure.message
-        elif (group := node.shares.groups.get(self.request.group_id or "")) is not None:
-            response.acquisition_lock_timeout_ms = group.settings.lock_ms
-        topics: dict[bytes, Any] = {}
-        for (topic_id, index), outcome in () if self.failure else self.outcomes.items():
-            answer = self._fetched(index, outcome) if is_fetch else _acknowledged(index, outcome)
-            if topic_id not in topics:
-                response.responses.append(topics.setdefault(topic_id, new_topic(topic_id=topic_id)))
-            topics[topic_id].partitions.append(answer)
-            if outcome.failure or outcome.acknowledge_failure:
-                answer.current_leader = response.LeaderIdAndEpoch(leader_id=-1, leader_epoch=-1)
-                failures = outcome.failure, outcome.acknowledge_failure
-                if any(one is not None and one.error in LED_ELSEWHERE for one in failures):
-                    add_leader_hint(
-                        node, self.context, response, answer, node.topic_name(topic_id) or "", index
-                    )
-        self.response.resolve(response)
-
-    def _fetched(self, index: int, outcome: ShareOutcome) -> ShareFetchResponse.PartitionData:
-        answer = ShareFetchResponse.PartitionData(
-            partition_index=index, records=b"", has_records=outcome.has_records
-        )
-        if (failure := outcome.failure) is not None:
-            is_known = failure.error in _KNOWN_TO_CLIENTS or self.request.is_unordered
-            answer.error_code = failure.error if is_known else ErrorCode.UNKNOWN_SERVER_ERROR
-            answer.error_message = failure.message or (None if is_known else failure.error.name)
-        if (failure := outcome.acknowledge_failure) is not None:
-            answer.acknowledge_error_code, answer.acknowledge_error_message = failure.error, failure.message
-        if outcome.acquired is not None:
-            request = self.request
-            assert isinstance(request, ShareFetchRequest)
-            batch_size = request.batch_size if request.share_acquire_mode == BATCH_OPTIMIZED else None
-            answer.records = outcome.acquired.records()
-            if request.stream_number:
-                answer.lock_epoch, answer.risk = outcome.leader_epoch, outcome.acquired.risk
-            answer.acquired_records = [
-                ShareFetchResponse.AcquiredRecords(
-                    first_offset=first, last_offset=end - 1, delivery_count=count
+        if topic_id not in topics:
+            response.responses.append(topics.setdefault(topic_id, new_topic(topic_id=topic_id)))
+        topics[topic_id].partitions.append(answer)
+        if remark.failure or remark.acknowledge_failure:
+            answer.current_leader = response.LeaderIdAndEpoch(leader_id=-1, leader_epoch=-1)
+            failures = remark.failure, remark.acknowledge_failure
+            if any(one is not None and one.error in LED_ELSEWHERE for one in failures):
+                add_leader_hint(
+                    node, served.context, response, answer, node.topic_name(topic_id) or "", index
                 )
-                for first, end, count in outcome.acquired.ranges(batch_size)
-            ]
-        return answer
+    return response
 
 
-def _acknowledged(index: int, outcome: ShareOutcome) -> ShareAcknowledgeResponse.PartitionData:
+def _fetched(
+    served: ShareRequest, index: int, acquired: AcquiredBatches | None, remark: ShareRemark
+) -> ShareFetchResponse.PartitionData:
+    answer = ShareFetchResponse.PartitionData(
+        partition_index=index, records=b"", has_records=remark.has_records
+    )
+    if (failure := remark.failure) is not None:
+        is_known = failure.error in _KNOWN_TO_CLIENTS or served.request.is_unordered
+        answer.error_code = failure.error if is_known else ErrorCode.UNKNOWN_SERVER_ERROR
+        answer.error_message = failure.message or (None if is_known else failure.error.name)
+    if (failure := remark.acknowledge_failure) is not None:
+        answer.acknowledge_error_code, answer.acknowledge_error_message = failure.error, failure.message
+    if acquired is not None:
+        answer.records = acquired.records()
+        if served.request.stream_number:
+            answer.lock_epoch, answer.risk = remark.lock_epoch, acquired.risk
+        answer.acquired_records = [
+            ShareFetchResponse.AcquiredRecords(first_offset=first, last_offset=end - 1, delivery_count=count)
+            for first, end, count in acquired.ranges(served.batch_size)
+        ]
+    return answer
+
+
+def _acknowledged(index: int, remark: ShareRemark) -> ShareAcknowledgeResponse.PartitionData:
     answer = ShareAcknowledgeResponse.PartitionData(partition_index=index)
-    if (failure := outcome.acknowledge_failure) is not None:
+    if (failure := remark.acknowledge_failure) is not None:
         answer.error_code, answer.error_message = failure.error, failure.message
     return answer
 
