@@ -69,7 +69,7 @@ class Node:
         self.quotas.on_image(None, self.image)
 
     def handle(self, key, handler):
-        self.routes[key] = self.routes[key]._replace(call=lambda context, request, version: handler())
+        self.routes[key] = self.routes[key]._replace(call=lambda *_: handler(), fast_path=None)
 
     async def pass_time(self, ms=0):
         self.now_ms += ms
