@@ -32,7 +32,7 @@ LIMITS = {
     "node.replication.follower.catch_up": {"PIECE_BATCHES_MAX": 2},
     "node.replication.follower.session_handler": {"ADDED_MAX": 1},
     "node.replication.follower.fetcher_kinds": {"NEW_LOGS_MAX": 1, "LAGGING_BYTES_MIN": 500},
-    "node.replication.follower.follower": {"_BULK_FROM": 1},
+    "node.replication.follower.follower": {"_BULK_FROM": 1, "_UNPAUSED_PARTITIONS": 0},
     "node.replication.isr_publisher": {"PROPOSALS_MAX": 1},
     "node.partition.replicas": {"_UNPAUSED_STEPS": 0, "_UNPAUSED_WAKE_STEPS": 0},
     "node.runtime.memory_limit": {"SMALL_BYTES": 1000},

@@ -237,6 +237,31 @@ class Node:
 CONTEXT = RequestContext("test", "User:ANONYMOUS", "PLAINTEXT", "127.0.0.1", 9092, "c", "127.0.0.1")
 
 
+class Connection:
+    """The `PeerConnection` of a fetcher."""
+
+    usable_until = float("inf")
+
+    def __init__(self, link, node_id):
+        self._link = link
+        self._node_id = node_id
+
+    def send(self, key, version, body, claim, on_answer):
+        self.task = asyncio.create_task(self._ask(decode(FetchRequest, version, body), version, on_answer))
+        return True
+
+    async def _ask(self, request, version, on_answer):
+        try:
+            response = await self._link.request(self._node_id, request, version, 0)
+        except ConnectionError as error:
+            on_answer(error)
+        else:
+            on_answer(memoryview(bytearray().join(encode(response, version))))
+
+    def time_out(self):
+        """Links break, but are never silent."""
+
+
 class Link:
     """The `Peers` of one node."""
 
@@ -244,7 +269,13 @@ class Link:
         self._cluster = cluster
         self._node_id = node_id
 
-    async def request(self, node_id, message, version, timeout_ms, claim=None):
+    async def borrow(self, node_id):
+        return Connection(self, node_id)
+
+    def give_back(self, node_id, connection):
+        connection.task.cancel()
+
+    async def request(self, node_id, message, version, timeout_ms):
         cluster = self._cluster
         pair = (self._node_id, node_id)
         if not cluster.is_linked(*pair):

@@ -11,6 +11,8 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
+from struct import Struct
 from typing import cast
 
 from odradek.common import slices
@@ -39,6 +41,12 @@ _IDLE_PER_PEER_MAX = 32
 _PROBES_MAX = 3
 _IN_USE_S = 1.0
 """A follower sends a Fetch more often than this. A connection that was silent longer may be closed for being idle."""
+_BORROWED_S = 0.1
+_FLEXIBLE_HEADER = Struct(f">ihhih{len(CLIENT_ID)}sx")
+"""Size, API key, version, correlation id, client id, and no tagged fields."""
+
+OnAnswer = Callable[[memoryview | Exception], None]
+"""Takes the body of a response, or the PeerUnavailableError or TimeoutError of its request."""
 
 
 class PeerUnavailableError(ConnectionError):
@@ -97,11 +105,13 @@ class PeerConnection(asyncio.BufferedProtocol):
     def __init__(self, buffer: memoryview) -> None:
         self._reader = FrameReader(buffer, _FRAME_BYTES_MAX, is_trusted=True)
         self._transport: asyncio.Transport | None = None
-        self._answer: asyncio.Future[memoryview] | None = None
+        self.on_answer: OnAnswer | None = None
+        """Set while a request is in flight."""
+        self._key = self._version = 0
+        self._correlation_id = 1
         self._claim: MemoryClaim | None = None
         self._is_closed_here = False
         self._turn_bytes = 0
-        self._next_correlation_id = 0
         self.address: Address | None = None
         self.usable_until = math.inf
         """The event-loop time until which the connection may be reused. After it, its SASL session may have expired."""
@@ -144,36 +154,25 @@ class PeerConnection(asyncio.BufferedProtocol):
                 asyncio.get_running_loop().call_soon(self._resume)
         except FrameError as error:
             self._fail(PeerUnavailableError(str(error)))
-            self.close()
         self._reader.settle()
 
     async def request(
-        self,
-        message: Message,
-        version: int,
-        timeout_ms: int,
-        client_id: str = CLIENT_ID,
-        claim: MemoryClaim | None = None,
+        self, message: Message, version: int, timeout_ms: int, client_id: str = CLIENT_ID
     ) -> Message:
         """Send a request and return the response. Closes the connection on PeerUnavailableError or TimeoutError."""
-        assert self._answer is None, "one request at a time"
+        assert self.on_answer is None, "one request at a time"
         key, loop = api_key_of(message), asyncio.get_running_loop()
-        self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
-        header = RequestHeader(int(key), version, self._next_correlation_id, client_id)
+        header = RequestHeader(int(key), version, self._correlation_id, client_id)
         # Encode first, so that an EncodeError leaves the connection usable.
         parts = await slices.run_if_long(request_frame_steps(header, message))
         if self._transport is None or self._transport.is_closing():
             raise PeerNotReachedError("the connection is closed")
-        self._answer = loop.create_future()
-        self._claim = claim
+        answer: asyncio.Future[memoryview] = loop.create_future()
+        self._key, self._version, self.on_answer = key, version, partial(_settle, answer)
         self._transport.writelines(parts)
-        timer = loop.call_later(timeout_ms / 1000, self._fail, TimeoutError)  # cheaper than asyncio.timeout
+        timer = loop.call_later(timeout_ms / 1000, self.time_out)  # cheaper than asyncio.timeout
         try:
-            frame = await self._answer
-            correlation_id, position = decode_response_header(frame, int(key), version)
-            if correlation_id != header.correlation_id:
-                raise PeerUnavailableError(f"answer to request {correlation_id}, not {header.correlation_id}")
-            return await slices.run_if_long(decode_steps(response_class(key), version, frame, position))
+            return await slices.run_if_long(decode_steps(response_class(key), version, await answer))
         except DecodeError as error:
             self.close()
             raise PeerUnavailableError(f"{key.name}: {error}") from None
@@ -182,7 +181,22 @@ class PeerConnection(asyncio.BufferedProtocol):
             raise
         finally:
             timer.cancel()
-            self._answer = self._claim = None
+            del answer  # breaks a cycle: its exception refers to this frame
+
+    def send(self, key: int, version: int, body: bytes, claim: MemoryClaim, on_answer: OnAnswer) -> bool:
+        """Send an encoded request of a flexible version. False if the connection is closed."""
+        assert self.on_answer is None, "one request at a time"
+        if self._transport is None or self._transport.is_closing():
+            return False
+        self._key, self._version, self._claim, self.on_answer = key, version, claim, on_answer
+        size, name = _FLEXIBLE_HEADER.size - 4 + len(body), CLIENT_ID.encode()
+        header = _FLEXIBLE_HEADER.pack(size, key, version, self._correlation_id, len(name), name)
+        self._transport.write(header + body)
+        return True
+
+    def time_out(self) -> None:
+        if self.on_answer is not None:
+            self._fail(TimeoutError())
 
     def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
         """Give the socket to another asyncio protocol. The other node must not have sent anything for that one yet."""
@@ -203,14 +217,35 @@ class PeerConnection(asyncio.BufferedProtocol):
             self._transport.resume_reading()
 
     def _take(self, frame: memoryview) -> None:
-        if self._answer is None or self._answer.done():
-            self.close()
-        else:
-            self._answer.set_result(frame)
+        try:
+            correlation_id, position = decode_response_header(frame, self._key, self._version)
+        except DecodeError as error:
+            self._fail(PeerUnavailableError(str(error)))
+            return
+        on_answer = self.on_answer
+        if on_answer is None or correlation_id != self._correlation_id:
+            self._fail(
+                PeerUnavailableError(f"answer to request {correlation_id}, not {self._correlation_id}")
+            )
+            return
+        self._correlation_id = (correlation_id + 1) & 0x7FFFFFFF
+        self.on_answer = self._claim = None
+        on_answer(frame[position:])
 
-    def _fail(self, error: PeerUnavailableError | type[TimeoutError]) -> None:
-        if self._answer is not None and not self._answer.done():
-            self._answer.set_exception(error)
+    def _fail(self, error: Exception) -> None:
+        self.close()
+        on_answer, self.on_answer, self._claim = self.on_answer, None, None
+        if on_answer is not None:
+            on_answer(error)
+
+
+def _settle(future: asyncio.Future[memoryview], answer: memoryview | Exception) -> None:
+    if future.cancelled():
+        return
+    if isinstance(answer, Exception):
+        future.set_exception(answer)
+    else:
+        future.set_result(answer)
 
 
 class Peers:
@@ -232,21 +267,21 @@ class Peers:
         self._idle: dict[int, list[PeerConnection]] = {}
         self._busy: dict[PeerConnection, None] = {}  # ordered, so that a simulation is repeatable
         self._latest: dict[int, tuple[PeerConnection, float]] = {}
-        """For each node, the connection of the latest request, and when that was sent."""
+        """For each node, the connection that was borrowed last, and when."""
         self._is_closed = False
 
     async def request(
-        self,
-        node_id: int,
-        message: Message,
-        version: int,
-        timeout_ms: int,
-        client_id: str = CLIENT_ID,
-        claim: MemoryClaim | None = None,
+        self, node_id: int, message: Message, version: int, timeout_ms: int, client_id: str = CLIENT_ID
     ) -> Message:
-        """Send a request to `node_id` and return the response. Raises PeerUnavailableError, TimeoutError.
+        """Send a request to `node_id` and return the response. Raises PeerUnavailableError, TimeoutError."""
+        connection = await self.borrow(node_id)
+        try:
+            return await connection.request(message, version, timeout_ms, client_id)
+        finally:
+            self.give_back(node_id, connection)
 
-        `claim` counts the response against the memory limit, without ever waiting. The caller releases it."""
+    async def borrow(self, node_id: int) -> PeerConnection:
+        """Return a connection that nobody else uses until `give_back`. Raises PeerUnavailableError."""
         address = self._resolve(node_id)
         if address is None:
             raise PeerNotReachedError(f"node {node_id} has not registered an address")
@@ -256,15 +291,17 @@ class Peers:
             raise PeerUnavailableError("this node is shutting down")
         self._busy[connection] = None
         self._latest[node_id] = connection, asyncio.get_running_loop().time()
-        try:
-            return await connection.request(message, version, timeout_ms, client_id, claim)
-        finally:
-            del self._busy[connection]
-            idle = self._idle.setdefault(node_id, [])
-            if connection.is_open and len(idle) < _IDLE_PER_PEER_MAX:
-                idle.append(connection)
-            else:
-                connection.close()
+        return connection
+
+    def give_back(self, node_id: int, connection: PeerConnection) -> None:
+        """Return a connection to the pool. A request that is still in flight is given up, without a callback."""
+        del self._busy[connection]
+        idle = self._idle.setdefault(node_id, [])
+        if connection.is_open and connection.on_answer is None and len(idle) < _IDLE_PER_PEER_MAX:
+            idle.append(connection)
+        else:
+            connection.on_answer = None
+            connection.close()
 
     def has_just_broken(self, node_id: int) -> bool:
         """Whether the other node has closed a connection that is in use, even if no request has failed yet."""
@@ -305,3 +342,47 @@ class Peers:
             ) from None
         connection.address = address
         return connection
+
+
+class PeerChannel:
+    """Sends encoded requests of one API to one node, one after the other, and gives each response to a callback.
+
+    The requests of _BORROWED_S share one connection of the pool and one timer, so a timeout may come that much later.
+    `claim` counts the responses against the memory limit, without ever waiting. Its owner releases it."""
+
+    def __init__(
+        self, peers: Peers, node_id: int, key: int, version: int, timeout_ms: int, claim: MemoryClaim
+    ) -> None:
+        self._peers, self._node_id = peers, node_id
+        self._key, self._version, self._timeout_ms, self._claim = key, version, timeout_ms, claim
+        self._loop = asyncio.get_running_loop()
+        self._connection: PeerConnection | None = None
+        self._borrowed_until = 0.0
+        self._pending: asyncio.Task[None] | asyncio.TimerHandle | None = None
+
+    def send(self, body: bytes, on_answer: OnAnswer) -> None:
+        """Send a request. `on_answer` is called once, and never before this returns."""
+        connection = self._connection if self._loop.time() < self._borrowed_until else None
+        if connection is None or not connection.send(self._key, self._version, body, self._claim, on_answer):
+            self.reset()
+            self._pending = self._loop.create_task(self._borrow_and_send(body, on_answer))
+
+    def reset(self) -> None:
+        """Give up the connection, and the request in flight."""
+        if self._pending is not None:
+            self._pending.cancel()
+        if self._connection is not None:
+            self._peers.give_back(self._node_id, self._connection)
+        self._pending = self._connection = None
+
+    async def _borrow_and_send(self, body: bytes, on_answer: OnAnswer) -> None:
+        try:
+            connection = self._connection = await self._peers.borrow(self._node_id)
+            if not connection.send(self._key, self._version, body, self._claim, on_answer):
+                raise PeerNotReachedError("the connection is closed")
+        except Exception as error:
+            self._pending = None
+            on_answer(error)
+        else:
+            self._borrowed_until = min(self._loop.time() + _BORROWED_S, connection.usable_until)
+            self._pending = self._loop.call_later(_BORROWED_S + self._timeout_ms / 1000, connection.time_out)

@@ -25,6 +25,8 @@ class ReplicationThrottle:
     def __init__(self, node_id: int, monotonic: Callable[[], int]) -> None:
         self._node_id = node_id
         self._monotonic = monotonic
+        self.is_set = False
+        """Whether any rate is limited. If not, callers need not ask or tell the throttle anything."""
         self._leader: TokenBucket | None = None
         self._follower: TokenBucket | None = None
         self._moves_out: TokenBucket | None = None
@@ -36,6 +38,7 @@ class ReplicationThrottle:
         self._follower = self._bucket(self._follower, follower_rate)
         self._moves_out = self._bucket(self._moves_out, reassignment_rate)
         self._moves_in = self._bucket(self._moves_in, reassignment_rate)
+        self.is_set = min(leader_rate, follower_rate, reassignment_rate) < UNLIMITED
 
     def _bucket(self, bucket: TokenBucket | None, rate: int) -> TokenBucket | None:
         if rate >= UNLIMITED:

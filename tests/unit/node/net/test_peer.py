@@ -11,6 +11,7 @@ from tests.support.waiting import until
 
 from odradek.node.config import NodeConfig
 from odradek.node.net.peer import (
+    PeerChannel,
     PeerConnection,
     PeerNotReachedError,
     Peers,
@@ -19,6 +20,7 @@ from odradek.node.net.peer import (
 )
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.node.security.dialer import Dialer
+from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 
@@ -140,10 +142,57 @@ async def test_closing_fails_what_is_under_way():
             await waiting
 
 
+def channel_of(peers, timeout_ms=5_000, memory=None):
+    claim = MemoryClaim(memory or MemoryLimit(1))
+    return PeerChannel(peers, 7, BrokerHeartbeatRequest.INFO.key, 1, timeout_ms, claim)
+
+
+def send(channel):
+    answer = asyncio.get_running_loop().create_future()
+    channel.send(encode_to_bytes(heartbeat(3), 1), answer.set_result)
+    return answer
+
+
+async def test_a_channel_reports_a_timeout_and_a_break_and_connects_again():
+    async with running() as (node, peers):
+        node.silent = True
+        assert isinstance(await send(channel_of(peers, 1)), TimeoutError)
+        channel, node.silent, node.cut = channel_of(peers), False, True
+        assert isinstance(await send(channel), PeerUnavailableError)
+        node.cut = False
+        assert [decode(BrokerHeartbeatResponse, 1, await send(channel)).error_code for _ in "ab"] == [0, 1]
+
+
+async def test_a_channel_leaves_a_connection_whose_login_expires(monkeypatch):
+    monkeypatch.setattr("odradek.node.net.peer._BORROWED_S", 60)
+    async with running() as (node, peers):
+
+        async def log_in(connection, address):
+            await PLAIN(connection, address)
+            connection.usable_until = 0
+
+        peers._open, channel = log_in, channel_of(peers)
+        await send(channel)
+        await send(channel)
+        assert node.connections == 2
+
+
+async def test_a_request_that_a_channel_gives_up_leaves_no_answer_in_the_pool():
+    async with running() as (node, peers):
+        channel, node.silent = channel_of(peers), True
+        answer = send(channel)
+        await until(lambda: peers._busy)
+        channel.reset()
+        node.silent = False
+        assert await ask(peers) == 0 and not answer.done()
+
+
 async def test_a_response_is_counted_and_does_not_wait_for_memory():
     memory = MemoryLimit(1)
     async with running() as (_, peers):
-        answer = await peers.request(7, heartbeat(3), 1, 5_000, claim=MemoryClaim(memory))
+        channel = channel_of(peers, memory=memory)
+        answer = decode(BrokerHeartbeatResponse, 1, await send(channel))
+        channel.reset()
         await ask(peers)
     assert memory.used_bytes == sum(map(len, encode_response_frame(1, answer.INFO.key, 1, answer)))
 

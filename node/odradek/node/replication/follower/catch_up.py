@@ -20,7 +20,7 @@ from odradek.node.partition.replicas import Replicas
 from odradek.node.partition.waiters import START_MOVED
 from odradek.node.replication.follower.truncation import truncation_offset
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import LOG_OVERHEAD, InvalidBatchError, parse_header
+from odradek.proto.kafka.record_batch import HEADER_SIZE, LOG_OVERHEAD, InvalidBatchError, parse_header
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log import large_batches
 from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
@@ -70,10 +70,16 @@ class CatchUp:
         """Append the records of a successful Fetch response, and adopt its log start offset and high watermark.
 
         A `bulk` writer's fsyncs yield to others. `purge_point` is up to where the leader has removed tombstones."""
-        if records and (step := (yield from self._follow_purges(partition, purge_point, log_start_offset))):
+        offsets = partition.log.offsets
+        if (
+            records
+            and (purge_point or partition.log.purge_point.offset > offsets.log_end)
+            and (step := (yield from self._follow_purges(partition, purge_point, log_start_offset)))
+        ):
             return step
         moved = has_failed = False
-        for piece in _pieces(records) if records else ():
+        is_short = len(records or b"") <= PIECE_BATCHES_MAX * HEADER_SIZE
+        for piece in () if not records else (records,) if is_short else _pieces(records):
             if moved:
                 yield
             start = _earlier_start(partition.log, piece)
@@ -104,7 +110,7 @@ class CatchUp:
             partition.appended_bytes += len(piece)
             partition.traffic.replication_bytes_in += len(piece)
         store = partition.log
-        if store.log_start_offset < log_start_offset <= store.log_end_offset:
+        if log_start_offset and store.log_start_offset < log_start_offset <= store.log_end_offset:
             if store.advance_log_start_offset(log_start_offset) is not ErrorCode.NONE:
                 return self._failure(partition, has_moved=moved)
             partition.replica.on_log_start_moved()
@@ -123,7 +129,7 @@ class CatchUp:
         Returns None if the fetched records can be appended."""
         store = partition.log
         own, end, step = store.purge_point, store.log_end_offset, None
-        if point == own or (point is None and own.offset <= end):
+        if point == own:
             return None
         if point is None:  # the rest of the copy comes from a log that has purged less
             point = PurgePoint(end, own.time_ms)

@@ -1,7 +1,8 @@
 """The replica fetchers, which send long-polling Fetch requests to each leader and append what it returns.
 
 A fetcher sends a Fetch, passes the records to the logs (`catch_up`), waits until they are on disk, and sends the next
-Fetch. So its fetch offset tells the leader what this broker has on disk.
+Fetch. So its fetch offset tells the leader what this broker has on disk. Callbacks drive this round: `_fetch`,
+`_on_response`, `_on_durable`.
 
 * Each log directory has fetchers of its own, so a slow disk delays only the partitions on it.
 * A partition that lags moves to another fetcher (`fetcher_kinds`), but only between two requests. Otherwise its
@@ -26,7 +27,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps, Wait
-from odradek.node.net.peer import Peers
+from odradek.node.net.peer import PeerChannel, Peers
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.catch_up import ApplyResult, CatchUp
@@ -48,13 +49,14 @@ from odradek.node.replication.follower.replica_fetch import (
     listed_offset,
 )
 from odradek.node.replication.follower.session_handler import (
-    FetchRequestData,
     FetchSessionHandler,
     FetchState,
 )
 from odradek.node.replication.follower.truncation import TruncationBackoff
 from odradek.node.replication.throttle import ReplicationThrottle
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
@@ -62,7 +64,7 @@ from odradek.storage.log.purge_point import PurgePoint
 log = logging.getLogger(__name__)
 
 _RETRY_MS_MIN: Final = 20
-_UNPAUSED_PARTITIONS: Final = 32
+_UNPAUSED_PARTITIONS: Final = 3
 _BULK_FROM: Final = 32
 """After this many logs of one response, the fsyncs of the others get a lower priority than small writes."""
 _SESSION_ERRORS: Final = frozenset(
@@ -107,20 +109,22 @@ class LeaderFetchers:
         self.wait_ms_max = wait_ms_max
         """If set, a cap on `max_wait_ms`, so that partitions that are about to be added need not wait long."""
         self.refusals = RateLimitedLog(log)
-        self.main_returns_soon = asyncio.Event()
-        self.main_returns_soon.set()
+        self.after_main: dict[ReplicaFetcher, None] | None = None
+        """While the main fetcher's request may take long: the other fetchers that wait for its response. Their Fetch
+        may add a partition to the ISR, which the main fetcher must then take over soon."""
         self.by_kind = [ReplicaFetcher(self, kind, ports) for kind in FetcherKind]
 
     def __len__(self) -> int:
         return sum(map(len, self.by_kind))
 
     def stop(self) -> None:
+        self.after_main = None
         while self.by_kind:
             self.by_kind.pop().stop()
 
 
 class ReplicaFetcher:
-    """A task that fetches a set of partitions from one leader in one fetch session."""
+    """Fetches a set of partitions from one leader in one fetch session."""
 
     def __init__(self, source: LeaderFetchers, kind: FetcherKind, ports: FollowerPorts) -> None:
         self.leader_id = source.node_id
@@ -138,10 +142,18 @@ class ReplicaFetcher:
         """The log start offsets that are being made durable. Only then is the leader told of them."""
         self._claim = MemoryClaim(ports.memory)
         """Counts responses against the memory limit without waiting, as Produce requests holding it may need them."""
-        self._has_work = asyncio.Event()
-        self._synced = asyncio.Event()
+        self._channel = PeerChannel(
+            ports.peers, self.leader_id, ApiKey.FETCH, FETCH_VERSION, config.request_timeout_ms, self._claim
+        )
+        self._is_main = kind is FetcherKind.MAIN
         self._sent_broker_epoch = -1
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._pause_ms = _RETRY_MS_MIN
+        self._is_stopped = False
+        self._is_busy = False
+        """Whether a request, its response or a pause is under way. Each ends with `_resume`."""
+        self._timer: asyncio.Handle | None = None
+        self._applying: asyncio.Future[None] | None = None
+        self._finding_ranges: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
         return len(self._states)
@@ -158,6 +170,7 @@ class ReplicaFetcher:
             self._report_when_durable(partition, followed)
         else:
             self._set_aside(partition, followed, first)
+        self._fetch_soon()
 
     def unfollow(self, partition: LocalPartition) -> None:
         followed = self._states.pop(partition, None)
@@ -167,11 +180,17 @@ class ReplicaFetcher:
             partition.on_durable = None
             self._unsaved_starts.pop(partition, None)
             self._abandon(partition)
-            self._no_longer_unsynced(partition)
+            self._unsynced.pop(partition, None)
+            self._fetch_soon()
 
     def stop(self) -> None:
-        self._task.cancel()
-        del self._task  # breaks a cycle: the task's exception refers to this object
+        self._is_stopped = self._is_busy = True
+        for pending in self._timer, self._applying, self._finding_ranges:
+            if pending is not None:
+                pending.cancel()
+        self._timer = self._applying = self._finding_ranges = None  # they refer to this object
+        self._channel.reset()
+        self._claim.release()
         self._unsynced.clear()
         for partition in list(self._aside):
             self._abandon(partition)
@@ -180,15 +199,17 @@ class ReplicaFetcher:
         followed = self._states.get(partition)
         if followed is not None and followed.is_delayed:
             self._report_when_durable(partition, followed)
+            self._fetch_soon()
 
     # -- durability
 
     def _on_durable(self, partition: LocalPartition) -> None:
-        """Let the next Fetch ask for more of the partition, if all of its log is on disk now."""
+        """Ask for more of the partition, if all of its log is on disk now."""
         store = partition.log
         if partition in self._unsynced and store.log_end_offset <= store.offsets.acknowledgeable_end:
+            del self._unsynced[partition]
             self._report(partition, self._states[partition])
-            self._no_longer_unsynced(partition)
+            self._fetch()
 
     def _report_when_durable(self, partition: LocalPartition, followed: FetchState) -> None:
         if partition.log.log_end_offset <= partition.log.offsets.acknowledgeable_end:
@@ -204,17 +225,18 @@ class ReplicaFetcher:
             self._source.by_kind[followed.kind].follow(partition, followed)
             return
         store = partition.log
-        start = store.durable_start_offset
+        start = store.durable_start_offset if store.offsets.log_start else 0
         if start < store.offsets.log_start and partition not in self._unsaved_starts:
             self._unsaved_starts[partition] = store.offsets.log_start
             slices.later(store.save_start_offset())
         self.session.set_position(
             followed, partition.replica.leader_epoch, store.log_end_offset, store.latest_epoch, start
         )
-        until_ms = max(followed.held_until_ms, self._ports.throttle.ask_at_ms(partition))
+        until_ms = followed.held_until_ms
+        if self._ports.throttle.is_set:
+            until_ms = max(until_ms, self._ports.throttle.ask_at_ms(partition))
         if until_ms and until_ms > self._ports.monotonic():
             self.session.delay(followed, until_ms)
-        self._has_work.set()
 
     def _report_saved_starts(self) -> None:
         """Report the log start offsets that have become durable.
@@ -226,111 +248,124 @@ class ReplicaFetcher:
                 del self._unsaved_starts[partition]
                 self._report(partition, self._states[partition])
 
-    def _no_longer_unsynced(self, partition: LocalPartition) -> None:
-        self._unsynced.pop(partition, None)
+    # -- the round
+
+    def _fetch(self) -> None:
+        """Send the next Fetch, unless it has to wait. Whatever it waits for calls this again."""
+        if self._is_busy or self._unsynced:
+            return
+        source, ports = self._source, self._ports
+        if source.after_main is not None:
+            source.after_main[self] = None
+            return
+        self._is_busy = True
+        try:
+            if self._unsaved_starts:
+                self._report_saved_starts()
+            wait_ms_max = source.wait_ms_max
+            # While another fetcher of this leader has partitions, it may hand one over to the main fetcher.
+            _, lagging, new_logs = source.by_kind
+            if (
+                self._aside
+                or self._unsaved_starts
+                or (self._is_main and (lagging._states or new_logs._states))
+            ):
+                wait_ms_max = wait_ms_max or HAND_OVER_MS
+            broker_epoch = ports.broker_epoch()
+            if broker_epoch != self._sent_broker_epoch:
+                self.session.start_over()  # the leader stores the broker epoch per partition
+                self._sent_broker_epoch = broker_epoch
+            wanted = self.session.next_request(ports.monotonic, wait_ms_max)
+            if wanted is None:
+                self._is_busy = False
+                if (due_ms := self.session.next_deadline_ms()) is not None:
+                    self._call_later(max(1, due_ms - ports.monotonic()), self._fetch)
+                return
+            max_bytes = ports.config.response_bytes_max if self._pace is None else self._pace.next_bytes()
+            request = fetch_request(wanted, ports.node_id, broker_epoch, ports.config, max_bytes)
+            self._channel.send(request, self._on_response)
+            if self._is_main and wanted.max_wait_ms > HAND_OVER_MS:
+                source.after_main = {}
+        except Exception as error:
+            self._on_failure(error)
+
+    def _fetch_soon(self) -> None:
+        """Fetch in the next turn of the loop, so that the changes of this turn share a request."""
+        if not self._is_busy:
+            self._is_busy = True
+            asyncio.get_running_loop().call_soon(self._resume)
+
+    def _resume(self) -> None:
+        self._is_busy = self._is_stopped
         if not self._unsynced:
-            self._synced.set()
+            self._fetch()
 
-    # -- the loop
+    def _call_later(self, delay_ms: int, action: Callable[[], None]) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        if not self._is_stopped:
+            self._timer = asyncio.get_running_loop().call_later(delay_ms / 1000, action)
 
-    async def _run(self) -> None:
-        """Fetch until the task is cancelled. After each failure in a row, pause twice as long."""
-        pause_ms = _RETRY_MS_MIN
-        while True:
-            try:
-                if self._kind is not FetcherKind.MAIN:
-                    # This Fetch may add a partition to the ISR, so wait until the main fetcher can take it over soon.
-                    await self._source.main_returns_soon.wait()
-                while self._unsynced:
-                    self._synced.clear()
-                    await self._synced.wait()
-                wait_ms_max = self._source.wait_ms_max
-                if self._unsaved_starts:
-                    self._report_saved_starts()
-                # While another fetcher of this leader has partitions, it may hand one over to the main fetcher.
-                may_get_more = self._kind is FetcherKind.MAIN and any(self._source.by_kind[1:])
-                if self._aside or self._unsaved_starts or may_get_more:
-                    wait_ms_max = wait_ms_max or HAND_OVER_MS
-                broker_epoch = self._ports.broker_epoch()
-                if broker_epoch != self._sent_broker_epoch:
-                    self.session.start_over()  # the leader stores the broker epoch per partition
-                    self._sent_broker_epoch = broker_epoch
-                wanted = self.session.next_request(self._ports.monotonic(), wait_ms_max)
-                if wanted is None:
-                    await self._wait_for_work()
-                    continue
-                if await self._fetch_and_apply(wanted, broker_epoch):
-                    pause_ms = _RETRY_MS_MIN
-                    continue
-            except (ConnectionError, TimeoutError) as error:
-                text = "replication from node %d is interrupted: %s"
-                self._source.refusals.warn("", text, self.leader_id, str(error) or "no answer in time")
-                self.session.start_over()
-                self._ports.on_leader_unreachable(self.leader_id)
-            except Exception:  # a bug must not end replication for good
-                log.exception("replication from node %d failed", self.leader_id)
-                self.session.start_over()
-            finally:
-                self._claim.release()
-            await asyncio.sleep(pause_ms / 1000)
-            pause_ms = min(2 * pause_ms, max(self._ports.config.backoff_ms_max, _RETRY_MS_MIN))
+    def _on_failure(self, error: Exception) -> None:
+        """Begin a new fetch session after a pause. Not even a bug may end replication for good."""
+        self.session.start_over()
+        self._pause()
+        if isinstance(error, (ConnectionError, TimeoutError, DecodeError)):
+            text = "replication from node %d is interrupted: %s"
+            self._source.refusals.warn("", text, self.leader_id, str(error) or "no answer in time")
+            self._ports.on_leader_unreachable(self.leader_id)
+        else:
+            log.error("replication from node %d failed", self.leader_id, exc_info=error)
 
-    async def _wait_for_work(self) -> None:
-        self._has_work.clear()
-        due_ms = self.session.next_deadline_ms()
-        if due_ms is None:
-            await self._has_work.wait()
-            return
+    def _pause(self) -> None:
+        """Fetch again after a pause, which doubles with each failure in a row."""
+        self._claim.release()
+        self._call_later(self._pause_ms, self._resume)
+        self._pause_ms = min(2 * self._pause_ms, max(self._ports.config.backoff_ms_max, _RETRY_MS_MIN))
+
+    def _on_response(self, answer: memoryview | Exception) -> None:
+        if self._is_main:
+            waiting, self._source.after_main = self._source.after_main, None
+            for other in waiting or ():
+                other._fetch()
+        if isinstance(answer, Exception):
+            self._on_failure(answer)
+        else:
+            self._applying = slices.begin(self._take_response(answer), 0)
+
+    def _take_response(self, body: memoryview) -> Steps[None]:
         try:
-            async with asyncio.timeout(max(0, due_ms - self._ports.monotonic()) / 1000):
-                await self._has_work.wait()
-        except TimeoutError:
+            response = yield from decode_steps(FetchResponse, FETCH_VERSION, body)
+            code = response.error_code
+            self.session.on_answer(response.session_id, is_session_lost=code in _SESSION_ERRORS)
+            if code and code not in _SESSION_ERRORS:
+                log.warning("node %d rejected a replica fetch: %s", self.leader_id, ErrorCode(code).name)
+                self._pause()
+                return
+            out_of_range = yield from self._apply_response(response)
+        except Exception as error:
+            self._on_failure(error)
             return
-
-    async def _fetch(self, wanted: FetchRequestData, broker_epoch: int) -> FetchResponse:
-        ports = self._ports
-        config = ports.config
-        max_bytes = config.response_bytes_max if self._pace is None else self._pace.next_bytes()
-        is_long = self._kind is FetcherKind.MAIN and wanted.max_wait_ms > HAND_OVER_MS
-        building = fetch_request(wanted, ports.node_id, broker_epoch, config, max_bytes)
-        if is_long:
-            self._source.main_returns_soon.clear()
-        try:
-            request = await slices.run_if_long(building, _UNPAUSED_PARTITIONS)
-            response = await ports.peers.request(
-                self.leader_id, request, FETCH_VERSION, config.request_timeout_ms, claim=self._claim
-            )
-        finally:
-            if is_long:
-                self._source.main_returns_soon.set()
-        assert isinstance(response, FetchResponse), f"{response!r} to a fetch"
-        return response
-
-    async def _fetch_and_apply(self, wanted: FetchRequestData, broker_epoch: int) -> bool:
-        """Send a Fetch to the leader and apply its response. False if the leader rejected the whole request."""
-        response = await self._fetch(wanted, broker_epoch)
-        error = response.error_code
-        self.session.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
-        if error and error not in _SESSION_ERRORS:
-            log.warning("node %d rejected a replica fetch: %s", self.leader_id, ErrorCode(error).name)
-            return False
-        for followed in await slices.run_if_long(self._apply_response(response), 1):
-            await self._find_range(followed)
-        return True
+        self._claim.hold(0)
+        if out_of_range:
+            self._finding_ranges = asyncio.get_running_loop().create_task(self._find_ranges(out_of_range))
+        else:
+            self._pause_ms = _RETRY_MS_MIN
+            self._resume()
 
     def _apply_response(self, response: FetchResponse) -> Steps[list[FetchState]]:
         """Apply a response to all its partitions. Return those whose fetch offset is out of range."""
         out_of_range = []
-        written = 0
-        new_logs = 0
+        seen = written = new_logs = 0
         for topic in response.responses:
             for answer in topic.partitions:
-                yield
-                followed = self.session.get((topic.topic_id, answer.partition_index))
-                if followed is None or not self.session.is_sent(followed):
+                if (seen := seen + 1) > _UNPAUSED_PARTITIONS:
+                    yield
+                followed = self.session.sent.get((topic.topic_id, answer.partition_index))
+                if followed is None:
                     continue  # the response is for an earlier position or leader epoch
                 partition = self._partitions[followed]
-                is_new_log = bool(answer.records) and partition.log.is_blank
+                is_new_log = not followed.fetch_offset and bool(answer.records) and partition.log.is_blank
                 if is_new_log:
                     new_logs += 1
                 if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
@@ -342,13 +377,13 @@ class ReplicaFetcher:
                         answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset
                     )
                     self._truncate(partition, followed, self._ports.catch_up.truncate(partition, diverging))
-                elif is_new_log and new_logs > NEW_LOGS_MAX and self._kind is FetcherKind.MAIN:
+                elif is_new_log and new_logs > NEW_LOGS_MAX and self._is_main:
                     followed.kind = FetcherKind.NEW_LOGS  # which fetches these records again
                     self._report_when_durable(partition, followed)
                 else:
                     if answer.records:
                         written += 1
-                    is_bulk = written > _BULK_FROM or self._kind is not FetcherKind.MAIN
+                    is_bulk = written > _BULK_FROM or not self._is_main
                     yield from self._apply_records(partition, followed, answer, is_bulk)
         return out_of_range
 
@@ -362,7 +397,7 @@ class ReplicaFetcher:
         """Append the records of one partition, and choose the fetcher for its next Fetch."""
         records = answer.records
         high_watermark = answer.high_watermark
-        if records:
+        if records and self._ports.throttle.is_set:
             self._ports.throttle.on_received(partition, len(records))
         start = answer.log_start_offset
         purged = PurgePoint(*answer.purge_point) if answer.purge_point else None
@@ -370,7 +405,7 @@ class ReplicaFetcher:
         work = self._ports.catch_up.apply(partition, records, high_watermark, start, bulk, purged)
         result = yield from self._while_current(partition, followed, work)
         if result is ApplyResult.MOVED or result is ApplyResult.STAYED:
-            end = partition.log.log_end_offset
+            end = partition.log.offsets.log_end
             if self._pace is not None and followed.high_watermark >= 0:
                 self._pace.note(end - followed.fetch_offset, high_watermark - followed.high_watermark)
             followed.high_watermark = high_watermark
@@ -386,7 +421,7 @@ class ReplicaFetcher:
         """Run a generator that appends to a follower's log. Return None if it waits for the disk and is set aside, or
         if the partition has left this fetcher or changed its fetch position during a pause."""
         try:
-            while self.session.is_sent(followed):
+            while self.session.sent.get(followed.key) is followed:
                 # A truncation must be closed as soon as the partition leaves, and not at its next step.
                 if (wait := next(work)) is not None or partition.log.is_truncating:
                     self._set_aside(partition, followed, work, wait)
@@ -427,6 +462,7 @@ class ReplicaFetcher:
                     # The retry begins at the new position, but keeps its back-off.
                     followed.backoff_ms = backoff_ms
                     self._settle(partition, followed, result)
+                self._fetch_soon()
 
         self.session.hold(followed)
         self._aside[partition] = work
@@ -469,6 +505,15 @@ class ReplicaFetcher:
             return result
 
         self._set_aside(partition, followed, steps())
+
+    async def _find_ranges(self, out_of_range: list[FetchState]) -> None:
+        try:
+            for followed in out_of_range:
+                await self._find_range(followed)
+        except Exception as error:
+            self._on_failure(error)
+        else:
+            self._resume()
 
     async def _find_range(self, followed: FetchState) -> None:
         """Handle OFFSET_OUT_OF_RANGE: get the leader's log start and end, then truncate or empty the local log."""

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from struct import Struct
 from typing import Final
 
-from odradek.common.slices import Steps
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.session_handler import FetchRequestData
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from odradek.proto.kafka.primitives import uvarint
 
 __all__ = ["FetchRequest", "FetchResponse", "ListOffsetsRequest", "ListOffsetsResponse"]
 
@@ -19,43 +20,33 @@ LIST_OFFSETS_VERSION: Final = 8
 LATEST: Final = -1
 EARLIEST: Final = -2
 
+# The parts of a Fetch of FETCH_VERSION. An `x` is a zero: read_uncommitted, or no tagged fields.
+_HEAD: Final = Struct(">iiixii")  # wait, least and most bytes, session id and epoch
+_POSITION: Final = Struct(">16sBiiqiqixx")  # a topic with one partition
+_FORGOTTEN: Final = Struct(">16sBix")
+_TAIL: Final = Struct(">4siqx")
+_ONE_PARTITION: Final = 2
+_EMPTY: Final = b"\1"
+_BEFORE_REPLICA_STATE: Final = _EMPTY + bytes((1, 1, 13))  # no rack; one tagged field, its tag and its size
+
 
 def fetch_request(
     ask: FetchRequestData, node_id: int, broker_epoch: int, config: ReplicationConfig, max_bytes: int
-) -> Steps[FetchRequest]:
-    topics: dict[bytes, FetchRequest.FetchTopic] = {}
-    for one in ask.mentioned:
-        topic = topics.get(one.topic_id)
-        if topic is None:
-            topic = topics[one.topic_id] = FetchRequest.FetchTopic(topic_id=one.topic_id, partitions=[])
-        topic.partitions.append(
-            FetchRequest.FetchPartition(
-                partition=one.index,
-                current_leader_epoch=one.leader_epoch,
-                fetch_offset=one.fetch_offset,
-                last_fetched_epoch=one.last_epoch,
-                log_start_offset=one.log_start_offset,
-                partition_max_bytes=config.fetch_bytes_max,
-            )
+) -> bytes:
+    """Encode the body of a Fetch. Each partition repeats its topic, which is cheaper than grouping them."""
+    session_id, session_epoch, mentioned, forgotten, wait_ms = ask
+    head = _HEAD.pack(wait_ms, config.fetch_bytes_min, max_bytes, session_id, session_epoch)
+    parts = [head, uvarint(len(mentioned) + 1)]
+    for one in mentioned:
+        position = one.leader_epoch, one.fetch_offset, one.last_epoch, one.log_start_offset
+        parts.append(
+            _POSITION.pack(one.topic_id, _ONE_PARTITION, one.index, *position, config.fetch_bytes_max)
         )
-        yield
-    forgotten: dict[bytes, FetchRequest.ForgottenTopic] = {}
-    for topic_id, index in ask.forgotten:
-        gone = forgotten.get(topic_id)
-        if gone is None:
-            gone = forgotten[topic_id] = FetchRequest.ForgottenTopic(topic_id=topic_id, partitions=[])
-        gone.partitions.append(index)
-        yield
-    return FetchRequest(
-        replica_state=FetchRequest.ReplicaState(replica_id=node_id, replica_epoch=broker_epoch),
-        max_wait_ms=ask.max_wait_ms,
-        min_bytes=config.fetch_bytes_min,
-        max_bytes=max_bytes,
-        session_id=ask.session_id,
-        session_epoch=ask.session_epoch,
-        topics=list(topics.values()),
-        forgotten_topics_data=list(forgotten.values()),
-    )
+    parts.append(uvarint(len(forgotten) + 1) if forgotten else _EMPTY)
+    for topic_id, index in forgotten:
+        parts.append(_FORGOTTEN.pack(topic_id, _ONE_PARTITION, index))
+    parts.append(_TAIL.pack(_BEFORE_REPLICA_STATE, node_id, broker_epoch))
+    return b"".join(parts)
 
 
 def list_offsets_request(partition: LocalPartition, node_id: int, position: int) -> ListOffsetsRequest:

@@ -4,11 +4,12 @@ A request lists the partitions whose position has changed, and forgets those tha
 throttled. The others cost nothing. A request adds at most ADDED_MAX partitions, also to a session that is rebuilt, so
 that the round trips stay short for the partitions that are in it.
 
-Invariant: a response is applied only to a partition whose current position was sent (`is_sent`). So a partition that
+Invariant: a response is applied only to a partition whose current position was sent (`sent`). So a partition that
 returns from another leader, or has a new leader epoch, ignores the responses to earlier requests."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -81,10 +82,11 @@ class FetchSessionHandler:
         self._backoff_ms_max = backoff_ms_max
         self._followed: dict[Key, FetchState] = {}
         # A partition that may be fetched is in one of these three.
-        self._sent: dict[FetchState, None] = {}
-        self._changed: dict[FetchState, None] = {}
+        self.sent: dict[Key, FetchState] = {}
+        """The partitions whose current position was sent to the leader."""
+        self._changed: dict[Key, FetchState] = {}
         """In the session, but with a position that the leader does not know yet."""
-        self._to_add: dict[FetchState, None] = {}
+        self._to_add: dict[Key, FetchState] = {}
         self._forgotten: dict[Key, None] = {}
         self._delayed: Deadlines[FetchState] = Deadlines()
         self._is_session_refused = False
@@ -93,13 +95,6 @@ class FetchSessionHandler:
 
     def __len__(self) -> int:
         return len(self._followed)
-
-    def get(self, key: Key) -> FetchState | None:
-        return self._followed.get(key)
-
-    def is_sent(self, followed: FetchState) -> bool:
-        """Whether the leader was sent the partition's current position."""
-        return followed in self._sent
 
     def add(self, followed: FetchState) -> None:
         """Add a partition. It is fetched after its first `set_position`."""
@@ -110,7 +105,7 @@ class FetchSessionHandler:
 
     def remove(self, followed: FetchState) -> None:
         if self._followed.get(followed.key) is followed:
-            self._withdraw(followed)
+            self.hold(followed)
             del self._followed[followed.key]
 
     def set_position(
@@ -140,48 +135,56 @@ class FetchSessionHandler:
     def delay(self, followed: FetchState, until_ms: int) -> None:
         """Do not fetch the partition before `until_ms`."""
         if self._followed.get(followed.key) is followed:
-            self._withdraw(followed)
+            self.hold(followed)
             followed.is_delayed = True
             self._delayed.add(followed, until_ms)
 
     def hold(self, followed: FetchState) -> None:
         """Do not fetch the partition before its next `set_position`."""
-        if self._followed.get(followed.key) is followed:
-            self._withdraw(followed)
+        if self._followed.get(key := followed.key) is not followed:
+            return
+        if self.sent.pop(key, None):
+            self._forgotten[key] = None
+        elif followed.is_delayed:
+            followed.is_delayed = False
+            self._delayed.discard(followed)
+        else:
+            self._changed.pop(key, None)
+            self._to_add.pop(key, None)
 
-    def next_request(self, now_ms: int, wait_ms_max: int | None = None) -> FetchRequestData | None:
+    def next_request(
+        self, monotonic: Callable[[], int], wait_ms_max: int | None = None
+    ) -> FetchRequestData | None:
         """Build the next Fetch request, and mark its positions as sent. None while there is nothing to fetch."""
-        for one in self._delayed.pop_due(now_ms):
-            self._make_ready(one)
+        wait_ms = self._wait_ms_max if wait_ms_max is None else min(self._wait_ms_max, wait_ms_max)
+        if self._delayed:
+            for one in self._delayed.pop_due(now_ms := monotonic()):
+                self._make_ready(one)
+            if (due_ms := self.next_deadline_ms()) is not None:
+                wait_ms = min(wait_ms, due_ms - now_ms)
         if self._session_epoch == 0:
             self._forgotten.clear()
-        # The leader watches the partitions of a session until the last of them is forgotten.
-        ends_session = not self._followed and self._forgotten
-        if not (self._sent or self._changed or self._to_add or ends_session):
-            return None
-        if self._session_epoch == 0:
             # Merge into the largest set, because this repeats for as long as the leader is down.
-            *smaller, self._to_add = sorted((self._sent, self._changed, self._to_add), key=len)
+            *smaller, self._to_add = sorted((self.sent, self._changed, self._to_add), key=len)
             for some in smaller:
                 self._to_add.update(some)
-            self._sent, self._changed = {}, {}
-        added = list(islice(self._to_add, None if self._is_session_refused else ADDED_MAX))
-        for one in added:
-            del self._to_add[one]
-        if not self._to_add:
-            self._to_add.clear()  # an iterator would walk over the deleted entries for each request
-        mentioned = [*self._changed, *added]
-        for one in mentioned:
-            self._sent[one] = None
-            self._forgotten.pop(one.key, None)
-        self._changed.clear()
-        forgotten = list(self._forgotten)
-        self._forgotten.clear()
-        wait_ms = self._wait_ms_max if wait_ms_max is None else min(self._wait_ms_max, wait_ms_max)
-        due_ms = now_ms if self._to_add else self.next_deadline_ms()
-        if due_ms is not None:
-            wait_ms = min(wait_ms, max(0, due_ms - now_ms))
-        return FetchRequestData(self._session_id, self._session_epoch, mentioned, forgotten, wait_ms)
+            self.sent, self._changed = {}, {}
+        # The leader watches the partitions of a session until the last of them is forgotten.
+        if not (self._changed or self.sent or self._to_add or (self._forgotten and not self._followed)):
+            return None
+        mentioned, self._changed = self._changed, {}
+        if self._to_add:
+            for key in list(islice(self._to_add, None if self._is_session_refused else ADDED_MAX)):
+                mentioned[key] = self._to_add.pop(key)
+            if self._to_add:
+                wait_ms = 0
+        self.sent |= mentioned
+        forgotten, self._forgotten = self._forgotten, {}
+        for key in mentioned:
+            forgotten.pop(key, None)
+        return FetchRequestData(
+            self._session_id, self._session_epoch, [*mentioned.values()], [*forgotten], wait_ms
+        )
 
     def next_deadline_ms(self) -> int | None:
         """When the first delayed partition may be fetched again."""
@@ -205,15 +208,5 @@ class FetchSessionHandler:
     # -- inside
 
     def _make_ready(self, followed: FetchState) -> None:
-        self._withdraw(followed)
-        (self._changed if followed.key in self._forgotten else self._to_add)[followed] = None
-
-    def _withdraw(self, followed: FetchState) -> None:
-        self._changed.pop(followed, None)
-        self._to_add.pop(followed, None)
-        if followed.is_delayed:
-            followed.is_delayed = False
-            self._delayed.discard(followed)
-        if followed in self._sent:
-            del self._sent[followed]
-            self._forgotten[followed.key] = None
+        self.hold(followed)
+        (self._changed if followed.key in self._forgotten else self._to_add)[followed.key] = followed

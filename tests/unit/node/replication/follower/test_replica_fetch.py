@@ -3,7 +3,6 @@
 from tests.support.in_process.data_path import World
 from tests.support.in_process.replication_config import replication_config
 
-from odradek.common.slices import finish
 from odradek.node.replication.follower.replica_fetch import (
     FETCH_VERSION,
     LATEST,
@@ -30,8 +29,9 @@ def test_positions_are_told_by_topic_id_with_the_replica_and_its_broker_epoch():
     ask = FetchRequestData(
         77, 3, [one(b"a", 0), one(b"b", 1), one(b"a", 2)], [(b"c" * 16, 4), (b"c" * 16, 5)], 250
     )
-    request = finish(fetch_request(ask, 2, 99, replication_config(fetch_bytes_max=1_000), 5_000))
-    request = decode(FetchRequest, FETCH_VERSION, bytearray(b"".join(encode(request, FETCH_VERSION))))
+    body = fetch_request(ask, 2, 99, replication_config(fetch_bytes_max=1_000), 5_000)
+    request = decode(FetchRequest, FETCH_VERSION, body)
+    assert b"".join(encode(request, FETCH_VERSION)) == body
     assert (request.replica_state.replica_id, request.replica_state.replica_epoch) == (2, 99)
     assert (request.session_id, request.session_epoch, request.max_wait_ms) == (77, 3, 250)
     assert (request.min_bytes, request.max_bytes) == (1, 5_000)
@@ -40,7 +40,10 @@ def test_positions_are_told_by_topic_id_with_the_replica_and_its_broker_epoch():
     position = request.topics[0].partitions[0]
     assert (position.current_leader_epoch, position.fetch_offset, position.last_fetched_epoch) == (5, 10, 4)
     assert (position.log_start_offset, position.partition_max_bytes) == (2, 1_000)
-    assert [(t.topic_id[:1], t.partitions) for t in request.forgotten_topics_data] == [(b"c", [4, 5])]
+    assert [(t.topic_id[:1], t.partitions) for t in request.forgotten_topics_data] == [
+        (b"c", [4]),
+        (b"c", [5]),
+    ]
 
 
 def test_the_ends_of_the_leaders_log_are_asked_for_as_a_replica():

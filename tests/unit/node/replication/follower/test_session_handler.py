@@ -25,7 +25,7 @@ def followed(plan, index, offset=0, epoch=1):
 
 
 def ask(plan, now_ms=0):
-    found = plan.next_request(now_ms)
+    found = plan.next_request(lambda: now_ms)
     assert found is not None
     return found
 
@@ -41,16 +41,16 @@ def test_everything_is_mentioned_once_and_then_only_what_moved(plan):
     plan.on_answer(77, is_session_lost=False)
     assert ask(plan)[:4] == (77, 1, [], [])
     plan.on_answer(77, is_session_lost=False)
-    assert plan.is_sent(first)
+    assert first in plan.sent.values()
     plan.set_position(first, 1, 5, 1, 0)
-    assert not plan.is_sent(first), "a response would be for the old position"
+    assert first not in plan.sent.values(), "a response would be for the old position"
     third = ask(plan)
     assert (third.session_epoch, indices(third), third.mentioned[0].fetch_offset) == (2, [0], 5)
 
 
 def test_nothing_is_asked_before_there_is_a_position(plan):
     plan.add(FetchState(TOPIC, 0))
-    assert plan.next_request(0) is None and len(plan) == 1
+    assert plan.next_request(lambda: 0) is None and len(plan) == 1
 
 
 def test_what_leaves_is_forgotten(plan):
@@ -70,9 +70,9 @@ def test_what_leaves_and_comes_back_is_mentioned_and_not_forgotten(plan):
     plan.on_answer(77, is_session_lost=False)
     plan.remove(first)
     again = followed(plan, 0, offset=9, epoch=2)
-    assert not plan.is_sent(again)
+    assert again not in plan.sent.values()
     found = ask(plan)
-    assert (indices(found), found.forgotten) == ([0], []) and plan.is_sent(again)
+    assert (indices(found), found.forgotten) == ([0], []) and again in plan.sent.values()
 
 
 def test_a_lost_session_begins_anew(plan):
@@ -92,7 +92,7 @@ def test_a_leader_without_a_session_to_spare_is_asked_for_everything_each_time(p
     plan.on_answer(0, is_session_lost=False)
     for _ in range(3):
         found = ask(plan)
-        assert found[:2] == (0, 0) and set(found.mentioned) == set(every) and plan.is_sent(every[-1])
+        assert found[:2] == (0, 0) and set(found.mentioned) == set(every) and every[-1].key in plan.sent
         plan.on_answer(0, is_session_lost=False)
 
 
@@ -119,7 +119,7 @@ def test_errors_put_a_partition_off_for_longer_each_time(plan):
 def test_a_partition_that_waits_for_its_disk_is_not_asked_for(plan):
     first = followed(plan, 0)
     plan.hold(first)
-    assert plan.next_request(0) is None
+    assert plan.next_request(lambda: 0) is None
     plan.set_position(first, 1, 4, 1, 0)
     assert ask(plan).mentioned[0].fetch_offset == 4
 
@@ -130,7 +130,7 @@ def test_old_news_of_a_partition_that_has_left_is_nothing(plan):
     plan.set_position(first, 1, 4, 1, 0)
     plan.back_off(first, 0)
     plan.hold(first)
-    assert plan.next_request(0) is None and plan.next_deadline_ms() is None and not len(plan)
+    assert plan.next_request(lambda: 0) is None and plan.next_deadline_ms() is None and not len(plan)
 
 
 def test_the_same_key_is_followed_once(plan):
@@ -153,14 +153,14 @@ def test_a_session_grows_bit_by_bit_and_its_partitions_do_not_wait_for_that(plan
         plan.start_over()
         first = ask(plan)
         assert (len(first.mentioned), first.max_wait_ms) == (ADDED_MAX, 0)
-        assert sum(plan.is_sent(one) for one in every) == ADDED_MAX
+        assert sum(one in plan.sent.values() for one in every) == ADDED_MAX
         plan.on_answer(77, is_session_lost=False)
         busy = first.mentioned[0]
         plan.hold(busy)
         plan.set_position(busy, 1, 5, 1, 0)
         assert busy in ask(plan).mentioned
         plan.on_answer(77, is_session_lost=False)
-        assert ask(plan).max_wait_ms == 500 and all(plan.is_sent(one) for one in every)
+        assert ask(plan).max_wait_ms == 500 and all(one in plan.sent.values() for one in every)
 
 
 def test_a_session_ends_with_its_last_partition(plan):
@@ -170,4 +170,4 @@ def test_a_session_ends_with_its_last_partition(plan):
     plan.remove(only)
     assert ask(plan)[:4] == (77, 1, [], [(TOPIC, 0)])
     plan.on_answer(0, is_session_lost=False)
-    assert plan.next_request(0) is None
+    assert plan.next_request(lambda: 0) is None
