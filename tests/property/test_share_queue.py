@@ -45,9 +45,10 @@ class World:
 
     def send(self, update):
         self.sent.append(update)
-        result = self.machine.update(UpdateShareStateRequest(group_id="q", updates=[update]), 1, NOW)
+        request = UpdateShareStateRequest(group_id="q", updates=[update])
+        result = self.machine.update(request, 1, NOW)
         finish(replay_entry(encode_entry(result.records), TYPES, self.machine.apply))
-        return self.machine.on_committed(result.then[0], NOW).replies[0].value.outcomes[0]
+        return self.machine.outcomes(request).outcomes[0]
 
     def elect(self):
         self.epoch, self.version = self.epoch + 1, 0

@@ -313,6 +313,7 @@ class Node:
         self.shares = ShareService(
             SharePorts(
                 self.router,
+                self.coordinators,
                 self.replicas,
                 self.lease,
                 lambda: self.image,

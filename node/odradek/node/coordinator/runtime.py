@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import chain, islice, starmap
+from math import inf
 from typing import Any, Final, TypeVar
 
 from odradek.common.slices import Steps, finish, spawn
@@ -95,6 +96,7 @@ class Shard:
         self.index = index
         self.is_leading = False
         self.log: RaftGroup | None = None
+        self.scheduled_ms: float = inf  # the deadline that the timer has for this shard
         self._runtime = runtime
         self._machines = runtime.new_machines()
         self._replay = _replayer(self._machines)
@@ -109,7 +111,7 @@ class Shard:
     def machine(self, kind: type[M]) -> M:
         """Return the state machine of this class, also on a follower. Do not keep it: a snapshot replaces it."""
         for machine in self._machines:
-            if isinstance(machine, kind):
+            if type(machine) is kind:
                 return machine
         raise AssertionError(f"the shards have no {kind.__name__}")
 
@@ -269,7 +271,12 @@ class Shard:
             self._unproposed.append((machine, result))
             if len(self._unproposed) == 1:
                 self._begin(self._propose())
-        self._runtime.schedule(self)
+            self._watch(machine)
+
+    def _watch(self, machine: Machine) -> None:
+        """Set the timer if the state machine's next deadline has come nearer."""
+        if (deadline_ms := machine.next_deadline_ms) is not None and deadline_ms < self.scheduled_ms:
+            self._runtime.schedule(self)
 
     def _propose(self) -> Steps[None]:
         assert self.log is not None
@@ -300,7 +307,6 @@ class Shard:
             return  # the requests of that epoch have all been answered
         if error is None and not future.cancelled():
             self._settle(machine, result)
-            self._runtime.schedule(self)
             return
         assert self.log is not None
         if self.log.is_leader and error is not None and self._undo_refused(machine, result, error):
@@ -330,7 +336,7 @@ class Shard:
         if follow_up is None:
             return False
         log.warning("coordinator shard %d: a change was rejected: %s", self.index, error)
-        self._answer([(self._due.pop(token), code) for token, _ in result.replies])
+        self._answer([(token, code) for token, _ in result.replies])
         self._execute(machine, follow_up)
         return True
 
@@ -339,10 +345,14 @@ class Shard:
             follow_up = machine.on_committed(stored, self._runtime.now())
             if follow_up.records or follow_up.replies or follow_up.then:
                 self._execute(machine, follow_up)
+        self._watch(machine)
         if result.replies:
-            self._answer([(self._due.pop(token), value) for token, value in result.replies])
+            self._answer(result.replies)
 
-    def _answer(self, answers: Sequence[tuple[Deferred[Any], object]]) -> None:
+    def _answer(self, replies: Sequence[tuple[Token, object]]) -> None:
+        answers = []
+        for token, value in replies:
+            answers.append((self._due.pop(token), value))
         if len(answers) > _ANSWERS_AT_ONCE and not self._runtime.is_stopped:
             spawn(step for step in starmap(Deferred.resolve, answers))
             return
@@ -371,8 +381,7 @@ class Shard:
         self._unproposed.clear()
         for machine in self._machines:
             spawn(step for step in machine.resign())
-        due, self._due = self._due, {}
-        self._answer([(answer, ErrorCode.NOT_COORDINATOR) for answer in due.values()])
+        self._answer([(token, ErrorCode.NOT_COORDINATOR) for token in self._due])
         self._runtime.schedule(self)
 
 
@@ -485,6 +494,7 @@ class CoordinatorRuntime:
     def schedule(self, shard: Shard) -> None:
         """Update the shared timer with the shard's next deadline."""
         deadline_ms = shard.next_deadline_ms
+        shard.scheduled_ms = inf if deadline_ms is None else deadline_ms
         if deadline_ms is None:
             self._deadlines.cancel(shard.index)
         elif self._deadlines.deadline_of(shard.index) != deadline_ms:

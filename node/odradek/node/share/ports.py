@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from odradek.node.cluster.lease import Lease
 from odradek.node.config import NodeConfig
+from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.partition.replicas import Replicas
 from odradek.node.requests.router import Router
@@ -19,6 +20,7 @@ class SharePorts(NamedTuple):
     """The parts of a node that its share partitions use."""
 
     router: Router
+    coordinators: CoordinatorRuntime
     replicas: Replicas
     lease: Lease
     image: Callable[[], MetadataImage]

@@ -10,11 +10,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from typing import Final
+from math import inf
+from typing import Any, Final
 
 from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.groups.share.updates import update_share_state
 from odradek.node.partition.partition import LocalPartition
-from odradek.node.requests.router import PAUSE_MS_MAX, PAUSE_MS_MIN, NoAnswerError, after
+from odradek.node.requests.router import PAUSE_MS_MAX, PAUSE_MS_MIN, NoAnswerError
+from odradek.node.runtime.deferred import Deferred
 from odradek.node.share.acknowledgements import ShareError
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.ports import SharePorts
@@ -30,6 +34,7 @@ _REQUEST_SIZE_MAX: Final = 20_000
 _SIZE_OF_PARTITION: Final = 300
 _SIZE_OF_LOAD: Final = 4_000
 """A LOAD is small, but its answer has all open records of a partition."""
+_UNPAUSED_STEPS: Final = 16
 _FINAL: Final = (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION)
 
 log = logging.getLogger(__name__)
@@ -47,7 +52,13 @@ class GroupStore:
         self._pending: dict[SharePartition, None] = {}
         self._lingering: dict[SharePartition, None] = {}
         self._linger_timer: asyncio.TimerHandle | None = None
-        self._task: asyncio.Task[None] | None = None
+        self._loop = asyncio.get_running_loop()
+        self._sent: list[SharePartition] = []  # those of the request in flight
+        self._is_busy = False  # from the first pending partition until all have their outcome
+        self._work: asyncio.Future[Any] | None = None  # awaits a response, or loads its partitions
+        self._pause_ms = PAUSE_MS_MIN
+        self._stalls_at = inf
+        self._stall_timer: asyncio.TimerHandle | None = None
 
     def open(self, partition: LocalPartition) -> SharePartition:
         """Begin to load the group's state in a partition."""
@@ -65,15 +76,16 @@ class GroupStore:
 
     def _add(self, partition: SharePartition) -> None:
         self._pending[partition] = None
-        if self._task is None:
-            self._task = asyncio.create_task(self._run())
+        if not self._is_busy:
+            self._is_busy = True
+            self._loop.call_soon(self._send)
 
     def _linger(self, partition: SharePartition) -> None:
         if partition in self._pending:
             return
         self._lingering[partition] = None
         if self._linger_timer is None:
-            self._linger_timer = asyncio.get_running_loop().call_later(LINGER_MS / 1000, self._end_linger)
+            self._linger_timer = self._loop.call_later(LINGER_MS / 1000, self._end_linger)
 
     def _end_linger(self) -> None:
         if self._linger_timer is not None:
@@ -88,61 +100,102 @@ class GroupStore:
         self._pending.pop(closed, None)
         if not self.partitions:
             self._on_empty(self._group_id)
-            if self._task is not None:
-                self._task.cancel()
+            for waiting in self._work, self._stall_timer:
+                if waiting is not None:
+                    waiting.cancel()
+            self._work = self._stall_timer = None
 
-    async def _run(self) -> None:
-        pause_s, stalled_at = PAUSE_MS_MIN / 1000, after(_TIMEOUT_S)
+    def _send(self) -> None:
+        """Send the updates that wait to the coordinator."""
+        if self._lingering:
+            self._end_linger()
+        if not self._pending:
+            self._is_busy, self._stalls_at = False, inf
+            return
+        deadline = self._loop.time() + _TIMEOUT_S
+        self._stalls_at = min(self._stalls_at, deadline)
+        if self._stall_timer is None:
+            self._stall_timer = self._loop.call_at(self._stalls_at, self._check_stall)
+        shard, router = self._ports.coordinators.shard(self._group_id), self._ports.router
         try:
-            while self._pending:
-                await asyncio.sleep(0)  # the members that were just answered may have acknowledged again
-                if await self._send():
-                    pause_s, stalled_at = PAUSE_MS_MIN / 1000, after(_TIMEOUT_S)
-                    continue
-                for partition in list(self._pending) if after(0) >= stalled_at else ():
-                    partition.on_stalled()
-                await asyncio.sleep(pause_s)
-                pause_s = min(2 * pause_s, PAUSE_MS_MAX / 1000)
-        except Exception:
-            log.exception("bug: the state of share group %r could not be stored", self._group_id)
-            for partition in list(self.partitions.values()):
-                partition.close(ErrorCode.UNKNOWN_SERVER_ERROR)
-        finally:
-            self._task = None
+            request = self._next_request()
+            answer = (
+                update_share_state(shard, request)
+                if shard.is_leading
+                else router.attempt(router.own, request, deadline)
+            )
+        except Exception as bug:
+            self._on_bug(bug)
+            return
+        if isinstance(answer, Deferred):
+            answer.then(self._on_response)
+        else:
+            self._work = asyncio.ensure_future(answer)
+            self._work.add_done_callback(self._on_awaited)
 
-    async def _send(self) -> bool:
-        """Send the updates that wait, and give each partition its outcome. False if they have to be sent again."""
-        request, router = UpdateShareStateRequest(group_id=self._group_id), self._ports.router
-        sent: list[SharePartition] = []
-        size = 0
-        self._end_linger()
+    def _next_request(self) -> UpdateShareStateRequest:
+        request, size = UpdateShareStateRequest(group_id=self._group_id), 0
         while self._pending and size < _REQUEST_SIZE_MAX:
             del self._pending[partition := next(iter(self._pending))]
-            sent.append(partition)
+            self._sent.append(partition)
             request.updates.append(update := partition.next_update())
-            size += _SIZE_OF_LOAD if partition.queue is None else _SIZE_OF_PARTITION
-            size += len(update.cleared)
-            size += sum([1 + len(one.reason) // 8 for one in update.ranges])
-        try:
-            response = await router.attempt(router.own, request, after(_TIMEOUT_S))
-        except NoAnswerError as failure:
-            response = UpdateShareStateResponse(error_code=failure.error)
-        if response.error_code in _FINAL:
-            for partition in sent:
-                partition.close(ErrorCode(response.error_code))
-        elif response.error_code:
+            size += len(update.cleared) + (_SIZE_OF_LOAD if partition.queue is None else _SIZE_OF_PARTITION)
+            for one in update.ranges:
+                size += 1 + len(one.reason) // 8
+        return request
+
+    def _on_awaited(self, work: asyncio.Future[UpdateShareStateResponse]) -> None:
+        if work.cancelled():
+            self._sent = []
+        elif isinstance(failure := work.exception(), NoAnswerError):
+            self._on_response(UpdateShareStateResponse(error_code=failure.error))
+        elif failure is not None:
+            self._on_bug(failure)
+        else:
+            self._on_response(work.result())
+
+    def _on_response(self, response: UpdateShareStateResponse) -> None:
+        sent, self._sent, self._work = self._sent, [], None
+        if response.error_code and response.error_code not in _FINAL:
             self._pending = {one: None for one in sent if not one.error} | self._pending
-            return False
-        for partition, outcome in zip(sent, response.outcomes, strict=False):
-            if partition.error:
-                continue
-            if not outcome.is_owner:
-                partition.on_fenced()
-            elif outcome.state is None:
-                partition.on_stored()
-            else:
-                try:
-                    await slices.run_if_long(partition.load(outcome.state), 16)
-                except ShareError as error:
-                    partition.close(error.error)
-        return True
+            self._loop.call_later(self._pause_ms / 1000, self._send)
+            self._pause_ms = min(2 * self._pause_ms, PAUSE_MS_MAX)
+        else:
+            self._pause_ms, self._stalls_at = PAUSE_MS_MIN, inf
+            self._work = slices.begin(self._settle(sent, response), _UNPAUSED_STEPS)
+
+    def _settle(self, sent: list[SharePartition], response: UpdateShareStateResponse) -> Steps[None]:
+        """Give each partition its outcome, and go on with the next request."""
+        for number, partition in enumerate(sent):
+            try:
+                if partition.error or response.error_code:
+                    partition.close(ErrorCode(response.error_code))
+                elif not (outcome := response.outcomes[number]).is_owner:
+                    partition.on_fenced()
+                elif outcome.state is None:
+                    partition.on_stored()
+                else:
+                    yield from partition.load(outcome.state)
+            except ShareError as error:
+                partition.close(error.error)
+            except Exception as bug:
+                self._on_bug(bug)
+        self._is_busy = bool(self._pending)
+        if self._is_busy:
+            self._loop.call_soon(
+                self._send
+            )  # the members that were just answered may acknowledge again by then
+
+    def _check_stall(self) -> None:
+        """Fail what waits for a silent coordinator. One timer serves many requests, so it is usually early."""
+        left_s, self._stall_timer = self._stalls_at - self._loop.time(), None
+        if left_s < inf:
+            self._stall_timer = self._loop.call_later(max(left_s, PAUSE_MS_MAX / 1000), self._check_stall)
+        if left_s <= 0:
+            for partition in [*self._sent, *self._pending]:
+                partition.on_stalled()
+
+    def _on_bug(self, bug: BaseException) -> None:
+        log.error("bug: the state of share group %r could not be stored", self._group_id, exc_info=bug)
+        for partition in list(self.partitions.values()):
+            partition.close(ErrorCode.UNKNOWN_SERVER_ERROR)

@@ -49,17 +49,11 @@ class ShareReset(NamedTuple):
     offsets: Sequence[tuple[TopicImage, int, int]]
 
 
-class _Updated(NamedTuple):
-    """Tells the machine that a leader's updates are applied, so that it can see which of them counted."""
-
-    request: UpdateShareStateRequest
-    token: Token
-
-
 class ShareStates(Machine):
     """The state of all share partitions whose groups are in one shard, like Kafka's share coordinator."""
 
     RECORD_TYPES = (ShareStateRecord, ShareStateTombstone)
+    next_deadline_ms = None
 
     def __init__(self) -> None:
         self.groups: dict[str, TopicStates] = {}
@@ -132,9 +126,9 @@ class ShareStates(Machine):
 
     def update(
         self, request: UpdateShareStateRequest, token: Token, now: MachineContext
-    ) -> Result[UpdateShareStateResponse]:
+    ) -> Result[ErrorCode]:
         """Serve a partition's leader. The caller has checked that the group is a share group."""
-        out: Result[UpdateShareStateResponse] = Result()
+        out: Result[ErrorCode] = Result()
         updates = [
             one
             for one in request.updates
@@ -142,27 +136,21 @@ class ShareStates(Machine):
         ]
         if updates:
             out.records.append(ShareStateRecord(group_id=request.group_id, updates=updates))
-        out.then.append(_Updated(request, token))
+        out.reply(token, ErrorCode.NONE)
         return out
 
-    def on_committed(self, stored: object, now: MachineContext) -> Result[None]:
-        assert isinstance(stored, _Updated), stored
-        topics, response = self.groups.get(stored.request.group_id, {}), UpdateShareStateResponse()
-        for update in stored.request.updates:
+    def outcomes(self, request: UpdateShareStateRequest) -> UpdateShareStateResponse:
+        """Say which of a leader's updates have counted, once the records of `update` are applied."""
+        topics, response = self.groups.get(request.group_id, {}), UpdateShareStateResponse()
+        for update in request.updates:
             state = topics.get(update.topic_id, {}).get(update.partition)
             is_owner = state is not None and (state.owner, state.version) == (update.owner, update.version)
             loaded = state if is_owner and update.kind == LOAD else None
             response.outcomes.append(response.Outcome(is_owner=is_owner, state=loaded))
-        out: Result[None] = Result()
-        out.reply(stored.token, response)
-        return out
+        return response
 
     def on_refused(self, result: Result[object], error: ErrorCode, now: MachineContext) -> Result[None]:
-        out: Result[None] = Result()
-        for stored in result.then:
-            assert isinstance(stored, _Updated), stored
-            out.reply(stored.token, error)
-        return out
+        return Result()
 
     def reset(self, command: ShareReset, token: Token, now: MachineContext) -> Result[ErrorCode]:
         """Serve AlterShareGroupOffsets. The caller has checked that the group is a share group without members."""
@@ -210,10 +198,6 @@ class ShareStates(Machine):
     def resign(self) -> Iterable[None]:
         return ()
 
-    @property
-    def next_deadline_ms(self) -> None:
-        return None
-
     def on_deadline(self, now: MachineContext) -> Result[None]:
         return Result()
 
@@ -236,7 +220,7 @@ def _written(old: SharePartitionUpdate, write: SharePartitionUpdate) -> SharePar
         partition_count=old.partition_count,
         start_offset=write.start_offset,
         progress=write.progress,
-        ranges=_replaced(old.ranges, write.cleared, write.ranges),
+        ranges=_replaced(old.ranges, write.cleared, write.ranges) if old.ranges or write.ranges else [],
     )
 
 

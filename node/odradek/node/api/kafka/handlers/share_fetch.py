@@ -12,9 +12,7 @@ from typing import Any, Final
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.controller.features import SHARE_VERSION
-from odradek.node.groups.group import SHARE
-from odradek.node.groups.shard import GroupShard
-from odradek.node.groups.share.state import ShareStates
+from odradek.node.groups.share.updates import update_share_state
 from odradek.node.node import Node
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.requests.context import RequestContext
@@ -31,9 +29,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ManageSharePartitionResponse,
-    ShareUpdateKind,
     UpdateShareStateRequest,
-    UpdateShareStateResponse,
 )
 from odradek.proto.kafka.messages.share import (
     ShareAcknowledgeRequest,
@@ -197,24 +193,8 @@ def _acknowledged(index: int, remark: ShareRemark) -> ShareAcknowledgeResponse.P
     return answer
 
 
-async def update_state(
-    node: Node, context: RequestContext, request: UpdateShareStateRequest, version: int
-) -> UpdateShareStateResponse:
-    shard = node.coordinators.shard(request.group_id)
-    # An answer that writes nothing could come from a coordinator that was replaced without knowing it.
-    only_reads = all(one.kind == ShareUpdateKind.CHECK for one in request.updates)
-    if (only_reads or not _is_share_group(node, request.group_id)) and (error := await shard.confirm()):
-        return UpdateShareStateResponse(error_code=error)
-    if not _is_share_group(node, request.group_id):
-        return UpdateShareStateResponse(error_code=shard.error or ErrorCode.GROUP_ID_NOT_FOUND)
-    outcome = await shard.write(ShareStates, ShareStates.update, request).wait()
-    return UpdateShareStateResponse(error_code=outcome) if isinstance(outcome, ErrorCode) else outcome
-
-
-def _is_share_group(node: Node, group_id: str) -> bool:
-    groups = node.coordinators.read(GroupShard, group_id)
-    group = None if isinstance(groups, ErrorCode) else groups.groups.get(group_id)
-    return group is not None and group.TYPE == SHARE
+def update_state(node: Node, context: RequestContext, request: UpdateShareStateRequest, version: int) -> Any:
+    return update_share_state(node.coordinators.shard(request.group_id), request)
 
 
 async def manage_partition(
