@@ -1,7 +1,8 @@
 """Reads the records that a fetch has acquired in one partition, and puts them into batches for its response.
 
 Kafka sends each batch whole. Priorities, delays and small fetches pick few records from a batch, so here an
-uncompressed one is cut down to them. It then has gaps in its offsets, as after compaction.
+uncompressed one is cut down to them. It then has gaps in its offsets, as after compaction. The reader decompresses a
+batch that many fetches share.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from odradek.node.share.open_records import Span
 from odradek.node.share.queue import LogMoment, ShareQueue
 from odradek.node.share.reader import BatchReader, StoredBatch
 from odradek.node.share.suspects import HARMLESS
-from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, assemble, parse_header
+from odradek.proto.kafka.record_batch import HEADER_SIZE, cut_batch
 from odradek.proto.kafka.schema import Buffer
 
 _READ_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -66,10 +67,10 @@ class AcquiredBatches:
 
         `whole_batches` also acquires the rest of the last batch, as far as it is next in line. May raise DiskError."""
         failure, void_first, reached = None, -1, 0
-        for span, at, end in [(span, span.first, span.end) for span in spans]:
-            deliveries, count = span.deliveries, self.count
+        for span in spans:
+            at, end, deliveries, count = span.first, span.end, span.deliveries, self.count
             while at < end and self.is_complete:
-                if self.has_read_enough or self.count >= self._most:
+                if self._read_bytes > _READ_BYTES_MAX or self.count >= self._most:
                     self.is_complete = False
                     break
                 try:
@@ -114,7 +115,7 @@ class AcquiredBatches:
             size = 0 if known else len(batch.data)
         else:
             size = len(piece) + (0 if known else HEADER_SIZE)
-        if size > max(self.room, 0) and (self.count or not self._is_first):
+        if size and size > self.room and (self.count or not self._is_first):
             return False
         if known is None:
             self._read_bytes += len(batch.data)
@@ -142,13 +143,11 @@ class AcquiredBatches:
         return merged
 
     def records(self) -> Buffer:
-        batches = [_cut(*self._parts[first]) for first in sorted(self._parts)]
+        batches = []
+        for _, (batch, pieces) in sorted(self._parts.items()):
+            count, records = 0, []
+            for first, end, piece in sorted(pieces):
+                count += end - first
+                records.append(piece)
+            batches.append(cut_batch(batch.data, count, records) if pieces else batch.data)
         return batches[0] if len(batches) == 1 else b"".join(batches)
-
-
-def _cut(batch: StoredBatch, pieces: list[tuple[int, int, Buffer]]) -> Buffer:
-    if not pieces:
-        return batch.data
-    firsts, ends, records = zip(*sorted(pieces), strict=True)
-    header = BatchHeader(*parse_header(batch.data)[:-1], sum(ends) - sum(firsts))
-    return assemble(header, b"".join(records))

@@ -97,7 +97,20 @@ class OpenRecords:
         span.state, span.due_ms, span.reason = state, due_ms, reason
         self._index(span, span.end - span.first)
 
-    def split(self, span: Span, offset: int) -> Span:
+    def acquire_below(self, span: Span, offset: int) -> Span:
+        """Return the first records of a READY span as a new, ACQUIRED one. The rest keeps its place in `ready`."""
+        assert span.state == READY and span.first < offset < span.end, f"{offset} is not inside {span}"
+        first, span.first = span.first, offset
+        head = Span(first, offset, span.lane, ACQUIRED, span.deliveries, 0, span.is_redriven)
+        head.suspicion = span.suspicion
+        insort(self.spans, head, key=_FIRST)
+        self.acquired[head] = None
+        self.counts[READY] -= offset - first
+        self.counts[ACQUIRED] += offset - first
+        self.acquired_in_lane[span.lane] += offset - first
+        return head
+
+    def _split(self, span: Span, offset: int) -> Span:
         """End a span at `offset`, and return the new span of its further records."""
         assert span.first < offset < span.end, f"{offset} is not inside {span}"
         rest = Span(
@@ -128,9 +141,9 @@ class OpenRecords:
         """Return the spans of the open records from `first` to `end`, and split those that reach beyond."""
         found = self.overlapping(first, end) if first < end else []
         if found and found[0].first < first:
-            found[0] = self.split(found[0], first)
+            found[0] = self._split(found[0], first)
         if found and found[-1].end > end:
-            self.split(found[-1], end)
+            self._split(found[-1], end)
         return found
 
     def restore(self, stored: ShareRange) -> None:
@@ -157,7 +170,8 @@ class OpenRecords:
     def take_changes(self) -> tuple[list[int], list[ShareRange]]:
         """Return the offsets that have changed since the last call as pairs, and the open records among them.
 
-        As in Kafka, an acquired record is stored as it was before that delivery. A stream's also has its holder."""
+        As in Kafka, an acquired record is stored as it was before that delivery. A stream's also has its holder.
+        So the spans of many Kafka clients are alike, and become one range."""
         cleared: list[int] = []
         for first, end in sorted(self.changed):
             if cleared and first <= cleared[-1]:
@@ -165,21 +179,27 @@ class OpenRecords:
             else:
                 cleared += first, end
         self.changed = []
-        return cleared, [
-            ShareRange(
-                first=max(span.first, first),
-                end=min(span.end, end),
-                lane=span.lane,
-                deliveries=span.deliveries - (span.state == ACQUIRED),
-                due_ms=span.due_ms,
-                is_redriven=span.is_redriven,
-                reason=span.reason,
-                holder=span.member_id if span.state == ACQUIRED and span.lease else "",
-                suspicion=span.suspicion,
-            )
-            for first, end in zip(cleared[::2], cleared[1::2], strict=True)
-            for span in self.overlapping(first, end)
-        ]
+        ranges: list[ShareRange] = []
+        for first, end in zip(cleared[::2], cleared[1::2], strict=True):
+            before = None
+            for span in self.overlapping(first, end):
+                deliveries = span.deliveries - (span.state == ACQUIRED)
+                holder = span.member_id if span.state == ACQUIRED and span.lease else ""
+                fields = (
+                    span.lane,
+                    deliveries,
+                    span.due_ms,
+                    span.is_redriven,
+                    span.reason,
+                    holder,
+                    span.suspicion,
+                )
+                if fields != before or ranges[-1].end != span.first:
+                    ranges.append(one := ShareRange(first=max(span.first, first)))
+                    one.lane, one.deliveries, one.due_ms, one.is_redriven = fields[:4]
+                    one.reason, one.holder, one.suspicion = fields[4:]
+                ranges[-1].end, before = min(span.end, end), fields
+        return cleared, ranges
 
     def _index(self, span: Span, size: int) -> None:
         """List a span under its state, and count `size` more records."""

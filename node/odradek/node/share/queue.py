@@ -57,7 +57,7 @@ EXPIRED: Final = "Offset expired."
 LEASE_MS: Final = 30_000
 """The lock of a Receive stream ends after so long if the stream has never mentioned it."""
 _TAKEN_AT_ONCE_MIN: Final = 32
-"""A lane takes at least so many records from the index, so that fetches of single records share the cost."""
+"""A lane takes at least so many records, so that fetches of single records share the cost."""
 _FRUITLESS_US_MAX: Final = 3_000
 """A fetch gives way to other requests after about so much work that found nothing to deliver."""
 _TAKE_US: Final = 750
@@ -189,20 +189,24 @@ class ShareQueue:
         self, member_id: str, most: int, log: LogMoment, risk_max: int = FURTHER_RETRIAL
     ) -> list[Span]:
         """Lock up to `most` records for a member, those of the highest priority first. May raise DiskError."""
-        self.end_backoffs(log.wall_ms)
+        if self.open.backing_off:
+            self.end_backoffs(log.wall_ms)
         self.next_ms, self._fruitless_us = NEVER, 0
         room = min(most, self.settings.max_locks - self.open.counts[ACQUIRED])
         found: list[Span] = []
         self.is_refusing, self._risk_max = False, risk_max
         index = log.queue_index
-        with_open = {*self.open.ready, *self.open.redriven}
-        in_use = [DEFAULT_LANE] if index is None else sorted(with_open.union(index.lanes), reverse=True)
+        ready, redriven = self.open.ready, self.open.redriven
+        in_use = {DEFAULT_LANE} if index is None else {*index.lanes, *ready, *redriven}
         if len(in_use) == 1:
-            self._acquire_in(in_use[0], member_id, room, log, found)
+            self._acquire_in(in_use.pop(), member_id, room, log, found)
             return found
-        for _, of_priority in groupby(in_use, lambda lane: lane // LANES_PER_PRIORITY):
-            lanes = [lane for lane in of_priority if lane in with_open or self._may_take(lane, log)]
-            lanes.sort(key=lambda lane: (self.open.acquired_in_lane[lane], self._turns.get(lane, 0)))
+        for _, of_priority in groupby(sorted(in_use, reverse=True), lambda lane: lane // LANES_PER_PRIORITY):
+            lanes = [
+                lane for lane in of_priority if lane in ready or lane in redriven or self._may_take(lane, log)
+            ]
+            if len(lanes) > 1:
+                lanes.sort(key=lambda lane: (self.open.acquired_in_lane[lane], self._turns.get(lane, 0)))
             while lanes and room > 0:
                 share, busy = max(1, room // len(lanes)), []
                 for lane in lanes:
@@ -219,19 +223,14 @@ class ShareQueue:
 
     def _acquire_in(self, lane: int, member_id: str, most: int, log: LogMoment, found: list[Span]) -> int:
         """Lock up to `most` records of a lane, add their spans to `found`, and return how many they are."""
-        count = 0
-        while count < most and not (found and self._comes_alone(found[0])):
-            span = self._next_ready(lane, most - count, log)
-            if span is None:
-                break
+        count, is_alone = 0, bool(found) and self._comes_alone(found[0])
+        while count < most and not is_alone and (span := self._next_ready(lane, most - count, log)):
             # The last attempt comes alone, so that a record that kills its consumer takes no others with it.
-            is_alone = self._comes_alone(span)
+            is_alone = span.deliveries + span.suspicion > 0 and self._comes_alone(span)
             if is_alone and found:
                 break
             end = min(span.first + (1 if is_alone else most - count), log.end_offset)
-            if end < span.end:
-                self.open.split(span, end)
-            self.lock(span, member_id, log.monotonic_ms)
+            span = self.lock(span, member_id, log.monotonic_ms, end)
             found.append(span)
             count += span.end - span.first
         return count
@@ -246,16 +245,21 @@ class ShareQueue:
     def risk(self, span: Span) -> int:
         return risk_of(span.suspicion, is_last=self._is_last(span))
 
-    def lock(self, span: Span, member_id: str, now_ms: int) -> None:
-        self.open.move(span, ACQUIRED)
+    def lock(self, span: Span, member_id: str, now_ms: int, end: int = NEVER) -> Span:
+        """Lock a span, or the records of a ready one below `end`, and return the span that is locked."""
+        if end < span.end:
+            span = self.open.acquire_below(span, end)
+        else:
+            self.open.move(span, ACQUIRED)
         span.deliveries += 1
         span.member_id, span.locked_until_ms = member_id, now_ms + self.settings.lock_ms
         is_leased = member_id in self.streams
         span.lease, span.leased_until_ms = (UNSTORED, now_ms + LEASE_MS) if is_leased else (NO_LEASE, NEVER)
         self.next_unlock_ms = min(self.next_unlock_ms, span.locked_until_ms, span.leased_until_ms)
+        return span
 
-    def _first_allowed(self, lane: int) -> Span | None:
-        for span in self.open.ready.get(lane, ()):
+    def _first_allowed(self, ready: list[Span]) -> Span | None:
+        for span in ready:
             if not span.suspicion or self.risk(span) <= self._risk_max:
                 return span
             self.is_refusing = True
@@ -263,30 +267,37 @@ class ShareQueue:
 
     def _next_ready(self, lane: int, wanted: int, log: LogMoment) -> Span | None:
         """Return the first ready span of a lane that has not expired. Take records from the log if there is none."""
-        index = log.queue_index
+        index, has_taken = log.queue_index, False
         while True:
-            span = self._first_allowed(lane)
-            if span is not None and span.first < log.end_offset:
-                if index is None or span.is_redriven:
-                    return span
-                if span.end > index.end_offset:  # a new leader's index is catching up
-                    return None
-                if not (expired := index.expired(span.first, span.end, log.wall_ms)):
-                    return span
-                for first, end in (
-                    index.aborted(span.first, span.end) if self.settings.reads_committed else ()
-                ):
-                    self.finish(first, end)
-                for first, end in expired:
-                    self.expire(first, end)
-                self._fruitless_us += _EXPIRE_US * (len(expired) + 1)
-            elif self.take(lane, wanted, log):
-                self._fruitless_us += 0 if self._first_allowed(lane) else _TAKE_US
-            else:
-                return None
+            span = None
+            if ready := self.open.ready.get(lane):
+                span = self._first_allowed(ready) if ready[0].suspicion else ready[0]
+            if has_taken and span is None:
+                self._fruitless_us += _TAKE_US
             if self._fruitless_us >= _FRUITLESS_US_MAX:
                 self.next_ms = 0
                 return None
+            has_taken = False
+            if span is None or span.first >= log.end_offset:
+                if not (has_taken := self.take(lane, wanted, log)):
+                    return None
+            elif index is None or span.is_redriven:
+                return span
+            elif span.end > index.end_offset:  # a new leader's index is catching up
+                return None
+            elif not (index.has_expiries and self._expire_in(span, index, log.wall_ms)):
+                return span
+
+    def _expire_in(self, span: Span, index: QueueIndex, now_ms: int) -> bool:
+        """Give up the expired records of a span. True if there were any."""
+        if not (expired := index.expired(span.first, span.end, now_ms)):
+            return False
+        for first, end in index.aborted(span.first, span.end) if self.settings.reads_committed else ():
+            self.finish(first, end)
+        for first, end in expired:
+            self.expire(first, end)
+        self._fruitless_us += _EXPIRE_US * (len(expired) + 1)
+        return True
 
     def _may_take(self, lane: int, log: LogMoment) -> bool:
         """Whether a lane may have records to take. If not, note when its next delayed one is due."""
@@ -301,9 +312,7 @@ class ShareQueue:
         """Move a lane's cursor, and open the records that it passes. Returns whether to look at the lane again."""
         progress, index, limit = self.progress, log.queue_index, self.settings.max_open
         room = limit - sum(self.open.counts[:REDRIVEN])
-        if (
-            index is not None and len(index.lanes) > 1
-        ):  # so that one tenant's failures leave room for the others
+        if index is not None and len(index.lanes) > 1:  # one tenant's failures leave room for the others
             room = min(room, limit // 2 - self.open.in_lane[lane])
         if room > 0 and (redriven := self.open.redriven.get(lane)) and redriven[0].first < log.end_offset:
             span = redriven[0]
@@ -312,7 +321,7 @@ class ShareQueue:
             )
             return True
         if index is None:
-            end = min(progress.first_offset + min(wanted, room), log.end_offset)
+            end = min(progress.first_offset + min(max(wanted, _TAKEN_AT_ONCE_MIN), room), log.end_offset)
             if end <= progress.first_offset or self.cursors:
                 return False
             self.open.add(Span(progress.first_offset, end, DEFAULT_LANE))
@@ -330,7 +339,8 @@ class ShareQueue:
             self._lane_due_ms[lane] = 0 if is_behind else taken.next_ms
             self.next_ms = min(self.next_ms, NEVER if is_behind else taken.next_ms)
             return False
-        ranges = index.without(self.skipped, taken.ranges)
+        skipped = self.skipped
+        ranges = index.without(skipped, taken.ranges) if skipped.cancelled or skipped.sweeps else taken.ranges
         self.cursors[lane], self._lane_due_ms[lane], self.has_progressed = taken.cursor, taken.next_ms, True
         progress.accounted += taken.count
         for first, end, due_ms in ranges:
@@ -341,14 +351,11 @@ class ShareQueue:
         """Lock new records from `first` up to `end` for the member and lane of `like`, even beyond the lock limit.
 
         Returns the offset after them. May raise DiskError."""
-        reached, log = first, log._replace(end_offset=end)
+        reached, log, self._fruitless_us = first, log._replace(end_offset=end), 0
         while reached < end and (span := self._next_ready(like.lane, end - reached, log)) is not None:
             if span.first != reached or span.deliveries:
                 break
-            if span.end > end:
-                self.open.split(span, end)
-            self.lock(span, like.member_id, log.monotonic_ms)
-            reached = span.end
+            reached = self.lock(span, like.member_id, log.monotonic_ms, end).end
         return reached
 
     def end_turn(self, lane: int) -> None:
@@ -366,15 +373,19 @@ class ShareQueue:
     def acknowledge(
         self, member_id: str, acknowledgements: Sequence[Acknowledgement], log: LogMoment, *, is_strict: bool
     ) -> None:
-        """Apply all acknowledgements, or raise ShareError. Unless strict, those below the start offset are ignored."""
-        start = 0 if is_strict else self.start_offset
+        """Apply all acknowledgements, which ascend, or raise ShareError.
+
+        Unless strict, those below the start offset are ignored."""
+        checked = []
         for one in acknowledgements:
             if one.kind == RENEW and not self.settings.may_renew:
                 raise ShareError(ErrorCode.INVALID_RECORD_STATE, "share.renew.acknowledge.enable is false.")
-            if one.end > start:
-                self._check_held(member_id, max(one.first, start), one.end, one.kind == GAP)
-        for one in acknowledgements:
-            for span in self.open.isolate(one.first, one.end):
+            spans = self.open.overlapping(one.first, one.end)
+            self._check_held(member_id, one, spans, is_strict)
+            checked.append((one, spans))
+        for one, spans in checked:
+            is_partial = spans and (spans[0].first < one.first or spans[-1].end > one.end)
+            for span in self.open.isolate(one.first, one.end) if is_partial else spans:
                 if one.kind in (RENEW, HOLD):
                     if one.kind == RENEW:
                         span.locked_until_ms = log.monotonic_ms + self.settings.lock_ms
@@ -391,16 +402,18 @@ class ShareQueue:
                 else:
                     self.open.remove(span)
 
-    def _check_held(self, member_id: str, first: int, end: int, may_have_holes: bool) -> None:
-        at = first
-        for span in self.open.overlapping(first, end):
+    def _check_held(self, member_id: str, one: Acknowledgement, spans: list[Span], is_strict: bool) -> None:
+        at, may_have_holes = one.first, one.kind == GAP
+        if not is_strict and not (spans and spans[0].first <= at):
+            at = max(at, self.start_offset)
+        for span in spans:
             if span.first > at and not may_have_holes:
                 break
             if span.state != ACQUIRED or span.member_id != member_id:
                 at, may_have_holes = max(at, span.first), False
                 break
             at = span.end
-        if at < end and not may_have_holes:
+        if at < one.end and not may_have_holes:
             message = f"The member does not hold offset {at}: its lock has ended, or it was never acquired."
             raise ShareError(ErrorCode.INVALID_RECORD_STATE, message)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right, insort
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Final
@@ -12,14 +13,17 @@ from typing import Final
 from odradek.common import slices
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.share.acknowledgements import ShareError
+from odradek.proto.kafka.compression import CompressionError, decompress
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import (
     CODEC_MASK,
     CONTROL,
     HEADER_SIZE,
+    LOG_OVERHEAD,
     TRANSACTIONAL,
     InvalidBatchError,
     Record,
+    assemble,
     compute_crc,
     iter_headers,
     parse_header,
@@ -35,6 +39,9 @@ _FIRST: Final = attrgetter("first")
 _END: Final = attrgetter("end")
 _READ_BYTES_MAX: Final = 256 * 1024
 _AHEAD_OFFSETS_MIN: Final = 32
+_FETCHES_BEFORE_UNPACKING: Final = 3
+"""When so many fetches have ended inside a compressed batch, it is decompressed, so that it can be cut."""
+_UNPACKED_BYTES_MAX: Final = 1024 * 1024
 _DISK_WAITS_MAX: Final = 4
 """How often in a row a read waits for the page cache, which may evict the records again. Then it blocks."""
 
@@ -50,21 +57,37 @@ class StoredBatch:
     """Whether it has nothing to deliver: it is a marker, emptied by compaction, or with read_committed aborted."""
     can_be_cut: bool = False
     """Whether it is uncompressed, and has a record for each offset."""
+    fetches: int = 0
+    """How many fetches have ended inside it."""
     _found: tuple[int, int] | None = None  # the number of a record, and its position
+
+    def is_intact(self) -> bool:
+        return compute_crc(self.data, 0, len(self.data)) == parse_header(self.data).crc
 
     def records_between(self, first: int, end: int) -> Buffer | None:
         """Return the encoded records with these offsets, or None if the whole batch is to be sent."""
         if not self.can_be_cut or end - first == self.end - self.first:
             return None
-        if self._found is None and compute_crc(self.data, 0, len(self.data)) != parse_header(self.data).crc:
+        if self._found is None and not self.is_intact():
             self.can_be_cut = False  # a new CRC would hide the damage from the client
             return None
-        is_ahead = self._found is not None and self._found[0] <= first - self.first
-        number, position = self._found if self._found and is_ahead else (0, HEADER_SIZE)
-        start = scan_run(self.data, position, number, first - self.first)[-1]
-        stop = scan_run(self.data, start, first - self.first, end - self.first)[-1]
-        self._found = end - self.first, stop
+        low, high = first - self.first, end - self.first
+        number, start = self._found if self._found and self._found[0] <= low else (0, HEADER_SIZE)
+        if number < low:
+            start = scan_run(self.data, start, number, low)[-1]
+        stop = scan_run(self.data, start, low, high)[-1]
+        self._found = high, stop
         return self.data[start:stop]
+
+    def unpacked(self) -> StoredBatch:
+        """Return an uncompressed copy that can be cut, or else this batch."""
+        header = parse_header(self.data)
+        if header.record_count == self.end - self.first and self.is_intact():
+            with suppress(CompressionError):
+                records = decompress(header.codec, self.data[HEADER_SIZE:], _UNPACKED_BYTES_MAX)
+                data = assemble(header._replace(attributes=header.attributes & ~CODEC_MASK), records)
+                return StoredBatch(self.first, self.end, memoryview(data), is_void=False, can_be_cut=True)
+        return self
 
 
 class BatchReader:
@@ -84,8 +107,13 @@ class BatchReader:
 
     def forget(self, below: int = NEVER) -> None:
         """Drop the remembered batches, except those of the last read that have offsets from `below` on."""
-        del self._last_read[: bisect_right(self._last_read, below, key=_END)]
-        self._batches = self._last_read.copy()
+        kept = self._last_read
+        del kept[: bisect_right(kept, below, key=_END)]
+        if kept and not (kept[0].can_be_cut or kept[0].is_void) and kept[0].first < below:
+            kept[0].fetches += 1
+            if kept[0].fetches == _FETCHES_BEFORE_UNPACKING:
+                kept[0] = kept[0].unpacked()
+        self._batches = kept.copy()
 
     def batch_at(self, offset: int, end: int, on_ready: Callable[[], None]) -> StoredBatch | None:
         """Return the batch that holds `offset`, and read ahead up to `end`. Raises ShareError.
@@ -96,7 +124,8 @@ class BatchReader:
             return self._batches[at - 1]
         if self._is_waiting:
             return None
-        if offset >= self._partition.log.offsets.high_watermark:  # a new leader's is behind at first
+        committed = self._partition.log.offsets.high_watermark
+        if offset >= committed:  # a new leader's is behind at first
             message = f"The high watermark has not reached offset {offset} yet."
             raise ShareError(ErrorCode.OFFSET_NOT_AVAILABLE, message)
 
@@ -107,9 +136,11 @@ class BatchReader:
         if offset == self._read_end:
             end = max(end, min(self.ahead_end, offset + max(8 * (end - offset), _AHEAD_OFFSETS_MIN)))
         log, waits = self._partition.log, on_cached if self._waits < _DISK_WAITS_MAX else None
-        data = log.read(offset, _READ_BYTES_MAX, end, False, waits) if end > offset + 1 else b""
+        # A single record of a backlog is rarely a whole batch, but a new one often is, and is still in memory.
+        may_be_whole = end > offset + 1 or committed - offset < _AHEAD_OFFSETS_MIN
+        data = log.read(offset, _READ_BYTES_MAX, end, False, waits) if may_be_whole else b""
         if data is not None and not isinstance(data, ErrorCode) and not len(data):
-            data = log.read(offset, 1, log.offsets.high_watermark, True, waits)
+            data = log.read(offset, 1, committed, True, waits)
         if isinstance(data, ErrorCode):
             raise ShareError(data, f"Offset {offset} cannot be read.")
         assert not isinstance(data, Region)
@@ -146,7 +177,8 @@ class BatchReader:
                 is_void = any(low <= first < high for low, high in aborted.get(header.producer_id, ()))
             end = first + header.last_offset_delta + 1
             can_be_cut = not header.attributes & CODEC_MASK and header.record_count == end - first
-            batches.append(StoredBatch(first, end, view[at : at + header.size], is_void, can_be_cut))
+            stop = at + LOG_OVERHEAD + header.batch_length
+            batches.append(StoredBatch(first, end, view[at:stop], is_void, can_be_cut))
         return batches
 
     def arrival_of(self, record: Record) -> int:
@@ -162,7 +194,7 @@ class BatchReader:
                 await is_ready.wait()
                 is_ready.clear()
             self.forget()
-            if batch.data and compute_crc(batch.data, 0, len(batch.data)) != parse_header(batch.data).crc:
+            if batch.data and not batch.is_intact():
                 raise ShareError(ErrorCode.CORRUPT_MESSAGE, f"The batch with offset {offset} is damaged.")
             records = [] if batch.is_void else await slices.run(decode_batches(batch.data))
             self._decoded = batch, {record.offset: record for record in records}

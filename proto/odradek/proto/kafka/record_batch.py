@@ -61,6 +61,8 @@ DEFAULT_DECOMPRESSION_LIMIT: Final = 64 * 1024 * 1024
 """The limit in bytes for the records of one batch after decompression."""
 
 _HEADER: Final = struct.Struct(">qiibIhiqqqhii")  # the fields of `BatchHeader`, in their order
+_UNCHECKED: Final = struct.Struct(">qiibI")  # those that the CRC does not cover
+_CUT_HEADER: Final = struct.Struct(">qiibI36s")  # and the bytes from there to the record count
 _OFFSET_OF_LEADER_EPOCH: Final = 12
 _OFFSET_OF_CRC: Final = 17
 OFFSET_OF_ATTRIBUTES: Final = 21
@@ -392,6 +394,14 @@ def assemble(header: BatchHeader, area: Buffer) -> bytearray:
     out += area
     _CRC.pack_into(out, _OFFSET_OF_CRC, compute_crc(out, 0, len(out)))
     return out
+
+
+def cut_batch(batch: Buffer, count: int, pieces: Iterable[Buffer]) -> bytes:
+    """Build a batch with the header of an uncompressed one, from pieces that have `count` of its encoded records."""
+    base_offset, _, leader_epoch, magic, _, fields = _CUT_HEADER.unpack_from(batch)
+    checked = b"".join((fields, count.to_bytes(4), *pieces))
+    length = OFFSET_OF_ATTRIBUTES - LOG_OVERHEAD + len(checked)
+    return _UNCHECKED.pack(base_offset, length, leader_epoch, magic, _crc32c(checked)) + checked
 
 
 def assemble_steps(header: BatchHeader, area: Iterable[Buffer]) -> Steps[bytearray]:

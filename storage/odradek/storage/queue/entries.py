@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import chain
 from typing import Final
 
 from odradek.proto.kafka.compression import CompressionError, decompress_steps
-from odradek.proto.kafka.record_batch import DEFAULT_DECOMPRESSION_LIMIT, HEADER_SIZE, BatchHeader
+from odradek.proto.kafka.record_batch import CODEC_MASK, DEFAULT_DECOMPRESSION_LIMIT, HEADER_SIZE, BatchHeader
 from odradek.proto.kafka.records import Header, RecordError, read_runs
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.queue_headers import (
@@ -18,7 +19,7 @@ from odradek.proto.queue_headers import (
     parse_queue_headers,
     valid_queue_headers,
 )
-from odradek.storage.validation.queue_records import search_in_pieces
+from odradek.storage.validation.queue_records import SEARCHED_BYTES, may_have_queue_headers, search_in_pieces
 
 Traits = tuple[int, int, int, bytes]
 """A record's lane, due time, expiry and route. A time of 0 is none."""
@@ -28,8 +29,15 @@ PLAIN: Final[Traits] = (DEFAULT_LANE, 0, 0, b"")
 _NO_HEADERS: Final = QueueHeaders()
 
 
-def stretches_of(batch: memoryview, header: BatchHeader) -> Iterator[tuple[int, Traits] | None]:
-    """Yield the end offset and the traits of each stretch of like records, and None where the caller should pause."""
+def stretches_of(batch: memoryview, header: BatchHeader) -> Iterable[tuple[int, Traits] | None]:
+    """Return the end offset and the traits of each stretch of like records, and None where the caller should pause."""
+    rest = [(header.base_offset + header.last_offset_delta + 1, PLAIN)]
+    if header.attributes & CODEC_MASK or len(batch) > SEARCHED_BYTES or may_have_queue_headers(batch):
+        return chain(_searched(batch, header), rest)
+    return rest
+
+
+def _searched(batch: memoryview, header: BatchHeader) -> Iterator[tuple[int, Traits] | None]:
     with suppress(CompressionError, RecordError):  # the CRC is right, so every replica passes over the same
         data: Buffer = batch[HEADER_SIZE:]
         if header.codec:
@@ -40,7 +48,6 @@ def stretches_of(batch: memoryview, header: BatchHeader) -> Iterator[tuple[int, 
                 break
             if number:
                 yield None
-    yield header.last_offset + 1, PLAIN
 
 
 def _decoded(data: Buffer, header: BatchHeader) -> Iterator[tuple[int, Traits] | None]:

@@ -55,8 +55,6 @@ class QueueIndex:
     `load` returns the loaded log, or None if that is offline.
     """
 
-    __slots__ = ("_error", "_grown", "_high_watermark", "_load", "_producers", "_retired", "_runs", "_work")
-
     def __init__(
         self,
         load: Callable[[], LocalLog | None],
@@ -74,16 +72,12 @@ class QueueIndex:
         self._error = ErrorCode.NONE
         self._grown = (0, 0)
         """The end offset, and the time at which a maintenance first saw it."""
-
-    @property
-    def end_offset(self) -> int:
+        self.end_offset = 0
         """The offset below which the records are indexed. It goes back when the index must be built again."""
-        return 0 if self._runs is None else self._runs.end
-
-    @property
-    def lanes(self) -> Mapping[int, int]:
+        self.lanes: Mapping[int, int] = {}
         """The lanes in use, each with the offset after its last record."""
-        return {} if self._runs is None else self._runs.lanes
+        self.has_expiries = False
+        """False if no indexed record ever expires. These three are those of `_runs`."""
 
     @property
     def runs(self) -> Sequence[IndexRun]:
@@ -91,9 +85,22 @@ class QueueIndex:
 
     # for share groups
 
+    def add_recent(self) -> bool:
+        """Take one step of `catch_up`, which is enough for a few new batches. False if the caller must run the rest."""
+        if (runs := self._runs) is None or self._work or self._error:
+            return False
+        local, committed = runs.local, runs.local.offsets.high_watermark
+        if (
+            local.log_dir.error is not None
+            or not local.offsets.log_start <= runs.end < committed <= local.offsets.log_end
+        ):
+            return False
+        self._work = runs.extend(committed)
+        return self._step(local) is ErrorCode.NONE and self.end_offset >= committed
+
     def catch_up(self) -> Steps[ErrorCode]:
         """Index the records up to the present high watermark. Concurrent callers share the work."""
-        target, mine = NEVER, None
+        target, mine = NEVER, self._work
         while (local := self._load()) is not None:
             committed = self._high_watermark()
             target = min(target, local.end_offset, NEVER if committed < 0 else committed)
@@ -132,9 +139,12 @@ class QueueIndex:
         if runs is None or end < cursor.offset:
             return Taken(cursor, [], 0, NEVER)
         first = max(first_offset, runs.local.offsets.log_start)
-        taking = Taking(
-            runs.all, lane, cursor, first, min(end, runs.lanes.get(lane, 0)), now_ms, most, bindings
-        )
+        start, end = max(first, cursor.offset), min(end, runs.lanes.get(lane, 0))
+        if start < end and len(runs.lanes) == 1 and not runs.orders and bindings is None:  # nothing to choose
+            stop = min(end, start + most)
+            moved = Cursor(stop, cursor.due_ms, cursor.due_offset)
+            return Taken(moved, [(start, stop, 0)], stop - start, NEVER if stop == end else 0)
+        taking = Taking(runs.all, lane, cursor, first, end, now_ms, most, bindings)
         try:
             return taking.take(runs.orders.get(lane))
         except LostRunError as error:
@@ -341,7 +351,7 @@ class QueueIndex:
         while retired and retired[0][1] <= now_ms:
             offset = max(offset, retired.pop(0)[0])
         if runs is not None and runs is self._runs and (bases := runs.drop_below(offset)):
-            self._work = None
+            self._work, self.lanes = None, runs.lanes
             for _ in runs.remove_files(bases):
                 yield
                 if self._runs is not runs:
@@ -350,8 +360,9 @@ class QueueIndex:
     def forget(self, offset: int = -1) -> None:
         """Drop what is in memory if it reaches beyond `offset`, because the log was truncated there or unloaded."""
         self._work = None
-        if offset < self.end_offset:
+        if self._runs is None or offset < self._runs.end:
             self._runs, self._error, self._retired = None, ErrorCode.NONE, []
+            self.end_offset, self.lanes = 0, {}
 
     def close(self) -> None:
         """Let go of a log that is deleted or moved."""
@@ -375,6 +386,9 @@ class QueueIndex:
             return end.value or ErrorCode.NONE
         except DiskError as error:
             return local.log_dir.on_error(error)
+        finally:
+            if (now := self._runs) is not None:
+                self.end_offset, self.lanes, self.has_expiries = now.end, now.lanes, now.has_expiries
         if self._runs is runs:
             self._work = work
         return None

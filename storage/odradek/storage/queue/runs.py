@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
+from operator import attrgetter
 from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import (
+    LOG_OVERHEAD,
     TRANSACTIONAL,
     BatchHeader,
     compute_crc,
@@ -24,6 +26,7 @@ from odradek.proto.kafka.record_batch import (
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import DiskFullError
 from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.region import Region
 from odradek.storage.queue.due_order import DueOrder
 from odradek.storage.queue.entries import Traits, stretches_of
 from odradek.storage.queue.run import LAST_PLACE, NO_PRODUCER, IndexRun, place_of
@@ -37,6 +40,7 @@ _STRETCHES_PER_STEP: Final = 64
 _OFFSETS_PER_STRETCH: Final = 256
 """Adding this many like records takes about as long as adding one other."""
 _MAX_ADDED: Final = 8192
+_identity: Final = attrgetter("base_offset", "partition_leader_epoch", "crc")
 
 
 class Runs:
@@ -48,6 +52,7 @@ class Runs:
         self.all: list[IndexRun] = []
         self.lanes: dict[int, int] = {}
         self.orders: dict[int, DueOrder] = {}
+        self.has_expiries = False
         self.growing: IndexRun | None = None
         self.unwritten: list[IndexRun] = []
         """The finished runs that are still in memory, because the disk was full."""
@@ -57,8 +62,8 @@ class Runs:
         self._log_bytes = 0
 
     def read_batches(self, offset: int, max_bytes: int) -> Buffer | ErrorCode:
-        found = self.local.read(offset, max_bytes, self.local.end_offset, True, None, None)
-        assert isinstance(found, bytes | bytearray | memoryview | ErrorCode), found
+        found = self.local.read(offset, max_bytes, self.local.offsets.log_end, True, None, None)
+        assert found is not None and not isinstance(found, Region), found
         return found
 
     def extend(self, target: int) -> Steps[ErrorCode]:
@@ -70,7 +75,8 @@ class Runs:
             yield from self._use_file(self._files[-1])
             self._files.pop()
         else:
-            if self.growing is not None and self.growing.base < self.local.segments.base_of(self.end):
+            run, local = self.growing, self.local
+            if run and run.base < local.active.base_offset and run.base < local.segments.base_of(self.end):
                 yield from self.finish_growing()
             batches, target = self.read_batches(self.end, _READ_BYTES), min([target, *self._files[-1:]])
             return batches if isinstance(batches, ErrorCode) else (yield from self._index(batches, target))
@@ -110,6 +116,7 @@ class Runs:
         self.all.append(run)
         self.end = run.end
         self.lanes.update(ends)
+        self.has_expiries |= bool(run.expiries)
         for lane, keys in run.keys.items():
             if keys.by_due:
                 self._note_delay(lane, run)
@@ -164,10 +171,10 @@ class Runs:
         for position, header in iter_headers(view):
             if header.base_offset >= target:
                 break
-            size = header.size
+            size = LOG_OVERHEAD + header.batch_length
             batch, identity = view[position : position + size], _identity(header)
             crc = (yield from crc_steps(batch)) if size > _READ_BYTES else compute_crc(batch, 0, size)
-            if crc != header.crc or not header.base_offset <= self.end <= header.last_offset:
+            if crc != header.crc or not 0 <= self.end - header.base_offset <= header.last_offset_delta:
                 self.local.note_loss(min(header.base_offset, self.end))
                 return ErrorCode.CORRUPT_MESSAGE
             self._log_bytes += size
@@ -207,6 +214,7 @@ class Runs:
     def _add(self, run: IndexRun, count: int, traits: Traits) -> None:
         run.add(count, traits)
         self.end = self.lanes[traits[0]] = run.end
+        self.has_expiries |= traits[2] > 0
         if traits[1]:
             self._note_delay(traits[0], run)
 
@@ -222,7 +230,3 @@ def _note_batch(run: IndexRun, header: BatchHeader) -> None:
     if not run.batches or run.batches[-3] != first:
         producer_id = NO_PRODUCER if header.is_control or not header.record_count else header.producer_id
         run.batches.extend((first, min(header.last_offset, run.base + LAST_PLACE) + 1, producer_id))
-
-
-def _identity(header: BatchHeader) -> tuple[int, int, int]:
-    return header.base_offset, header.partition_leader_epoch, header.crc

@@ -20,7 +20,7 @@ from odradek.proto.queue_headers import (
 from odradek.storage.log_config import LogConfig
 
 _PREFIX: Final = PREFIX.encode()
-_SEARCHED_BYTES: Final = 256 * 1024
+SEARCHED_BYTES: Final = 256 * 1024
 
 
 def may_have_queue_headers(data: Buffer) -> bool:
@@ -31,8 +31,8 @@ def may_have_queue_headers(data: Buffer) -> bool:
 def search_in_pieces(data: Buffer) -> Iterator[bool]:
     """Yield `may_have_queue_headers` for pieces of `data` that overlap, so that the caller can pause between them."""
     view = memoryview(data)
-    for start in range(0, len(view), _SEARCHED_BYTES):
-        yield may_have_queue_headers(view[start : start + _SEARCHED_BYTES + len(_PREFIX)])
+    for start in range(0, len(view), SEARCHED_BYTES):
+        yield may_have_queue_headers(view[start : start + SEARCHED_BYTES + len(_PREFIX)])
 
 
 def checked_runs(
