@@ -246,14 +246,19 @@ def publish_sends_again_as_somebody_else(patch: Patches) -> None:
 
 def fetch_returns_open_transactions(patch: Patches) -> None:
     """Fetch takes the high watermark for the last stable offset."""
-    offsets = FetchReader._offsets
+    read = FetchReader.read
 
-    def unstable(*arguments):
-        read = offsets(*arguments)
-        read.last_stable_offset = read.high_watermark
-        return read
+    def unstable(self, fetch, asked, *rest):
+        if fetch.replica_id >= 0 or asked.partition is None:
+            return read(self, fetch, asked, *rest)
+        offsets = asked.partition.replica.offsets
+        first_unstable, offsets.first_unstable = offsets.first_unstable, None
+        try:
+            return read(self, fetch, asked, *rest)
+        finally:
+            offsets.first_unstable = first_unstable
 
-    patch.setattr(FetchReader, "_offsets", staticmethod(unstable))
+    patch.setattr(FetchReader, "read", unstable)
 
 
 def some_commit_markers_say_abort(patch: Patches) -> None:

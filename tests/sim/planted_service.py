@@ -124,14 +124,19 @@ def leader_epoch_not_fenced(patch: Patches) -> None:
 
 
 def consumers_read_above_the_high_watermark(patch: Patches) -> None:
-    original = FetchReader._offsets
+    original = FetchReader.read
 
-    def answered(asked: Any, partition: LocalPartition) -> Any:
-        answer = original(asked, partition)
-        answer.high_watermark = answer.last_stable_offset = partition.log.log_end_offset
-        return answer
+    def read(self: FetchReader, fetch: Any, asked: Any, *rest: Any) -> Any:
+        if fetch.replica_id >= 0 or asked.partition is None:
+            return original(self, fetch, asked, *rest)
+        offsets = asked.partition.replica.offsets
+        committed, offsets.high_watermark = offsets.high_watermark, offsets.log_end
+        try:
+            return original(self, fetch, asked, *rest)
+        finally:
+            offsets.high_watermark = committed
 
-    patch.setattr(FetchReader, "_offsets", staticmethod(answered))
+    patch.setattr(FetchReader, "read", read)
 
 
 def producers_forgotten_at_failover(patch: Patches) -> None:

@@ -31,7 +31,13 @@ from odradek.node.dataplane.fetch_reader import (
     PartitionRead,
     next_offset,
 )
-from odradek.node.dataplane.fetch_session import FetchPartition, FetchPlan, FetchSession, FetchSessions, Key
+from odradek.node.dataplane.fetch_session import (
+    INITIAL_EPOCH,
+    FetchPartition,
+    FetchSession,
+    FetchSessions,
+    Key,
+)
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED, HW_ADVANCED, INVALIDATED, START_MOVED
@@ -54,7 +60,9 @@ LATE_MS: Final = 5
 """The extra wait of a consumer's Fetch before version 11, for which an empty batch also counts as 0 of `min_bytes`.
 Without both, kafka-go resets to offset 1 if it receives only an empty batch before its own wait is over."""
 STEPS_AT_ONCE = 24
-"""The generator steps that a Fetch runs before it may yield to the event loop, so that small requests never do."""
+"""The partitions that a Fetch handles before it yields to the event loop, so that small requests never do."""
+_FOR_CONSUMERS: Final = HW_ADVANCED | INVALIDATED
+_FOR_FOLLOWERS: Final = APPENDED | INVALIDATED
 _UNKNOWN: Final = frozenset(
     (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 )
@@ -85,16 +93,10 @@ class FetchService:
         )
         self.deadlines: Deadlines[FetchOperation] = Deadlines()
         self.timer = new_timer(self._on_due)
-        self._watches: dict[FetchSession, _SessionWatch] = {}
-
-    def watch_of(self, session: FetchSession) -> _SessionWatch:
-        watch = self._watches.get(session)
-        if watch is None:
-            watch = self._watches[session] = _SessionWatch(self, session)
-        return watch
+        self.watches: dict[FetchSession, _SessionWatch] = {}
 
     def _on_session_end(self, session: FetchSession) -> None:
-        watch = self._watches.pop(session, None)
+        watch = self.watches.pop(session, None)
         if watch is not None:
             watch.is_ended = True
             begin(watch.dispose(), STEPS_AT_ONCE)
@@ -107,18 +109,24 @@ class FetchService:
 class FetchOperation(FetchParams):
     """Serves one Fetch request: reads its partitions, and waits for more records like Kafka's DelayedFetch.
 
-    Subclasses build the response from the result of the session lookup (`plan`) and the partitions read (`reads`)."""
+    Subclasses build the response from `error`, `session_id` and `reads`."""
 
     copied_bytes_max: int
     """The most record bytes copied into the response. Further records are read from their file while it is sent."""
     frees_request = False
     """Whether to empty the request's partition lists gradually once copied, as freeing them at once would block."""
+    error = ErrorCode.NONE
+    session_id = 0
+    awaited = _FOR_CONSUMERS
+    """The changes of a partition that wake the request."""
+    changes = 0
+    """The changes of its partitions while the request is open."""
     _acls: object = None
     _work: asyncio.Future[None] | None = None
     _watch: _SessionWatch | None = None
     _is_open = False  # started, and neither answered nor abandoned
     _is_late = False  # `start` has returned
-    _is_parked = _is_watching = _is_broken = _is_in_grace = False
+    _is_incremental = _is_working = _is_parked = _is_watching = _is_in_grace = False
     _pending_reads = _found_bytes = 0
 
     def start(
@@ -140,14 +148,16 @@ class FetchOperation(FetchParams):
         self.is_kafka_consumer = self.replica_id < 0 and context.connected_ms is not None
         if access.is_enabled or (self.replica_id >= 0 and not access.is_node(context)):
             self._authorize(access, context)
-        if request.omit_records and self.replica_id < 0:
+        if self.replica_id >= 0:
+            self.awaited = _FOR_FOLLOWERS | fetches.urgent_for_followers
+        elif request.omit_records:
             self.omits_records = True
         self.reads: list[PartitionRead] = []
         self._started_ms = fetches.timer.monotonic_ms()
         size, by_id = 0, version >= FIRST_WITH_TOPIC_IDS
         for topic in request.topics:
             size += len(topic.partitions)
-        plan = self.plan = fetches.sessions.resolve(
+        session = fetches.sessions.resolve(
             request.session_id,
             request.session_epoch,
             size,
@@ -156,23 +166,24 @@ class FetchOperation(FetchParams):
             self.replica_id >= 0,
             (context.principal, context.listener),
         )
-        if plan.error:
-            return True
-        if plan.session is not None:
-            watch = self._watch = fetches.watch_of(plan.session)
+        if isinstance(session, FetchSession):
+            if (watch := fetches.watches.get(session)) is None:
+                watch = fetches.watches[session] = _SessionWatch(fetches, session)
             if watch.fetch is not None:  # the client did not wait for its previous Fetch
                 watch.fetch.displace()
             if watch.is_ended:
-                self.plan = FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+                self.error = ErrorCode.FETCH_SESSION_ID_NOT_FOUND
                 return True
-            watch.fetch = self
+            self._watch, watch.fetch = watch, self
+            self.session_id, self._is_incremental = session.session_id, request.session_epoch != INITIAL_EPOCH
+        elif session is not None:
+            self.error = session
+            return True
         self._asked: list[FetchPartition] = []  # the partitions of a full request
-        self._unchanged: dict[
-            LocalPartition | None, PartitionRead
-        ] = {}  # reads at the end, without a session
+        self._unchanged: dict[LocalPartition | None, PartitionRead] = {}  # at the end, without a session
         self._is_due = request.max_wait_ms <= 0
         self._is_open = self._is_working = True
-        self.run(self._serve(self._update_session()))
+        self._work = begin(self._serve(is_new=True), 0) or self._work
         self._is_late = self._is_open
         return not self._is_open
 
@@ -189,79 +200,75 @@ class FetchOperation(FetchParams):
     def on_answer(self) -> None:
         """Called when the response is ready, if that is after `start` has returned."""
 
-    def run(self, steps: Steps[None]) -> None:
-        """Run a generator without blocking the event loop, and keep its future so that `abandon` can cancel it."""
-        if (work := begin(steps, STEPS_AT_ONCE)) is not None and not work.done():
-            self._work = work
-
-    def _serve(self, preparation: Steps[bool]) -> Steps[None]:
-        """Read until the response is complete, or else park. `preparation` runs first; False skips the first read."""
+    def _serve(self, *, is_new: bool) -> Steps[None]:
+        """Read until the response is complete, or else park."""
         try:
-            self._has_news = False
-            while not ((yield from preparation) and (yield from self._read())):
-                if not self._has_news:
-                    self._park()
-                    return
-                self._has_news, preparation = False, self._may_answer()
+            if is_new:
+                yield from self._update_session()
+            self._has_news, is_answer = True, False
+            while self._has_news and not is_answer:
+                self._has_news = False
+                if self._pending_reads and not self.skips_cold:
+                    break
+                if is_new or self.request.min_bytes <= 1 or (yield from self._may_have_enough()):
+                    is_new, is_answer = False, (yield from self._read())
         except Exception:  # no memory for a read, or a bug: other requests still get answers
             log.exception("a fetch request failed")
             self._fail(ErrorCode.UNKNOWN_SERVER_ERROR)
         else:
             self._is_working = False
-            self._finish()
+            if is_answer:
+                self._finish()
+            elif self._is_open and not self._is_parked:
+                self._park()
 
-    def _update_session(self) -> Steps[bool]:
+    def _update_session(self) -> Steps[None]:
         """Apply the request's added, changed and forgotten partitions to its fetch session, if it has one."""
         request, watch, by_id = self.request, self._watch, self.version >= FIRST_WITH_TOPIC_IDS
+        count = 0
         for topic in request.topics:
-            key = topic.topic_id if by_id else topic.topic
-            for one in topic.partitions:
-                asked = FetchPartition(
-                    topic.topic,
-                    topic.topic_id,
-                    one.partition,
-                    one.fetch_offset,
-                    one.partition_max_bytes,
-                    one.current_leader_epoch,
-                    one.last_fetched_epoch,
-                    one.log_start_offset,
-                )
-                if watch is None or watch.session.put((key, one.partition), asked):
-                    self._asked.append(asked)
-                yield
+            for wanted in topic.partitions:
+                key = topic.topic_id if by_id else topic.topic, wanted.partition
+                if watch is None or not watch.session.move(key, wanted):
+                    self._asked.append(asked := FetchPartition(topic.topic, topic.topic_id, wanted))
+                    if watch is not None:
+                        watch.session.add(key, asked)
+                if not (count := count + 1) % STEPS_AT_ONCE:
+                    yield
             if self.frees_request:
                 yield from slices.release(topic.partitions)
         if watch is not None:
             if watch.session.checked_with is not self._acls:  # recheck all partitions after an ACL change
                 watch.session.checked_with = self._acls
-                for known in list(watch.session.partitions.values()):
+                for known in list(watch.session.partitions.values()) if self._is_incremental else ():
                     watch.session.dirty[known] = None
                     yield
-            for gone in request.forgotten_topics_data if self.plan.incremental else ():
+            for gone in request.forgotten_topics_data if self._is_incremental else ():
                 for index in gone.partitions:
                     watch.forget((gone.topic_id if by_id else gone.topic, index))
-                    yield
+                    if not (count := count + 1) % STEPS_AT_ONCE:
+                        yield
             if (size := len(watch.session.partitions)) != watch.session.size:
                 self._fetches.sessions.resize(watch.session, size)
             if not size:
-                self._fetches.sessions.remove(self.plan.session_id)
-                self.plan.session_id = 0
-        return True
+                self._fetches.sessions.remove(self.session_id)
+                self.session_id = 0
 
     # -- reading
 
     def _read(self) -> Steps[bool]:
         """Read every partition that may have changed. True if the request can be answered with what was read."""
-        watch, reader, is_incremental = self._watch, self._fetches.reader, self.plan.incremental
+        watch, reader, is_incremental = self._watch, self._fetches.reader, self._is_incremental
         room, min_bytes = min(self.request.max_bytes, self._fetches.bytes_max), self.request.min_bytes
         self.copy_room = self.copied_bytes_max
-        size = unknown = 0
+        size = unknown = count = 0
         must_answer = is_cold = is_full = False
         reads, unchanged = [], self._unchanged
         for asked in list(watch.session.dirty) if watch and is_incremental else self._asked:
+            if (count := count + 1) > STEPS_AT_ONCE:
+                yield
             if unchanged and (read := unchanged.get(asked.partition)) and read.asked is asked:
                 reads.append(read)
-                yield
                 continue
             if room <= 0 and (is_cold or (size and is_incremental)):
                 break  # the rest stays dirty, and comes first in the next answer
@@ -272,124 +279,119 @@ class FetchOperation(FetchParams):
             asked.has_changed = False
             read = reader.read(self, asked, room, not size)
             while read is not None and read.behind_gap >= 0:
-                yield
+                if (count := count + 1) > STEPS_AT_ONCE:
+                    yield
                 read = reader.read(self, asked, room, not size, read.behind_gap)
             if read is None:
                 is_cold = True
                 self._pending_reads += 1
-                room -= asked.max_bytes
-            elif watch and is_incremental and read.is_at_end and _was_sent(read):
+                room -= asked.wanted.partition_max_bytes
+            elif watch and is_incremental and read.is_at_end and read.offsets == asked.sent:
                 watch.session.dirty.pop(asked, None)
             else:
                 reads.append(read)
                 if read.error and read.error in _UNKNOWN:
                     unknown += 1
                 # A follower that is new to a partition gets the high watermark of its leader at once.
-                elif read.end_offset < 0 or (self.replica_id >= 0 and asked.sent_high_watermark < 0):
+                elif read.end_offset < 0 or (self.replica_id >= 0 and asked.sent is None):
                     must_answer = True
                 if (found := len(read.records)) and (found > HEADER_SIZE or not self._is_old_consumer):
                     size, room, self.copy_room = size + found, room - found, self.copy_room - found
                     must_answer = must_answer or size >= min_bytes or _is_cut_short(read)
-                elif size >= min_bytes and size and room < asked.max_bytes and not read.is_at_end:
+                elif (
+                    size >= min_bytes
+                    and size
+                    and room < asked.wanted.partition_max_bytes
+                    and not read.is_at_end
+                ):
                     is_full = is_incremental
                 elif self.omits_records and asked.partition is not None:
-                    must_answer = must_answer or read.end_offset > asked.fetch_offset
+                    must_answer = must_answer or read.end_offset > asked.wanted.fetch_offset
             if watch is not None:
-                watch.track(asked)
+                if asked.partition not in watch.tracked:
+                    watch.track(asked)
             elif not (must_answer or self._is_due) and asked.partition is not None:
                 self._is_watching = True
                 self._fetches.watchers.add(self, asked.partition)
                 if read is not None and read.is_at_end:
                     unchanged[asked.partition] = read
-            yield
         # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
         is_all_unknown = unknown == len(watch.session.partitions if watch else self._asked)
         is_answer = not is_cold and (must_answer or self._is_due or size >= min_bytes or is_all_unknown)
-        if not is_answer:
-            self._found_bytes, self._was_cold = size, is_cold
-            self.disk_waits_left -= is_cold
+        if is_answer:
+            yield from self._take(reads)
+            return True
+        self._found_bytes, self._was_cold = size, is_cold
+        self.disk_waits_left -= is_cold
+        while reads:
+            if (read := reads.pop()).records:
+                reader.discard(self, read)
+            if len(reads) >= STEPS_AT_ONCE:
+                yield
+        return False
+
+    def _take(self, reads: list[PartitionRead]) -> Steps[None]:
+        """Move reads to the response, unless an incremental one may omit them. Update metrics and fetch session."""
         reads.reverse()
         while reads:
-            read = reads.pop()
-            if is_answer:
-                self._take(read)
-            elif read.records:
-                reader.discard(self, read)
-            if reads:
+            if len(reads) > STEPS_AT_ONCE:
                 yield
-        return is_answer
-
-    def _take(self, read: PartitionRead) -> None:
-        """Add a partition to the response, unless an incremental one may omit it. Update metrics and fetch session."""
-        if self.omits_records:  # those of `__consumer_offsets`
-            read.records = b""
-        session, asked, size = self.plan.session, read.asked, len(read.records)
-        if size and asked.partition is not None:
-            if self.replica_id < 0:
-                asked.partition.traffic.bytes_out += size
-            else:
-                asked.partition.traffic.replication_bytes_out += size
-        if session is not None:
-            if read.is_at_end and not asked.has_changed:
-                session.dirty.pop(asked, None)
-            has_more = size > 0 or read.end_offset < 0
-            is_news = asked.note_answer(
-                read.error, read.high_watermark, read.last_stable_offset, read.log_start_offset, has_more
-            )
-            if self.plan.incremental and not is_news:
-                return
-        self.reads.append(read)
+            read = reads.pop()
+            if self.omits_records:  # those of `__consumer_offsets`
+                read.records = b""
+            asked, size = read.asked, len(read.records)
+            if size and asked.partition is not None:
+                if self.replica_id < 0:
+                    asked.partition.traffic.bytes_out += size
+                else:
+                    asked.partition.traffic.replication_bytes_out += size
+            if size or read.end_offset < 0 or read.offsets != asked.sent:
+                self.reads.append(read)
+                asked.sent = None if read.error else read.offsets
+            if self._watch is not None and read.is_at_end and not asked.has_changed:
+                self._watch.session.dirty.pop(asked, None)
 
     # -- waiting
 
     def _park(self) -> None:
-        self._is_working = False
-        if self._is_parked or not self._is_open:
-            return
         self._is_parked = True
         fetches, wait_ms = self._fetches, self.request.max_wait_ms + LATE_MS * self._is_old_consumer
         if self.replica_id >= 0:
-            wait_ms = fetches.parked_followers.wait_ms(self.replica_id, wait_ms, self._started_ms)
-            fetches.parked_followers.add(self.replica_id, self.expire)
-        self._wait_until(self._started_ms + wait_ms)
-
-    def _wait_until(self, deadline_ms: int) -> None:
-        self._fetches.deadlines.add(self, deadline_ms)
-        self._fetches.timer.schedule(deadline_ms)
+            wait_ms = fetches.parked_followers.add(self.replica_id, self.expire, wait_ms, self._started_ms)
+        fetches.deadlines.add(self, self._started_ms + wait_ms)
+        fetches.timer.schedule(self._started_ms + wait_ms)
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
+        """Note a change for a request without a session."""
         self._unchanged.pop(partition, None)
-        if change & INVALIDATED:
-            self._is_broken = True
-        if self.replica_id < 0:
-            return bool(change & (HW_ADVANCED | INVALIDATED))
-        if change & self._fetches.urgent_for_followers:
-            self._is_due = True
-        return self._is_due or bool(change & (APPENDED | INVALIDATED))
+        self.changes |= change
+        return bool(change & self.awaited)
 
     def on_view_change(self) -> None:
-        self._is_broken = True  # how many bytes the view has gained is unknown, so the request rereads
+        self.changes |= INVALIDATED  # how many bytes the view has gained is unknown, so the request rereads
         self.wake()
 
     def wake(self) -> None:
         self._has_news = True
+        if self.replica_id >= 0 and self.changes & self._fetches.urgent_for_followers:
+            self._is_due = True
         if self._is_open and not self._is_working:
             self._is_working = True
-            self.run(self._serve(self._may_answer()))
+            if (work := begin(self._serve(is_new=False), 0)) and self._is_open:
+                self._work = work
 
-    def _may_answer(self) -> Steps[bool]:
+    def _may_have_enough(self) -> Steps[bool]:
         """Whether rereading could complete the request. This avoids useless reads while `min_bytes` is far off."""
-        if self._pending_reads and not self.skips_cold:
-            return False
-        if self.request.min_bytes <= 1 or self._is_due or self._is_broken or self._was_cold:
-            self._is_broken = False
+        if self._is_due or self.changes & INVALIDATED or self._was_cold:
+            self.changes &= ~INVALIDATED
             return True
         size = self._found_bytes  # becomes an upper bound
-        for asked in list(self._watch.session.dirty) if self._watch else self._asked:
+        for number, asked in enumerate(list(self._watch.session.dirty) if self._watch else self._asked):
             if (partition := asked.partition) is not None:
                 ever = partition.appended_bytes if self.replica_id >= 0 else partition.visible_bytes
                 size += ever - asked.seen_bytes
-            yield
+            if number >= STEPS_AT_ONCE:
+                yield
         return size >= self.request.min_bytes
 
     def expire(self) -> None:
@@ -402,7 +404,8 @@ class FetchOperation(FetchParams):
         self.expire()
         if self._is_open:
             self._is_in_grace = True
-            self._wait_until(now_ms + DISK_GRACE_MS)
+            self._fetches.deadlines.add(self, now_ms + DISK_GRACE_MS)
+            self._fetches.timer.schedule(now_ms + DISK_GRACE_MS)
 
     def on_read_ready(self) -> None:
         self._pending_reads -= 1
@@ -418,7 +421,7 @@ class FetchOperation(FetchParams):
             self._finish()
 
     def _fail(self, error: ErrorCode) -> None:
-        self.plan, self.reads = FetchPlan(error), []
+        self.error, self.session_id, self.reads = error, 0, []
         self._finish()
 
     def _finish(self) -> None:
@@ -458,20 +461,20 @@ class _SessionWatch:
         self.fetch: FetchOperation | None = None
         self.is_ended = False
         self._watchers = fetches.watchers
-        self._asked: dict[LocalPartition, FetchPartition] = {}
+        self.tracked: dict[LocalPartition, FetchPartition] = {}
 
     def track(self, asked: FetchPartition) -> None:
-        if asked.partition is not None and asked.partition not in self._asked and not self.is_ended:
-            self._asked[asked.partition] = asked
+        if asked.partition is not None and not self.is_ended:
+            self.tracked[asked.partition] = asked
             self._watchers.add(self, asked.partition)
 
     def forget(self, key: Key) -> None:
         asked = self.session.forget(key)
-        if asked is not None and asked.partition is not None and self._asked.get(asked.partition) is asked:
+        if asked is not None and asked.partition is not None and self.tracked.get(asked.partition) is asked:
             self._let_go(asked.partition)
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
-        asked = self._asked.get(partition)
+        asked = self.tracked.get(partition)
         if asked is None or self.is_ended:
             return False
         asked.has_changed = True
@@ -480,7 +483,10 @@ class _SessionWatch:
             self._let_go(partition)
             if self.fetch is None:  # the session may be abandoned, and must not keep a deleted log in memory
                 asked.partition = None
-        return self.fetch is not None and self.fetch.on_change(partition, change)
+        if self.fetch is None:
+            return False
+        self.fetch.changes |= change
+        return bool(change & self.fetch.awaited)
 
     def wake(self) -> None:
         if self.fetch is not None:
@@ -488,13 +494,13 @@ class _SessionWatch:
 
     def dispose(self) -> Steps[None]:
         yield from self._watchers.discard(self)
-        for entries in self._asked, self.session.dirty, self.session.partitions:
+        for entries in self.tracked, self.session.dirty, self.session.partitions:
             while entries:
                 entries.popitem()
                 yield
 
     def _let_go(self, partition: LocalPartition) -> None:
-        del self._asked[partition]
+        del self.tracked[partition]
         self._watchers.remove(self, partition)
 
 
@@ -510,10 +516,6 @@ def _expire(due: list[FetchOperation], now_ms: int) -> Steps[None]:
     while due:
         due.pop().on_deadline(now_ms)
         yield
-
-
-def _was_sent(read: PartitionRead) -> bool:
-    return read.asked.was_sent(read.high_watermark, read.last_stable_offset, read.log_start_offset)
 
 
 def _is_cut_short(read: PartitionRead) -> bool:

@@ -16,7 +16,7 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.dataplane.fetch_session import FetchPartition
+from odradek.node.dataplane.fetch_session import FetchPartition, ReadOffsets
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
 from odradek.node.offsets_view.readers import READ_BYTES_MAX, ViewWaiters
@@ -76,9 +76,7 @@ class PartitionRead:
 
     asked: FetchPartition
     error: ErrorCode
-    high_watermark: int = -1
-    last_stable_offset: int = -1
-    log_start_offset: int = -1
+    offsets: ReadOffsets = (-1, -1, -1)
     end_offset: int = -1
     """The offset up to which the client may read; -1 with an error, a diverging epoch or a preferred read replica."""
     records: Buffer | Region = b""
@@ -109,6 +107,7 @@ class FetchReader:
         self._internal_topics = internal_topics
         self._replication = replication
         self._replicas = replication.replicas
+        self._opened = replication.replicas.opened()
         self._topic_name = topic_name
 
     def look_up(self, fetch: FetchParams, asked: FetchPartition) -> Steps[None] | None:
@@ -116,9 +115,9 @@ class FetchReader:
         topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
         if topic is None:
             return None
-        partition = self._replicas.get(topic, asked.index)
+        partition = self._opened.get((topic, asked.wanted.partition))
         if partition is None:
-            return self._replicas.prepare(topic, asked.index)
+            return self._replicas.prepare(topic, asked.wanted.partition)
         if partition.replica.is_leader and not self._replicas.updates:  # spares `read` the same look-up
             asked.partition = partition
         return None
@@ -132,67 +131,95 @@ class FetchReader:
         offset at which the previous read, which found only empty batches, has to go on."""
         if fetch.refusal is not None and (refusal := fetch.refusal(asked.topic, asked.topic_id)):
             return PartitionRead(asked, refusal.error)
-        partition = self._find(fetch, asked)
-        if not isinstance(partition, LocalPartition):
-            if not self._internal_topics.has(asked.topic, asked.index, asked.topic_id):
-                return PartitionRead(asked, partition)
-            return self._read_internal(fetch, asked, room, is_first)
-        request, log, offset = fetch.request, partition.log, asked.fetch_offset
-        is_follower = fetch.replica_id >= 0
+        partition, wanted, request = asked.partition, asked.wanted, fetch.request
+        follower_id, broker_epoch = fetch.replica_id, request.replica_state.replica_epoch
+        # The usual read is within the loaded log of a leader, in its epoch. Any other needs a closer look.
         if (
-            request.rack_id
-            and not is_follower
-            and self._replication.is_rack_aware
-            and partition.replica.is_leader
+            partition is None
+            or partition.is_closed
+            or not (replica := partition.replica).is_leader
+            or wanted.current_leader_epoch not in (replica.leader_epoch, -1)
+            or wanted.last_fetched_epoch not in (replica.leader_epoch, -1)
+            or not replica.offsets.log_start <= wanted.fetch_offset <= replica.offsets.log_end
+            or (log := partition.log).local is None
+            or log.log_dir.error is not None
+            or log.config.restore_id
+            or request.rack_id
+            or (follower_id >= 0 and replica.check_follower(follower_id, broker_epoch, -1))
         ):
-            preferred = self._replication.preferred_replica(partition, request.rack_id, offset)
-            if preferred >= 0:
-                elsewhere = self._offsets(asked, partition)
-                elsewhere.preferred_read_replica = preferred
-                return elsewhere
-        if asked.last_fetched_epoch >= 0:
-            epoch, end_offset = partition.end_of_epoch(asked.last_fetched_epoch)
-            if end_offset < 0:
-                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE)
-            if epoch < asked.last_fetched_epoch or end_offset < offset:
-                diverged = self._offsets(asked, partition)
-                diverged.diverging = (epoch, end_offset)
-                return diverged
-        if offset > log.log_end_offset or offset < log.offsets.log_start:
-            if offset > log.log_end_offset and not is_follower and not self._replicas.is_lease_held:
-                # There may be another leader with more records, and the consumer would reset its position.
-                return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
-            return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=log.log_start_offset)
-        if is_follower and not asked.is_reported:
+            found = self._find(fetch, asked)
+            if not isinstance(found, LocalPartition):
+                if self._internal_topics.has(asked.topic, asked.wanted.partition, asked.topic_id):
+                    return self._read_internal(fetch, asked, room, is_first)
+                return PartitionRead(asked, found)
+            partition = found
+            if (refused := self._check_position(fetch, asked, partition)) is not None:
+                return refused
+        if follower_id >= 0 and not asked.is_reported:
             asked.is_reported = True
             self._replication.isr_tracker.on_follower_fetch(
-                partition,
-                fetch.replica_id,
-                request.replica_state.replica_epoch,
-                offset,
-                asked.log_start_offset,
+                partition, follower_id, broker_epoch, wanted.fetch_offset, wanted.log_start_offset
             )
-        return self._records(fetch, asked, partition, room, is_first, max(offset, behind_gap))
+        offsets = partition.replica.offsets
+        high = offsets.high_watermark
+        stable = high if offsets.first_unstable is None else offsets.last_stable
+        if follower_id >= 0:
+            end, asked.seen_bytes = offsets.log_end, partition.appended_bytes
+        elif stable < high and request.isolation_level == READ_COMMITTED:
+            # A small transaction marker may expose many bytes.
+            end, asked.seen_bytes = stable, partition.visible_bytes - request.min_bytes
+        else:
+            end, asked.seen_bytes = high, partition.visible_bytes
+        offset = wanted.fetch_offset if behind_gap < 0 else behind_gap
+        read = PartitionRead(asked, _NONE, (high, stable, offsets.log_start), end, b"", offset >= end)
+        if (
+            read.is_at_end or fetch.omits_records
+        ):  # the fetch quota counts what is sent, so nothing else may be read
+            return read
+        return self._records(fetch, read, partition, room, is_first, offset)
+
+    def _check_position(
+        self, fetch: FetchParams, asked: FetchPartition, partition: LocalPartition
+    ) -> PartitionRead | None:
+        """Return the answer for a client that should read elsewhere, has diverged or is out of range; else None."""
+        log, offset, last_epoch = partition.log, asked.wanted.fetch_offset, asked.wanted.last_fetched_epoch
+        is_consumer, rack = fetch.replica_id < 0, fetch.request.rack_id
+        if rack and is_consumer and self._replication.is_rack_aware and partition.replica.is_leader:
+            preferred = self._replication.preferred_replica(partition, rack, offset)
+            if preferred >= 0:
+                return PartitionRead(asked, _NONE, _offsets(partition), preferred_read_replica=preferred)
+        if last_epoch >= 0:
+            epoch, end_offset = partition.end_of_epoch(last_epoch)
+            if end_offset < 0:
+                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE)
+            if epoch < last_epoch or end_offset < offset:
+                return PartitionRead(asked, _NONE, _offsets(partition), diverging=(epoch, end_offset))
+        if log.log_end_offset >= offset >= log.offsets.log_start:
+            return None
+        if offset > log.log_end_offset and is_consumer and not self._replicas.is_lease_held:
+            # There may be another leader with more records, and the consumer would reset its position.
+            return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, (-1, -1, log.log_start_offset))
 
     def _read_internal(
         self, fetch: FetchParams, asked: FetchPartition, room: int, is_first: bool
     ) -> PartitionRead | None:
         """Read an internal topic. A read of the view is never `is_at_end`, so that a session repeats it each time."""
         if asked.topic != CONSUMER_OFFSETS and asked.topic_id != INTERNAL_TOPIC_IDS[CONSUMER_OFFSETS]:
-            if asked.fetch_offset:
-                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=0)
-            return PartitionRead(asked, _NONE, 0, 0, 0, 0, is_at_end=True)
+            if asked.wanted.fetch_offset:
+                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, (-1, -1, 0))
+            return PartitionRead(asked, _NONE, (0, 0, 0), 0, is_at_end=True)
         view = self._internal_topics.view
-        limit = 0 if fetch.omits_records else min(asked.max_bytes, room, READ_BYTES_MAX)
+        limit = 0 if fetch.omits_records else min(asked.wanted.partition_max_bytes, room, READ_BYTES_MAX)
         fetch.view_waiters = view.waiters
         view.waiters.add(fetch.on_view_change)
         on_ready = (lambda: None) if fetch.skips_cold else fetch.on_read_ready
-        read = view.partition(asked.index).read(asked.fetch_offset, limit, on_ready)
+        read = view.partition(asked.wanted.partition).read(asked.wanted.fetch_offset, limit, on_ready)
         if read is None:
             return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER) if fetch.skips_cold else None
         error, end, records = read
         if error:
-            return PartitionRead(asked, error, log_start_offset=0)
+            return PartitionRead(asked, error, (-1, -1, 0))
         if len(records) > limit:
             size = 0
             for position, header in iter_headers(records):
@@ -200,7 +227,7 @@ class FetchReader:
                     break
                 size += header.size
             records = records[:size]
-        return PartitionRead(asked, _NONE, end, end, 0, end, records)
+        return PartitionRead(asked, _NONE, (end, end, 0), end, records)
 
     def _find(self, fetch: FetchParams, asked: FetchPartition) -> LocalPartition | ErrorCode:
         """Return the local partition, or the error if its role, leader epoch or disk does not allow this read."""
@@ -212,11 +239,11 @@ class FetchReader:
             if topic is None:
                 return ErrorCode.UNKNOWN_TOPIC_ID
             find = self._replicas.find_readable if may_read_follower else self._replicas.find
-            found = find(topic, asked.index)
+            found = find(topic, asked.wanted.partition)
             if not isinstance(found, LocalPartition):
                 return found
             partition = asked.partition = found
-        replica, epoch = partition.replica, asked.current_leader_epoch
+        replica, epoch = partition.replica, asked.wanted.current_leader_epoch
         error = replica.check_epoch(epoch) if may_read_follower else replica.check_leader_epoch(epoch)
         if not error and fetch.replica_id >= 0:
             # Only a replica of the partition is served as a follower (CVE-2018-1288).
@@ -230,39 +257,28 @@ class FetchReader:
     def _records(
         self,
         fetch: FetchParams,
-        asked: FetchPartition,
+        read: PartitionRead,
         partition: LocalPartition,
         room: int,
         is_first: bool,
         offset: int,
     ) -> PartitionRead | None:
-        read = self._offsets(asked, partition)
-        is_follower = fetch.replica_id >= 0
+        """Add the records from `offset` on to a read."""
+        asked, is_follower = read.asked, fetch.replica_id >= 0
         is_committed = not is_follower and fetch.request.isolation_level == READ_COMMITTED
-        if is_follower:
-            read.end_offset = partition.log.offsets.log_end
-            asked.seen_bytes = partition.appended_bytes
-        else:
-            read.end_offset = read.last_stable_offset if is_committed else read.high_watermark
-            asked.seen_bytes = partition.visible_bytes
-            if read.end_offset < read.high_watermark:  # a small transaction marker may expose many bytes
-                asked.seen_bytes -= fetch.request.min_bytes
-        if offset >= read.end_offset:
-            read.is_at_end = True
-            return read
-        if fetch.omits_records:  # the fetch quota counts what is sent, so nothing else may be read
-            return read
-        limit = asked.max_bytes if 0 <= asked.max_bytes <= room else max(0, min(asked.max_bytes, room))
+        if not 0 <= (limit := asked.wanted.partition_max_bytes) <= room:
+            limit = max(0, min(limit, room))
         throttle = self._replication.throttle
+        is_throttled = is_follower and throttle.is_set
         is_first = is_first and room != NO_RECORDS
-        if not (limit or is_first) or (is_follower and not throttle.may_send(partition, fetch.replica_id)):
+        if not (limit or is_first) or (is_throttled and not throttle.may_send(partition, fetch.replica_id)):
             return read
         on_ready = fetch.on_read_ready if fetch.disk_waits_left else None
         read_log = PartitionLog.read if is_follower else read_for_consumer
         records = read_log(partition.log, offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room)
         if records is None:
             return read if fetch.skips_cold else None
-        if isinstance(records, ErrorCode):
+        if isinstance(records, int):
             return PartitionRead(asked, records)
         if (
             len(records) == HEADER_SIZE
@@ -291,11 +307,17 @@ class FetchReader:
                 return None
             read.aborted = aborted
         read.records = records
-        if is_follower:
+        if is_throttled:
             throttle.on_sent(partition, fetch.replica_id, len(records))
-            read.purge_point = partition.purge_point_for(fetch.replica_id, asked.fetch_offset)
-            if records:
-                _note_sent(partition, fetch.replica_id, offset)
+        if is_follower and records:
+            if offset < partition.log.purge_point.offset:
+                read.purge_point = partition.purge_point_for(fetch.replica_id, offset)
+            before, times = partition.sent.get(fetch.replica_id, (-1, 0))
+            times = times + 1 if before == offset else 1
+            partition.sent[fetch.replica_id] = offset, times
+            # Verify the batches only at the 2nd, 4th, 8th... fetch of an offset: a full follower refetches too.
+            if times > 1 and times.bit_count() == 1:
+                check_refused(partition.log, offset)
         return read
 
     def discard(self, fetch: FetchParams, read: PartitionRead) -> None:
@@ -303,19 +325,10 @@ class FetchReader:
         if fetch.replica_id >= 0 and read.asked.partition is not None:
             self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
 
-    @staticmethod
-    def _offsets(asked: FetchPartition, partition: LocalPartition) -> PartitionRead:
-        offsets = partition.replica.offsets
-        return PartitionRead(asked, _NONE, offsets.high_watermark, offsets.last_stable, offsets.log_start)
 
-
-def _note_sent(partition: LocalPartition, replica_id: int, offset: int) -> None:
-    before, times = partition.sent.get(replica_id, (-1, 0))
-    times = times + 1 if before == offset else 1
-    partition.sent[replica_id] = offset, times
-    # Verify the batches only at the 2nd, 4th, 8th... fetch of an offset: a follower with a full disk refetches too.
-    if times > 1 and times.bit_count() == 1:
-        check_refused(partition.log, offset)
+def _offsets(partition: LocalPartition) -> ReadOffsets:
+    offsets = partition.replica.offsets
+    return offsets.high_watermark, offsets.last_stable, offsets.log_start
 
 
 def next_offset(records: Buffer | Region) -> int:

@@ -17,16 +17,18 @@ from dataclasses import dataclass, field
 
 from odradek.node.partition.partition import LocalPartition
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.fetch import FetchRequest
 
 SESSIONLESS_EPOCH = -1
 INITIAL_EPOCH = 0
 PARTITION_BYTES = 400
 """The estimated memory that one partition takes in a fetch session."""
-_NONE = ErrorCode.NONE
 _EPOCH_MAX = 2**31 - 1
 
 Key = tuple[str | bytes, int]
 """A topic id or name, whichever the request uses, and a partition index."""
+ReadOffsets = tuple[int, int, int]
+"""The high watermark, the last stable offset and the log start offset in a response."""
 
 
 @dataclass(slots=True, eq=False)
@@ -35,15 +37,9 @@ class FetchPartition:
 
     topic: str
     topic_id: bytes
-    index: int
-    fetch_offset: int
-    max_bytes: int
-    current_leader_epoch: int = -1
-    last_fetched_epoch: int = -1
-    log_start_offset: int = -1
-    sent_high_watermark: int = -1
-    sent_last_stable_offset: int = -1
-    sent_log_start_offset: int = -1
+    wanted: FetchRequest.FetchPartition
+    sent: ReadOffsets | None = None
+    """None at first and after an error, so that the next response lists the partition."""
     is_reported: bool = False
     """Whether this fetch offset of a follower has already been recorded as its replication progress."""
     partition: LocalPartition | None = None
@@ -51,40 +47,6 @@ class FetchPartition:
     """The partition's running total of readable bytes at the last read, to estimate how many have arrived since."""
     has_changed: bool = False
     """Whether the partition has changed since the last read."""
-
-    def update_from(self, asked: FetchPartition) -> None:
-        self.fetch_offset = asked.fetch_offset
-        self.max_bytes = asked.max_bytes
-        self.current_leader_epoch = asked.current_leader_epoch
-        self.last_fetched_epoch = asked.last_fetched_epoch
-        self.log_start_offset = asked.log_start_offset
-        self.is_reported = False
-
-    def was_sent(self, high_watermark: int, last_stable_offset: int, log_start_offset: int) -> bool:
-        """Whether the last Fetch response for this partition had these same three offsets."""
-        return (
-            high_watermark == self.sent_high_watermark
-            and last_stable_offset == self.sent_last_stable_offset
-            and log_start_offset == self.sent_log_start_offset
-        )
-
-    def note_answer(
-        self,
-        error: ErrorCode,
-        high_watermark: int,
-        last_stable_offset: int,
-        log_start_offset: int,
-        has_records: bool,
-    ) -> bool:
-        """Store the offsets being sent. True if an incremental Fetch response must include this partition."""
-        if error:
-            self.sent_high_watermark = -1  # so that the first response without the error lists it too
-            return True
-        changed = has_records or not self.was_sent(high_watermark, last_stable_offset, log_start_offset)
-        self.sent_high_watermark = high_watermark
-        self.sent_last_stable_offset = last_stable_offset
-        self.sent_log_start_offset = log_start_offset
-        return changed
 
 
 @dataclass(slots=True, eq=False)
@@ -106,30 +68,25 @@ class FetchSession:
     dirty: dict[FetchPartition, None] = field(default_factory=dict)
     """The partitions that may have changed and must be read, oldest first, so that those just served come last."""
 
-    def put(self, key: Key, asked: FetchPartition) -> bool:
-        """Add or update a partition from a Fetch request, and mark it to be read. True if it is new to the session."""
-        known = self.partitions.setdefault(key, asked)
-        if known is not asked:
-            known.update_from(asked)
-            self.dirty.pop(known, None)
+    def move(self, key: Key, wanted: FetchRequest.FetchPartition) -> bool:
+        """Set a partition's position, and have it read after all others. False if it is not in the session."""
+        known = self.partitions.get(key)
+        if known is None:
+            return False
+        known.wanted, known.is_reported = wanted, False
+        self.dirty.pop(known, None)
         self.dirty[known] = None
-        return known is asked
+        return True
+
+    def add(self, key: Key, asked: FetchPartition) -> None:
+        self.partitions[key] = asked
+        self.dirty[asked] = None
 
     def forget(self, key: Key) -> FetchPartition | None:
         gone = self.partitions.pop(key, None)
         if gone is not None:
             self.dirty.pop(gone, None)
         return gone
-
-
-@dataclass(slots=True)
-class FetchPlan:
-    """The session lookup's result for one Fetch request: an error, or its session and whether it is incremental."""
-
-    error: ErrorCode
-    session_id: int = 0
-    incremental: bool = False
-    session: FetchSession | None = None
 
 
 class FetchSessions:
@@ -162,7 +119,7 @@ class FetchSessions:
         now_ms: int,
         is_replica: bool = False,
         owner: object = None,
-    ) -> FetchPlan:
+    ) -> FetchSession | ErrorCode | None:
         """Find, create or close the fetch session of a request with `size` partitions, which the caller then adds."""
         session = self._sessions.get(session_id)
         if session is not None and session.owner != owner:
@@ -171,23 +128,18 @@ class FetchSessions:
             if session is not None:
                 self.remove(session_id)
             if session_epoch == INITIAL_EPOCH and size:
-                session = self._maybe_create(size, uses_topic_ids, is_replica, now_ms, owner)
-                if session is not None:
-                    return FetchPlan(_NONE, session.session_id, False, session)
-            return FetchPlan(_NONE)
+                return self._maybe_create(size, uses_topic_ids, is_replica, now_ms, owner)
+            return None
         if session is None:
-            return FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+            return ErrorCode.FETCH_SESSION_ID_NOT_FOUND
         if session_epoch != session.epoch:
-            return FetchPlan(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
+            return ErrorCode.INVALID_FETCH_SESSION_EPOCH
         if session.uses_topic_ids != uses_topic_ids:
-            return FetchPlan(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
+            return ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR
         session.epoch = session.epoch + 1 if session.epoch < _EPOCH_MAX else 1
-        self._touch(session, now_ms)
-        return FetchPlan(_NONE, session_id, True, session)
-
-    def _touch(self, session: FetchSession, now_ms: int) -> None:
         session.last_used_ms = now_ms
-        self._sessions[session.session_id] = self._sessions.pop(session.session_id)
+        self._sessions[session_id] = self._sessions.pop(session_id)
+        return session
 
     def _maybe_create(
         self, size: int, uses_topic_ids: bool, is_replica: bool, now_ms: int, owner: object

@@ -59,7 +59,7 @@ class IsrTracker:
         now_ms = self._timer.monotonic_ms()
         if replica.on_follower_fetch(broker_id, fetch_offset, log_start_offset, now_ms, broker_epoch):
             self._replicas.advance(partition)
-        if not replica.is_maximal_member(broker_id):
+        if broker_id not in replica.isr and not replica.is_maximal_member(broker_id):
             self._maybe_add(partition, broker_id, now_ms)
         if len(partition.start_waiters):
             self._replicas.check_starts(partition)

@@ -20,8 +20,11 @@ class ParkedFollowers:
         self._parked: dict[int, dict[Callable[[], None], None]] = {}
         self._expected_until_ms: dict[int, int] = {}
 
-    def add(self, follower_id: int, answer: Callable[[], None]) -> None:
+    def add(self, follower_id: int, answer: Callable[[], None], max_wait_ms: int, now_ms: int) -> int:
+        """Add a Fetch, and return how long it may wait."""
         self._parked.setdefault(follower_id, {})[answer] = None
+        is_expected = now_ms < self._expected_until_ms.get(follower_id, 0)
+        return min(max_wait_ms, EXPECTED_WAIT_MS) if is_expected else max_wait_ms
 
     def discard(self, follower_id: int, answer: Callable[[], None]) -> None:
         del self._parked[follower_id][answer]
@@ -32,7 +35,3 @@ class ParkedFollowers:
             self._expected_until_ms[follower_id] = now_ms + EXPECTED_FOR_MS
             for answer in list(self._parked.get(follower_id, ())):
                 answer()
-
-    def wait_ms(self, follower_id: int, max_wait_ms: int, now_ms: int) -> int:
-        is_expected = now_ms < self._expected_until_ms.get(follower_id, 0)
-        return min(max_wait_ms, EXPECTED_WAIT_MS) if is_expected else max_wait_ms

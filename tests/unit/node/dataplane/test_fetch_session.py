@@ -1,9 +1,11 @@
 """KIP-227, rule by rule."""
 
 from itertools import count
+from types import SimpleNamespace
 
 from odradek.node.dataplane.fetch_session import PARTITION_BYTES, FetchPartition, FetchSessions
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.fetch import FetchRequest
 
 
 def sessions(slots=2, on_end=lambda session: None):
@@ -11,20 +13,26 @@ def sessions(slots=2, on_end=lambda session: None):
 
 
 def ask(*indices, offset=0, topic="t"):
-    return [((topic, index), FetchPartition(topic, bytes(16), index, offset, 1000)) for index in indices]
+    return [
+        ((topic, index), FetchRequest.FetchPartition(partition=index, fetch_offset=offset))
+        for index in indices
+    ]
 
 
 def resolve(cache, session_id, epoch, asked, now_ms=0, ids=False):
-    plan = cache.resolve(session_id, epoch, len(asked), ids, now_ms)
-    for key, partition in asked if plan.session else ():
-        plan.session.put(key, partition)
-    return plan
+    found = cache.resolve(session_id, epoch, len(asked), ids, now_ms)
+    if found is None or isinstance(found, ErrorCode):
+        return SimpleNamespace(error=found or ErrorCode.NONE, session_id=0)
+    for key, wanted in asked:
+        if not found.move(key, wanted):
+            found.add(key, FetchPartition(key[0], bytes(16), wanted))
+    return SimpleNamespace(error=ErrorCode.NONE, session_id=found.session_id, session=found)
 
 
 def test_epoch_minus_one_is_sessionless():
     cache = sessions()
     plan = resolve(cache, 0, -1, ask(0, 1))
-    assert (plan.session_id, plan.incremental, len(cache)) == (0, False, 0)
+    assert (plan.session_id, len(cache)) == (0, 0)
 
 
 def test_unknown_ids_and_wrong_epochs():
@@ -62,24 +70,12 @@ def test_a_full_cache_refuses_unless_a_session_is_stale_or_smaller():
     assert resolve(cache, 0, 0, ask(0), now_ms=120_002).session_id not in (0, larger)
 
 
-def test_an_incremental_answer_mentions_only_what_changed():
-    partition = ask(0)[0][1]
-    assert partition.note_answer(ErrorCode.NONE, 5, 5, 0, has_records=False)
-    assert not partition.note_answer(ErrorCode.NONE, 5, 5, 0, has_records=False)
-    assert partition.note_answer(ErrorCode.NONE, 5, 5, 0, has_records=True)
-    assert partition.note_answer(ErrorCode.NONE, 6, 5, 0, has_records=False)
-    assert partition.note_answer(ErrorCode.NONE, 6, 6, 0, has_records=False)
-    assert partition.note_answer(ErrorCode.NONE, 6, 6, 2, has_records=False)
-    assert partition.note_answer(ErrorCode.NOT_LEADER_OR_FOLLOWER, -1, -1, -1, has_records=False)
-    assert partition.note_answer(ErrorCode.NONE, 6, 6, 2, has_records=False), "recovery is told"
-
-
 def test_served_partitions_go_last_and_forgotten_ones_are_not_read():
     cache = sessions()
     plan = resolve(cache, 0, 0, ask(0, 1, 2))
     resolve(cache, plan.session_id, 1, ask(1, offset=5))
-    assert plan.session.forget(("t", 2)).index == 2 and plan.session.forget(("t", 9)) is None
-    assert [(one.index, one.fetch_offset) for one in plan.session.dirty] == [(0, 0), (1, 5)]
+    assert plan.session.forget(("t", 2)).wanted.partition == 2 and plan.session.forget(("t", 9)) is None
+    assert [(one.wanted.partition, one.wanted.fetch_offset) for one in plan.session.dirty] == [(0, 0), (1, 5)]
 
 
 def test_a_position_that_is_told_anew_is_to_be_taken_note_of():
@@ -106,7 +102,7 @@ def test_the_partitions_of_consumers_have_a_limit():
     cache = sessions(10, ended.append)
 
     def create(size, now_ms=0, is_replica=False):
-        return cache.resolve(0, 0, size, False, now_ms, is_replica).session
+        return cache.resolve(0, 0, size, False, now_ms, is_replica)
 
     follower, unused, large = create(500, is_replica=True), create(1), create(60, 100_000)
     assert follower and create(60, 100_000) is None

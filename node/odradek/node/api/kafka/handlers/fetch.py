@@ -15,7 +15,7 @@ from odradek.common import slices
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.config.listeners import NON_KAFKA_LISTENERS
-from odradek.node.dataplane.fetch import FetchOperation
+from odradek.node.dataplane.fetch import STEPS_AT_ONCE, FetchOperation
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_RACK, FIRST_WITH_TOPIC_IDS, READ_COMMITTED
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, PIECE_BYTES
 from odradek.node.node import Node
@@ -62,7 +62,7 @@ class _PendingFetch(FetchOperation):
         self.response: Deferred[FetchResponse] = Deferred(self.abandon)
 
     def on_answer(self) -> None:
-        self.run(self._respond())
+        self._work = slices.begin(self._respond(), STEPS_AT_ONCE)
 
     def _respond(self) -> slices.Steps[None]:
         context = self._context
@@ -93,7 +93,7 @@ def _fill(
 ) -> slices.Steps[None]:
     """Fill the response from the partition reads of a finished fetch. Each is freed once used, to spread that cost."""
     topics: list[FetchResponse.FetchableTopicResponse] = []
-    response.error_code, response.session_id = done.plan.error, done.plan.session_id
+    response.error_code, response.session_id = done.error, done.session_id
     response.responses = topics
     reads = done.reads
     reads.reverse()
@@ -104,19 +104,20 @@ def _fill(
         if (partition := read.asked.partition) is not None:
             partition.traffic.fetches += 1
             partition.traffic.failed_fetches += read.error in _FAILURES
-        name, topic_id, index = read.asked.topic, read.asked.topic_id, read.asked.index
+        name, topic_id, index = read.asked.topic, read.asked.topic_id, read.asked.wanted.partition
         if not topics or topics[-1].topic_id != topic_id or topics[-1].topic != name:
             topics.append(FetchResponse.FetchableTopicResponse(topic=name, topic_id=topic_id, partitions=[]))
         aborted = [
             FetchResponse.AbortedTransaction(producer_id=producer_id, first_offset=first_offset)
             for producer_id, first_offset in read.aborted
         ]
+        high, stable, start = read.offsets
         answer = FetchResponse.PartitionData(
             partition_index=index,
             error_code=read.error,
-            high_watermark=read.high_watermark,
-            last_stable_offset=read.last_stable_offset,
-            log_start_offset=read.log_start_offset,
+            high_watermark=high,
+            last_stable_offset=stable,
+            log_start_offset=start,
             aborted_transactions=aborted if done.request.isolation_level == READ_COMMITTED else None,
             preferred_read_replica=read.preferred_read_replica,
             records=cast(Buffer, read.records),  # the encoder passes a Region on by its length
@@ -192,7 +193,7 @@ class _FetchReply(FetchOperation, Reply):
         self.route.complete(self)
 
     def encode(self) -> Sequence[Buffer] | None:
-        if len(self.reads) <= _PARTITIONS_PER_STEP and not self.plan.error and (packed := self._pack()):
+        if len(self.reads) <= _PARTITIONS_PER_STEP and not self.error and (packed := self._pack()):
             for read in self.reads:
                 if (partition := read.asked.partition) is not None:
                     partition.traffic.fetches += 1
@@ -218,9 +219,9 @@ class _FetchReply(FetchOperation, Reply):
         is_flexible = version >= _FIRST_FLEXIBLE
         aborted = 0 if self.request.isolation_level == READ_COMMITTED else -1
         if is_flexible:
-            head = bytearray(_FLEXIBLE_HEAD.pack(0, self.correlation_id, self.plan.session_id, 1))
+            head = bytearray(_FLEXIBLE_HEAD.pack(0, self.correlation_id, self.session_id, 1))
         elif version >= _FIRST_WITH_SESSIONS:
-            head = bytearray(_HEAD.pack(0, self.correlation_id, self.plan.session_id))
+            head = bytearray(_HEAD.pack(0, self.correlation_id, self.session_id))
         else:
             head = bytearray(_OLD_HEAD.pack(0, self.correlation_id))
         out, topics_at, topic, closed_bytes = head, len(head) - 1, None, 0
@@ -238,17 +239,17 @@ class _FetchReply(FetchOperation, Reply):
                 head[topics_at] += 1
                 topic, partitions, partitions_at = key, out, len(out) - 1
             partitions[partitions_at] += 1
-            high, stable, start = read.high_watermark, read.last_stable_offset, read.log_start_offset
-            size = len(records)
+            high, stable, start = read.offsets
+            index, size = asked.wanted.partition, len(records)
             if is_flexible:
-                out += _FLEXIBLE_PARTITION.pack(asked.index, high, stable, start, aborted + 1, -1)
+                out += _FLEXIBLE_PARTITION.pack(index, high, stable, start, aborted + 1, -1)
                 out += uvarint(size + 1)
             elif version >= FIRST_WITH_RACK:
-                out += _PARTITION_11.pack(asked.index, high, stable, start, aborted, -1, size)
+                out += _PARTITION_11.pack(index, high, stable, start, aborted, -1, size)
             elif version >= _FIRST_WITH_LOG_START:
-                out += _PARTITION_5.pack(asked.index, high, stable, start, aborted, size)
+                out += _PARTITION_5.pack(index, high, stable, start, aborted, size)
             else:
-                out += _PARTITION_4.pack(asked.index, high, stable, aborted, size)
+                out += _PARTITION_4.pack(index, high, stable, aborted, size)
             if size > _COPIED_BYTES_MAX or type(records) is Region:
                 buffers += out, records
                 closed_bytes += len(out) + size

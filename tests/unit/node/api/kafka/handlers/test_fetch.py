@@ -197,6 +197,18 @@ def test_a_session_reads_and_tells_only_what_changed(world, session):
     assert world.fetch(session=(session, 9)).response.error_code == ErrorCode.INVALID_FETCH_SESSION_EPOCH
 
 
+def test_a_session_tells_new_offsets_and_the_end_of_an_error_once(world, session):
+    epochs = count(1)
+
+    def errors(*asked):
+        return world.fetch(*asked, session=(session, next(epochs)), max_wait_ms=0).errors
+
+    assert [errors(at(6, epoch=1)), errors(at(6)), errors(at(6))] == [["UNKNOWN_LEADER_EPOCH"], ["NONE"], []]
+    world.replicas.delete_before(world.partition(), 2)
+    world.turn()
+    assert [errors(), errors()] == [["NONE"], []]
+
+
 @pytest.mark.parametrize("room", [SIZE, SIZE + 10])
 def test_a_partition_that_found_no_room_comes_first_next_time(world, session, room):
     write(world, 1, 2, 1)
