@@ -75,7 +75,7 @@ class ShareRequest:
         """That of a fetch which acquires whole batches."""
         self._shares = shares
         self._access = access
-        self._acls = access.image().acls if access.is_enabled else None
+        self._acls = shares.acls if access.is_enabled else None
         self._readable = readable
         self._refusals: dict[bytes, Denial] = {}
         self._bytes_max = bytes_max
@@ -174,7 +174,7 @@ class ShareRequest:
 
     def _open_sources(self, session: ShareSession, named: list[PartitionKey]) -> Steps[None]:
         """Apply the request to its session, and find the share partitions to fetch from."""
-        request, sessions, sources = self.request, self._shares.sessions, self._sources
+        request, sessions, started_ms = self.request, self._shares.sessions, self._started_ms
         is_large = len(named) > _FEW_PARTITIONS or len(session.partitions) > _FEW_PARTITIONS
         for key in named:
             if key not in session.partitions:
@@ -199,9 +199,9 @@ class ShareRequest:
                 else:
                     if partition.absent:
                         partition.on_heard(session.member_id)
-                    if self._started_ms >= partition.owned_until_ms:
+                    if started_ms >= partition.owned_until_ms and started_ms >= partition.empty_until_ms:
                         self._await_ownership(session, partition)
-                sources.append(partition)
+                self._sources.append(partition)
             except ShareError as failure:
                 self._remark(key).failure = failure.with_traceback(None)
             if is_large:
@@ -213,7 +213,7 @@ class ShareRequest:
         if session.is_open and not self.is_over:
             self._session, session.end_fetch = session, self._displace
             session.fetch_count += 1
-            if sources and (turn := session.fetch_count % len(sources)):
+            if (sources := self._sources) and (turn := session.fetch_count % len(sources)):
                 self._sources = sources[turn:] + sources[:turn]
 
     def _join(self, session: ShareSession, key: PartitionKey) -> Steps[SharePartition]:
@@ -281,7 +281,7 @@ class ShareRequest:
         """Acquire from these partitions, and return whether the request is to be answered now."""
         request, session = self.request, self._session
         assert session is not None
-        if self._acls is not None and self._access.image().acls is not self._acls:
+        if self._acls is not None and self._shares.acls is not self._acls:
             return True  # the next request is authorized anew
         most, room = request.max_records, min(request.max_bytes, self._bytes_max)
         is_answer, is_first = False, True

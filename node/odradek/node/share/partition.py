@@ -429,7 +429,7 @@ class SharePartition:
         if now_ms < self._owned_from_ms:
             self._timer.schedule(self._owned_from_ms)
             return []
-        if view.start_offset and self.follow_log_start(view):
+        if view.start_offset and view.start_offset > queue.start_offset and self.follow_log_start(view):
             self._timer.schedule(now_ms)
             return []
         try:

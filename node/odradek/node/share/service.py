@@ -25,6 +25,7 @@ class ShareService:
     def __init__(self, ports: SharePorts) -> None:
         self.ports = ports
         self.groups: dict[str, GroupStore] = {}
+        self.acls = ports.image().acls
         sessions_max = int(str(ports.config().value("group.share.max.share.sessions")))
         self.sessions = ShareSessions(sessions_max, self.close_session)
         self.deadlines: Deadlines[Callable[[], None]] = Deadlines()
@@ -87,6 +88,7 @@ class ShareService:
         return list(group.partitions.values()) if group else []
 
     def on_image(self, delta: MetadataDelta) -> None:
+        self.acls = self.ports.image().acls
         is_changed = delta.changed_configs or self.ports.image().features != delta.before.features
         if self.groups and is_changed:
             begin(self._configure(), _UNPAUSED_STEPS)

@@ -197,6 +197,8 @@ class _DecoderWriter:
         self._length(item.compact, "i", label)
         with self.source.block("if k < 1:" if item.compact else "if k < 0:"):
             self.source.emit(f"{target} = None" if item.nullable else f'fail_null("{label}")')
+        with self.source.block("elif k == 1:" if item.compact else "elif k == 0:"):
+            self.source.emit(f"{target} = []")
         with self.source.block("else:"):
             if item.compact:
                 self.source.emit("k -= 1")
@@ -238,7 +240,7 @@ class _DecoderWriter:
         code = CODES[element]
         short = self.source.constant("s", array_unpackers(code))
         with self.source.block(f"if k < {primitives.SHORT_ARRAY}:"):
-            self.source.emit(f"{target} = list({short}[k](b, p))")
+            self.source.emit(f"{target} = [*{short}[k](b, p)]")
         with self.source.block("else:"):
             self.source.emit(f'{target} = list(unpack_array("{code}", k, b, p))')
         self.source.emit(f"p += {SIZES[code]} * k")

@@ -11,7 +11,7 @@ KIP-482; CVE-2026-111115, CVE-2026-111108, CVE-2022-34917.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
+from functools import cache, lru_cache
 from struct import Struct as Packed
 from typing import Any, Final, NoReturn
 
@@ -82,6 +82,7 @@ def unpack_array(code: str, count: int, data: Buffer, position: int) -> tuple[An
     return Packed(f">{count}{code}").unpack_from(data, position)
 
 
+@lru_cache(1024)  # tags and the sizes of small batches repeat
 def uvarint(value: int) -> bytes:
     """An unsigned varint of up to five bytes."""
     if value < 128:

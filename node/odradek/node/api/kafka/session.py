@@ -48,6 +48,8 @@ _PRODUCE_IN_FLIGHT_MAX = 128
 _FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
 _HANDSHAKE_PREFIX = CLIENT_ID + " "
 _MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
+_FREQUENT = frozenset((ApiKey.UPDATE_SHARE_STATE,))
+"""Besides the APIs that have a fast path."""
 _DECODED_BYTES_PER_BYTE = 24
 """A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""
 
@@ -226,7 +228,7 @@ class KafkaSession:
             self._quotas,
             header.client_id == CLIENT_ID and self._may_be_node(),
         )
-        if api.fast_path is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
+        if (api.fast_path is not None or key in _FREQUENT) and body_at <= _KEPT_HEADER_BYTES_MAX:
             if (old := self._routes.get(key)) is not None:
                 old.fast_path = old.shortcut = None  # breaks its reference cycles
             self._routes[key] = route
