@@ -185,7 +185,7 @@ class SharePartition:
 
         The fetches of one millisecond, which they give as `now_ms`, share the result."""
         offsets, index = self.partition.replica.offsets, self.partition.log.queue
-        if index is None or index.end_offset >= offsets.high_watermark:
+        if index is None or index.end_offset >= offsets.high_watermark or index.add_recent():
             self.index_error = ErrorCode.NONE
         elif not self._is_indexing:
             indexing = slices.run(index.catch_up())

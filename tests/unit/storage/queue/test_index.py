@@ -75,6 +75,20 @@ def decoded(monkeypatch):
     return found
 
 
+def test_one_step_indexes_new_committed_batches_and_catch_up_ends_what_it_began(storage):
+    log = filled(storage, 1)
+    for headers in ({}, {"ttl.ms": 5}, {}):
+        add(log, headers)
+    log.offsets.high_watermark = 2
+    assert log.queue.add_recent() and log.queue.end_offset == 2 and not log.queue.has_expiries
+    log.offsets.high_watermark = 4
+    assert not log.queue.add_recent(), "the run is full, and has to be written"
+    assert not finish(log.queue.catch_up()) and log.queue._work is None
+    assert len(files(storage, log)) == 1 and log.queue.has_expiries
+    storage.restart()
+    assert filled(storage, 0).queue.has_expiries
+
+
 def test_a_start_builds_only_the_unfinished_run_and_torn_ones_again(storage, decoded):
     log = filled(storage, 14)
     storage.memory.flip_bit(files(storage, log)[1], 150)

@@ -118,6 +118,20 @@ async def test_an_uncompressed_batch_is_cut_down_to_the_acquired_records(indexed
     assert parse_header(batch).crc == compute_crc(batch, 0, len(batch))
 
 
+@pytest.mark.parametrize(
+    ("codec", "size", "sent"), [(1, 9, 1), (2, 9, 1), (3, 9, 1), (4, 9, 1), (4, 200_000, 6)]
+)
+async def test_a_compressed_batch_that_many_polls_share_is_cut_unless_it_is_large(indexed, codec, size, sent):
+    await make_queue(indexed)
+    await publish(indexed, *[{}] * 6, value=bytes(size), codec=codec)
+    member = ShareMember(indexed)
+    for offset in range(6):
+        assert await member.offsets(1) == [offset]
+    batch = member.response.responses[0].partitions[0].records
+    assert [record.value for record in iter_records(batch)] == [bytes(size)] * sent
+    assert parse_header(batch).crc == compute_crc(batch, 0, len(batch))
+
+
 async def test_tenants_take_turns_also_if_a_response_has_room_for_only_one(indexed):
     await make_queue(indexed)
     for tenant in "aabb":
