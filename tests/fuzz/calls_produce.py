@@ -40,15 +40,12 @@ def call_join_plain(dice, both):
     arguments = (
         [_batch(dice) for _ in range(dice.choice([1, 1, 2, 4]))],
         2**40,
-        2**32 - 100,
         3,
         _NOW_MS,
         limits,
     )
     both.misuse(*with_wrong_one(dice, *arguments))
-    both.misuse(
-        [*arguments[0], None], 2**63 - 1, 2**63 - 1, 3, dice.choice(INT64), with_wrong_one(dice, *limits)
-    )
+    both.misuse([*arguments[0], None], 2**63 - 1, 3, dice.choice(INT64), with_wrong_one(dice, *limits))
     both(*arguments)
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -25,7 +24,6 @@ from odradek.node.dataplane.produce import ProduceService
 from odradek.node.gateway import named_producers
 from odradek.node.groups.shard import GroupShard
 from odradek.node.partition.replica import Replica
-from odradek.node.partition.replicas import Replicas
 from odradek.node.requests.api import Operation
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.security.authorization.access import Access
@@ -43,6 +41,7 @@ from odradek.storage.disk.ring_flusher import RingFlusher
 from odradek.storage.log import damage, recovery
 from odradek.storage.log.journal import Journal
 from odradek.storage.log.journal_format import PREFIX
+from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.region import Region
 from odradek.storage.validation import batch_validator
 
@@ -107,8 +106,10 @@ def acknowledged_by_the_leader_alone(patch: Patches) -> None:
     """acks=all is served as acks=1: nobody waits for the followers, nor asks how many are in sync."""
     append = ProduceService.append
 
-    def alone(self: ProduceService, waiter: Any, partition: Any, records: Any, acks: int, *rest: int) -> Any:
-        return append(self, waiter, partition, records, abs(acks), *rest)
+    def alone(self: ProduceService, writes: Any, *rest: Any) -> Any:
+        for write in writes:
+            write.terms = abs(write.terms[0]), write.terms[1]
+        return append(self, writes, *rest)
 
     patch.setattr(ProduceService, "append", alone)
 
@@ -118,11 +119,11 @@ def stale_leader_acknowledges(patch: Patches) -> None:
     is_held, append = Lease.is_held, ProduceService.append
     patch.setattr(Lease, "is_held", lambda self: True)
 
-    def careless(
-        self: ProduceService, waiter: Any, partition: Any, records: Any, acks: int, *rest: int
-    ) -> Any:
-        lease = self._replicas._ports.is_lease_held.__self__
-        return append(self, waiter, partition, records, acks if is_held(lease) else 1, *rest)
+    def careless(self: ProduceService, writes: Any, *rest: Any) -> Any:
+        if not is_held(self._replicas._ports.is_lease_held.__self__):
+            for write in writes:
+                write.terms = 1, write.terms[1]
+        return append(self, writes, *rest)
 
     patch.setattr(ProduceService, "append", careless)
 
@@ -141,16 +142,16 @@ def high_watermark_does_not_wait_for_the_next_leader(patch: Patches) -> None:
 
 def refused_after_it_was_written(patch: Patches) -> None:
     """Every twentieth batch is refused as too large, and is in the log all the same."""
-    append = Replicas.append
+    append = PartitionLog.append_as_leader
     count = 0
 
-    def late(self: Replicas, *arguments: Any) -> Any:
+    def late(self: PartitionLog, *arguments: Any, **options: Any) -> Any:
         nonlocal count
-        result = append(self, *arguments)
+        result = append(self, *arguments, **options)
         count += result.error is ErrorCode.NONE
-        return result if count % 20 else replace(result, error=ErrorCode.MESSAGE_TOO_LARGE)
+        return result if count % 20 else result._replace(error=ErrorCode.MESSAGE_TOO_LARGE)
 
-    patch.setattr(Replicas, "append", late)
+    patch.setattr(PartitionLog, "append_as_leader", late)
 
 
 def values_mangled_by_the_grpc_api(patch: Patches) -> None:

@@ -8,8 +8,8 @@ from tests.sim.cluster import Patches, everywhere
 
 from odradek.node.cluster.slow_disks import SlowDisks
 from odradek.node.controller.sessions import BrokerSessions
-from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged_replica import must_leave_isr
+from odradek.node.partition.replicas import Replicas
 from odradek.node.quorum.voters import VoterChanges
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.writability import Writability
@@ -41,16 +41,15 @@ def voters_confirmed_before_the_groups_followed(patch: Patches) -> None:
 
 def writes_fail_when_the_lease_ends(patch: Patches) -> None:
     """Also those that every replica in sync has, so that a producer sends them again."""
-    original = Acknowledgements._confirm
+    original = Replicas.advance
 
-    def confirm(self: Acknowledgements, partition: Any, passed: Any) -> None:
-        if self._ports.is_lease_held():
-            original(self, partition, passed)
-        else:
-            for waiter in passed:
+    def advance(self: Replicas, partition: Any, *rest: Any) -> None:
+        if not self.is_lease_held:
+            for waiter in partition.produce_waiters.advance(partition.replica.high_watermark):
                 waiter.on_failed(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        original(self, partition, *rest)
 
-    patch.setattr(Acknowledgements, "_confirm", confirm)
+    patch.setattr(Replicas, "advance", advance)
 
 
 def unclean_end_not_reported(patch: Patches) -> None:

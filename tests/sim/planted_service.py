@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any
 
 from tests.sim.cluster import Patches, everywhere
@@ -17,12 +18,11 @@ from odradek.node.metadata.image import PartitionImage
 from odradek.node.metadata.records import ControllerResult
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replica import Replica
-from odradek.node.partition.replicas import Replicas
 from odradek.node.replication.follower import truncation
 from odradek.node.replication.follower.follower import ReplicaFetcher
 from odradek.node.replication.follower.session_handler import FetchSessionHandler
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.producer_snapshots import StoredProducers
 from odradek.storage.producers.producer_state import ProducerState
 
@@ -30,16 +30,13 @@ from odradek.storage.producers.producer_state import ProducerState
 
 
 def acknowledged_before_fsync(patch: Patches) -> None:
-    patch.setattr(PartitionOffsets, "acknowledgeable_end", property(lambda self: self.log_end))
-    original = Replicas.append
+    original = LocalLog.append
 
-    def committed_at_once(self: Replicas, partition: LocalPartition, *rest: Any) -> Any:
-        result = original(self, partition, *rest)
-        if partition.replica.advance():
-            self.advance(partition)
-        return result
+    def durable_at_once(self: LocalLog, *arguments: Any) -> None:
+        original(self, *arguments)
+        asyncio.get_running_loop().call_soon(self.on_flushed, self.end_offset, self.segments.generation)
 
-    patch.setattr(Replicas, "append", committed_at_once)
+    patch.setattr(LocalLog, "append", durable_at_once)
 
 
 def follower_fetches_on_before_fsync(patch: Patches) -> None:

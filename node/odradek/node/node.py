@@ -268,7 +268,7 @@ class Node:
             self.router, self.controller, self.coordinators, self.replicas.traffic, ports.wall_ms
         )
         self.produce = ProduceService(self.replicas, ports.wall_ms, new_timer)
-        self.produce_runs = ProduceRuns(self.produce, self.replicas, self.topic_name, self._loop.call_soon)
+        self.produce_runs = ProduceRuns(self.produce, self.replicas, self._loop.call_soon)
         self.offsets_view = OffsetsView(
             self.coordinators, self.router, lambda: self.image, ports.wall_ms, new_timer
         )

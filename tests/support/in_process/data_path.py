@@ -109,7 +109,7 @@ def parts(replication, topic_name, new_timer, call_soon, partition_image=lambda 
         replicas=replication.replicas,
         access=Access(NodeConfig(), lambda: None, int),
         produce=service,
-        produce_runs=ProduceRuns(service, replication.replicas, topic_name, call_soon),
+        produce_runs=ProduceRuns(service, replication.replicas, call_soon),
         internal_topics=no_internal,
         fetch=FetchService(
             replication, topic_name, no_internal, 1 << 24, 100, 1 << 30, count(1).__next__, new_timer

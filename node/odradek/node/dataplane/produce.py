@@ -9,9 +9,11 @@ A request with many partitions or a large batch yields to the event loop; its co
 from __future__ import annotations
 
 import asyncio
+import logging
+from collections import deque
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 from odradek.common.slices import Steps
 from odradek.node.partition.partition import LocalPartition, OffsetWaiter
@@ -28,7 +30,7 @@ from odradek.storage.validation.batch_validator import Rejected, Validated, take
 Records = bytearray | memoryview
 """One batch in a writable buffer: the log sets its offsets in place."""
 
-_VALID_ACKS: Final = (ACKS_ALL, 0, 1)
+VALID_ACKS: Final = (ACKS_ALL, 0, 1)
 SMALL_BYTES: Final = 16 * 1024
 """An uncompressed batch up to this size is always appended without yielding to the event loop."""
 _WITHOUT_ID: Final = AppendResult(
@@ -50,12 +52,33 @@ SWEEP_MS_MIN: Final = 20
 """The minimum Produce timeout, and the minimum interval between scans of all waiting requests for timeouts."""
 _ATTRIBUTES_AT: Final = 22  # the low byte of a batch's attributes
 
+log = logging.getLogger(__name__)
+
 
 class WaitingProduce(OffsetWaiter, Protocol):
     """A Produce request that waits until its batches may be acknowledged."""
 
     def expire(self) -> None:
         """Called when the request's `timeout_ms` has passed."""
+
+
+class PartitionWrite:
+    """Batches for one partition, of which all or none are appended. A constructor would double its cost."""
+
+    __slots__ = ("batches", "checked", "partition", "result", "terms", "version")
+
+    partition: LocalPartition
+    batches: list[Records]
+    terms: tuple[int, int]
+    """The acks and the timeout in ms."""
+    version: int
+    """The version of the Produce request. It matters only for a compressed or transactional batch, which is alone."""
+    checked: Validated | Rejected | None
+    """For one batch: the result of its validation, if that was done in advance."""
+    result: AppendResult
+
+
+W = TypeVar("W", bound=PartitionWrite)
 
 
 class ProduceService:
@@ -72,8 +95,10 @@ class ProduceService:
         self._replicas = replicas
         self.clock = clock
         self._timer = new_timer(self._sweep)
-        self._deadlines_ms: dict[WaitingProduce, int] = {}
-        self._drained: asyncio.Event | None = None
+        self.deadlines_ms: dict[WaitingProduce, int] = {}
+        """The requests that wait for their acknowledgement."""
+        self.drained: asyncio.Event | None = None
+        """While the node stops: to be set whenever a request ends."""
         self.appending: dict[str, SerialQueue] = {}
         """The requests that are not appended completely, by connection id."""
 
@@ -87,8 +112,8 @@ class ProduceService:
 
     def _on_appended(self, connection_id: str) -> None:
         del self.appending[connection_id]
-        if self._drained is not None:
-            self._drained.set()
+        if self.drained is not None:
+            self.drained.set()
 
     def find(self, topic: str, index: int) -> Steps[LocalPartition | ErrorCode]:
         """Return the partition if this broker leads it, or else the error. Waits until it can take an append."""
@@ -108,7 +133,7 @@ class ProduceService:
         self, found: LocalPartition | ErrorCode, topic_id: bytes | None, acks: int
     ) -> LocalPartition | AppendResult:
         """Validate `acks` and the topic id (None in old versions). Return the partition, or the error result."""
-        if acks not in _VALID_ACKS:
+        if acks not in VALID_ACKS:
             message = f"acks={acks} is invalid: use -1 (all), 0 or 1"
             return AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message)
         if not isinstance(found, LocalPartition):
@@ -134,10 +159,6 @@ class ProduceService:
 
         def end(checked: Validated | Rejected) -> None:
             partition.long_append = None
-            found = self._replicas.find(partition.topic, partition.index)
-            if found is not partition:
-                error = found if isinstance(found, ErrorCode) else ErrorCode.NOT_LEADER_OR_FOLLOWER
-                checked = Rejected(error, "this node stopped leading the partition during the append")
             append(checked)
 
         def steps() -> Steps[None]:
@@ -157,54 +178,97 @@ class ProduceService:
 
     def append(
         self,
-        waiter: WaitingProduce,
-        partition: LocalPartition,
-        records: Records | list[Records] | None,
-        acks: int,
-        timeout_ms: int,
-        version: int,
+        writes: deque[W],
+        has_lease: bool,
+        waiter: WaitingProduce | None = None,
         bulk: Hashable = None,
-        checked: Validated | Rejected | None = None,
         verified: Verified | None = None,
-    ) -> tuple[AppendResult, bool]:
-        """Append a batch, or all or none of a list of them. Return the result, and whether its acknowledgement waits.
+    ) -> W | None:
+        """Take writes from the queue and append them. Stop at the first whose `result` is final, and return it.
 
-        If so, `waiter` is called back later, and must call `finish`. `verified` is the transaction coordinator's
-        verdict on the partition, None for a request without a transactional id."""
-        if (
-            records is not None
-            and not isinstance(records, list)
-            and len(records) >= HEADER_SIZE
-            and records[_ATTRIBUTES_AT] & TRANSACTIONAL
-            and (refusal := _transaction_refusal(partition, records, verified)) is not None
-        ):
-            return refusal, False
-        result = self._replicas.append(partition, records, self.clock(), version, acks, bulk, checked)
-        if acks == ACKS_ALL:
-            safe_end, waiters = partition.replica.offsets.high_watermark, partition.produce_waiters
-        else:
-            safe_end, waiters = partition.replica.offsets.acknowledgeable_end, partition.durable_waiters
-        end = result.last_offset + 1
-        if result.error or end <= safe_end:
-            return result, False
-        waiters.add(end, waiter)
-        deadline_ms = self._timer.monotonic_ms() + (timeout_ms if timeout_ms > SWEEP_MS_MIN else SWEEP_MS_MIN)
-        self._deadlines_ms[waiter] = deadline_ms
-        self._timer.schedule(deadline_ms)
-        return result, True
+        The others wait for their acknowledgement: `waiter` is called back later, or else the write itself. `verified`
+        is the transaction coordinator's verdict, None for a request without a transactional id."""
+        replicas, now_ms, timed_ms = self._replicas, self.clock(), None
+        is_usual = has_lease and not replicas.updates and not replicas.deletions.pending
+        while writes:
+            write = writes.popleft()
+            partition, batches, (acks, timeout_ms) = write.partition, write.batches, write.terms
+            if not batches:
+                continue
+            replica, first = partition.replica, batches[0]
+            try:
+                if (
+                    not (is_usual and replica.is_leader and replica.has_enough_replicas)
+                    or partition.is_closed
+                    or (len(first) >= HEADER_SIZE and first[_ATTRIBUTES_AT] & TRANSACTIONAL)
+                ) and (refusal := self._refusal(write, has_lease, verified)):
+                    write.result = refusal
+                    return write
+                epoch, gaps = replica.leader_epoch, partition.sequence_gaps
+                write.result = result = partition.log.append_as_leader(
+                    batches, epoch, now_ms, write.version, gaps, bulk, write.checked
+                )
+                if result.error:
+                    write.result = _failed(write, result)
+                    return write
+                offsets, traffic, end = replica.offsets, partition.traffic, result.last_offset + 1
+                traffic.produces += len(batches)
+                write.checked = None
+                batches.clear()
+                if size := result.size:  # otherwise it is a retry of a batch that the log has
+                    partition.appended_bytes += size
+                    traffic.bytes_in += size
+                    traffic.messages_in += end - result.base_offset
+                    if replica.followers or not offsets.waits_for_sync:
+                        replicas.after_append(partition, result.base_offset)
+            except Exception:  # the other writes have nothing to do with it
+                log.exception("bug: an append to %s failed", partition)
+                write.result = AppendResult(ErrorCode.UNKNOWN_SERVER_ERROR)
+                return write
+            if acks == ACKS_ALL:
+                safe_end, waiters = offsets.high_watermark, partition.produce_waiters
+            else:
+                safe_end, waiters = offsets.acknowledgeable_end, partition.durable_waiters
+            if end <= safe_end:
+                return write
+            if timeout_ms != timed_ms:
+                timed_ms = timeout_ms
+                deadline_ms = self._timer.monotonic_ms() + max(timeout_ms, SWEEP_MS_MIN)
+                self._timer.schedule(deadline_ms)
+            waiting: Any = write if waiter is None else waiter
+            waiters.append((end, waiting))
+            self.deadlines_ms[waiting] = deadline_ms
+        return None
 
-    def finish(self, waiter: WaitingProduce) -> bool:
-        """Remove a Produce request from those that wait for acknowledgement. False if it was not among them."""
-        was_waiting = self._deadlines_ms.pop(waiter, None) is not None
-        if self._drained is not None and not self._deadlines_ms:
-            self._drained.set()
-        return was_waiting
+    def _refusal(
+        self, write: PartitionWrite, has_lease: bool, verified: Verified | None
+    ) -> AppendResult | None:
+        """Check the leadership, the transaction, the lease and the ISR. Return None if the log may have the write."""
+        partition, first = write.partition, write.batches[0]
+        found = self._replicas.find(partition.topic, partition.index)
+        if found is not partition:
+            return AppendResult(found if isinstance(found, ErrorCode) else ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        is_transactional = len(first) >= HEADER_SIZE and first[_ATTRIBUTES_AT] & TRANSACTIONAL
+        if is_transactional and (refusal := _transaction_refusal(partition, first, verified)):
+            return refusal
+        if not has_lease:
+            partition.sequence_gaps.on_refused(first)
+            return AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        if write.terms[0] == ACKS_ALL and not partition.replica.has_enough_replicas:
+            return _failed(write, AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS))
+        return None
+
+    def finish(self, waiter: WaitingProduce) -> None:
+        """Remove a Produce request from those that wait for acknowledgement."""
+        self.deadlines_ms.pop(waiter, None)
+        if self.drained is not None:
+            self.drained.set()
 
     async def drain(self) -> None:
         """Wait until no Produce request is being appended or waits for its acknowledgement."""
-        while self._deadlines_ms or self.appending:
-            self._drained = asyncio.Event()
-            await self._drained.wait()
+        while self.deadlines_ms or self.appending:
+            self.drained = asyncio.Event()
+            await self.drained.wait()
 
     def stop(self) -> None:
         """Cancel all queued and unfinished appends."""
@@ -212,9 +276,25 @@ class ProduceService:
             self.appending.popitem()[1].stop()
 
     def _sweep(self, now_ms: int) -> int | None:
-        for waiter in [waiter for waiter, due_ms in self._deadlines_ms.items() if due_ms <= now_ms]:
+        for waiter in [waiter for waiter, due_ms in self.deadlines_ms.items() if due_ms <= now_ms]:
             waiter.expire()
-        return max(min(self._deadlines_ms.values()), now_ms + SWEEP_MS_MIN) if self._deadlines_ms else None
+        return max(min(self.deadlines_ms.values()), now_ms + SWEEP_MS_MIN) if self.deadlines_ms else None
+
+
+def _failed(write: PartitionWrite, result: AppendResult) -> AppendResult:
+    """Count a write that failed, and add the log start offset to its result."""
+    partition, error = write.partition, result.error
+    # Several batches are tried again one by one.
+    if len(write.batches) == 1 and error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
+        partition.traffic.produces += 1
+        partition.traffic.failed_produces += 1
+        if error.retriable:  # e.g. a full disk, where a later, smaller batch might still fit
+            partition.sequence_gaps.on_refused(write.batches[0])
+    return (
+        result
+        if partition.log.is_offline
+        else result._replace(log_start_offset=partition.log.log_start_offset)
+    )
 
 
 def _transaction_refusal(

@@ -1,6 +1,6 @@
 """Appends the small batches that arrive for one partition in one turn of the event loop together, as a *run*.
 
-A run has one check of lease and ISR, one write and one waiter, whichever connections its batches came from. Nothing is
+A run has one check of the ISR, one write and one waiter, whichever connections its batches came from. Nothing is
 remembered between turns, so new metadata applies at once. If a run fails, nothing of it is written, and each batch is
 appended alone, by the same rules, to find its own result.
 
@@ -11,86 +11,55 @@ calls `append_all` before it appends anything.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import deque
 from collections.abc import Callable
-from dataclasses import replace
+from copy import copy
+from functools import partial
 from time import perf_counter_ns
 from typing import Final
 
-from odradek.node.dataplane.produce import ProduceService, Records
+from odradek.node.dataplane.produce import VALID_ACKS, PartitionWrite, ProduceService, Records
 from odradek.node.dataplane.produce_pipeline import Pipeline, RunRequest, Terms, answer_run, new_request
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.produce_frames import PartitionKey, split_produce
-from odradek.storage.log.partition_log import AppendResult
-from odradek.storage.validation.batch_validator import Rejected, Validated, validate_steps
+from odradek.storage.validation.batch_validator import validate_steps
 
 BATCHES_MAX: Final = 128
 """The most batches in a request of the fast path or in a run, and the most runs that wait for the turn's end."""
 _COMPRESSED_BYTES_MAX: Final = 64 * 1024
 _VALIDATION_STEPS_MAX: Final = 4
 
-log = logging.getLogger(__name__)
 
-
-class Run:
+class Run(PartitionWrite):
     """The batches for one partition that are appended with one write, and acknowledged together."""
 
-    __slots__ = (
-        "batches",
-        "checked",
-        "key",
-        "partition",
-        "produce",
-        "requests",
-        "result",
-        "terms",
-        "version",
-    )
+    __slots__ = ("key", "produce", "requests")
 
-    result: AppendResult
-
-    def __init__(
-        self,
-        produce: ProduceService,
-        key: PartitionKey,
-        partition: LocalPartition,
-        terms: Terms,
-        version: int,
-    ) -> None:
-        self.produce = produce
-        self.key = key
-        self.partition = partition
-        self.terms = terms
-        self.version = version
-        """The Produce version of the first request. It matters only for a compressed batch, which is alone."""
-        self.batches: list[Records] = []
-        self.requests: list[tuple[RunRequest, int]] = []
-        """For each batch: its request, and the position of its offsets in the response."""
-        self.checked: Validated | Rejected | None = None
-        """For a run of one batch: the result of its validation, if that was done in advance."""
+    produce: ProduceService
+    key: PartitionKey
+    requests: list[tuple[RunRequest, int]]
+    """For each batch, until it is answered: its request, and the position of its offsets in the response."""
 
     def on_passed(self, partition: LocalPartition) -> None:
-        if self.produce.finish(self):
-            self.answer()
+        """Answer the requests with the result."""
+        produce, requests, self.requests = self.produce, self.requests, []
+        produce.deadlines_ms.pop(self, None)
+        if produce.drained is not None:
+            produce.drained.set()
+        error, base_offset, _, append_ms, log_start, _, later_offsets, _, _, _ = self.result
+        if error:
+            for request, _ in requests:
+                request.errors = {**(request.errors or {}), self.key: self.result}
+        answer_run(requests, base_offset, later_offsets, append_ms, log_start, perf_counter_ns())
 
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
-        if self.produce.finish(self):
-            self.result = replace(self.result, error=error)
-            self.answer()
+        self.result = self.result._replace(error=error)
+        self.on_passed(partition)
 
     def expire(self) -> None:
         self.on_failed(self.partition, ErrorCode.REQUEST_TIMED_OUT)
-
-    def answer(self) -> None:
-        result, requests = self.result, self.requests
-        if result.error:
-            for request, _ in requests:
-                request.errors = {**(request.errors or {}), self.key: result}
-        offsets = result.base_offset, result.later_offsets, result.log_append_time_ms, result.log_start_offset
-        answer_run(requests, *offsets, perf_counter_ns())
 
 
 class ProduceRuns:
@@ -100,25 +69,40 @@ class ProduceRuns:
         self,
         produce: ProduceService,
         replicas: Replicas,
-        topic_name: Callable[[bytes], str | None],
         call_soon: Callable[[Callable[[], None]], object],
     ) -> None:
         self._produce = produce
         self._replicas = replicas
-        self._topic_name = topic_name
         self._call_soon = call_soon
         self.open: dict[PartitionKey, Run] = {}
         self._due: deque[Run] = deque()
         self._gate: asyncio.Future[None] | None = None
         """Set while the due runs wait for a lease that lapsed after they were collected, as in a pause."""
 
-    def open_run(self, key: PartitionKey, terms: Terms, version: int) -> Run | None:
-        """Begin to collect batches for a partition. None if it takes none now."""
-        run = self._new_run(key, terms, version) if len(self.open) < BATCHES_MAX else None
-        if run is not None:
-            if not self.open:
+    def open_run(
+        self, key: PartitionKey, terms: Terms, version: int, is_collected: bool = True
+    ) -> Run | None:
+        """Return an empty run for a partition. None if the request needs the handler, to wait or for its error."""
+        replicas, runs = self._replicas, self.open
+        partition = replicas.by_key.get(key)
+        if partition is None or replicas.updates or replicas.deletions.pending or len(runs) >= BATCHES_MAX:
+            return None
+        if not partition.replica.is_leader or partition.long_append is not None or terms[0] not in VALID_ACKS:
+            return None
+        log = partition.log
+        has_room = log.local is not None and log.local.room > 0
+        if not (has_room or log.is_ready) or log.config.awaits_arrival_format:
+            return None
+        if not runs and not replicas.is_lease_held:
+            return None
+        run = Run()
+        if is_collected:
+            if not runs:
                 self._call_soon(self.append_all)
-            self.open[key] = run
+            runs[key] = run
+        run.produce, run.key, run.partition = self._produce, key, partition
+        run.terms, run.version, run.checked = terms, version, None
+        run.batches, run.requests = [], []
         return run
 
     def append_now(self, pipeline: Pipeline, frame: memoryview) -> RunRequest | None:
@@ -133,7 +117,7 @@ class ProduceRuns:
         request: RunRequest = new_request(pipeline, acks, response, len(batches), 0)
         runs: dict[PartitionKey, Run] = {}
         for key, records, at in batches:
-            run = None if key in runs else self._new_run(key, (acks, timeout_ms), pipeline.version)
+            run = None if key in runs else self.open_run(key, (acks, timeout_ms), pipeline.version, False)
             if run is None or (pipeline.may_write and not pipeline.may_write(run)):
                 return None
             if not self._is_quick(run, records):
@@ -143,16 +127,30 @@ class ProduceRuns:
         self.append_all()
         return request
 
-    def append_all(self) -> None:
+    def append_all(self, *, may_wait: bool = True) -> None:
         """Append the collected runs. If an append answers a request and so starts another, that one's come after."""
         due = self._due
         due += self.open.values()
         self.open.clear()
-        self._append_due(may_wait=True)
+        while due:
+            has_lease = self._replicas.is_lease_held
+            if may_wait and not has_lease:
+                self._hold()
+                return
+            if (run := self._produce.append(due, has_lease)) is None:
+                continue
+            if len(run.batches) > 1:  # they have failed
+                for batch, entry in zip(reversed(run.batches), reversed(run.requests)):
+                    single = copy(run)
+                    single.batches, single.requests = [batch], [entry]
+                    due.appendleft(single)
+            else:
+                run.batches.clear()
+                self._call_soon(partial(run.on_passed, run.partition))
 
     def _on_gate(self, _: object) -> None:
         self._gate = None
-        self._append_due(may_wait=False)
+        self.append_all(may_wait=False)
 
     def _hold(self) -> None:
         if self._gate is None:
@@ -160,21 +158,6 @@ class ProduceRuns:
             self._gate.add_done_callback(self._on_gate)
         for run in self._due:  # a large batch still lies in the receive buffer
             run.batches = [bytearray(one) if isinstance(one, memoryview) else one for one in run.batches]
-
-    def _append_due(self, *, may_wait: bool) -> None:
-        due = self._due
-        while due:
-            if may_wait and not self._replicas.is_lease_held:
-                self._hold()
-                return
-            run = due.popleft()
-            try:
-                if run.batches:
-                    self._append(run)
-            except Exception:  # the other runs and the caller's request have nothing to do with it
-                log.exception("bug: an append to %s failed", run.partition)
-                run.result = AppendResult(ErrorCode.UNKNOWN_SERVER_ERROR)
-                self._call_soon(run.answer)
 
     async def drain(self) -> None:
         """Wait until all Produce requests that were taken are answered. An answer may release a held request."""
@@ -186,18 +169,6 @@ class ProduceRuns:
                 await asyncio.wait([self._gate])
             elif not self.open:
                 return
-
-    def _new_run(self, key: PartitionKey, terms: Terms, version: int) -> Run | None:
-        topic, index = key
-        name, topic_id = (topic, None) if isinstance(topic, str) else (self._topic_name(topic), topic)
-        partition = self._replicas.get_leader(name or "", index)
-        if partition is None or partition.long_append is not None or not self._replicas.is_lease_held:
-            return None
-        if self._produce.check(partition, topic_id, terms[0]) is not partition:
-            return None
-        if partition.log.config.awaits_arrival_format:  # the handler asks for it
-            return None
-        return Run(self._produce, key, partition, terms, version)
 
     def _is_quick(self, run: Run, records: Records) -> bool:
         """Whether a batch can be appended without yielding. To know that of a compressed one, begin to validate it."""
@@ -214,25 +185,3 @@ class ProduceRuns:
             run.checked = end.value
             return True
         return False
-
-    def _append(self, run: Run) -> None:
-        partition, batches = run.partition, run.batches
-        records = batches if len(batches) > 1 else batches[0]
-        found = self._replicas.find(partition.topic, partition.index)
-        if found is partition:
-            acks, timeout_ms = run.terms
-            run.result, waits = self._produce.append(
-                run, partition, records, acks, timeout_ms, run.version, None, run.checked
-            )
-        else:
-            error = found if isinstance(found, ErrorCode) else ErrorCode.NOT_LEADER_OR_FOLLOWER
-            run.result, waits = AppendResult(error), False
-        if records is batches and run.result.error:
-            for batch, entry in zip(reversed(batches), reversed(run.requests)):
-                single = Run(self._produce, run.key, partition, run.terms, run.version)
-                single.batches, single.requests = [batch], [entry]
-                self._due.appendleft(single)
-        elif not waits:
-            self._call_soon(run.answer)
-        batches.clear()
-        run.checked = None

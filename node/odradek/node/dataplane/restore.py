@@ -71,7 +71,7 @@ class RestoredAppend(Deferred[AppendResult]):
         elif partition.replica.high_watermark >= end:
             self.on_passed(partition)
         else:
-            partition.produce_waiters.add(end, self)
+            partition.produce_waiters.append((end, self))
 
     def on_passed(self, partition: LocalPartition) -> None:
         self.resolve(AppendResult(ErrorCode.NONE, last_offset=self._last_offset))

@@ -18,6 +18,7 @@ from typing import Final
 from odradek.common.slices import Steps, begin
 from odradek.node.partition.partition import LocalPartition, OffsetWaiter
 from odradek.node.partition.ports import ReplicationPorts
+from odradek.node.partition.waiters import OffsetWaiters
 from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -37,15 +38,13 @@ class Acknowledgements:
         self._awaiting_lease: dict[LocalPartition, None] = {}
         self._gates: dict[asyncio.Future[None], asyncio.TimerHandle] = {}
 
-    def on_committed(self, partition: LocalPartition) -> None:
-        """Acknowledges the acks=all writes that are now below the high watermark."""
-        self._confirm(partition, partition.produce_waiters.advance(partition.replica.offsets.high_watermark))
-
     def on_durable(self, partition: LocalPartition) -> None:
         """Acknowledges the acks=0 and acks=1 writes that are on disk now, as soon as the broker holds its lease."""
         if self._ports.is_lease_held():
-            end = partition.replica.offsets.acknowledgeable_end
-            self._confirm(partition, partition.durable_waiters.advance(end))
+            if self._updates:
+                self.fail_if_deposed(partition, partition.durable_waiters)
+            for waiter in partition.durable_waiters.advance(partition.replica.offsets.acknowledgeable_end):
+                waiter.on_passed(partition)
         else:
             self._awaiting_lease[partition] = None
 
@@ -75,13 +74,11 @@ class Acknowledgements:
             self.on_durable(partition)
             yield
 
-    def _confirm(self, partition: LocalPartition, passed: list[OffsetWaiter]) -> None:
-        if passed and self._updates and self._is_deposed(partition):
-            for waiter in passed:
+    def fail_if_deposed(self, partition: LocalPartition, waiters: OffsetWaiters[OffsetWaiter]) -> None:
+        """Fail the waiting writes if metadata that has not reached the partition yet ends this leadership."""
+        if waiters and self._is_deposed(partition):
+            for waiter in waiters.take_all():
                 waiter.on_failed(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        else:
-            for waiter in passed:
-                waiter.on_passed(partition)
 
     def _is_deposed(self, partition: LocalPartition) -> bool:
         """Whether the newest metadata, not yet applied to the partition, has deleted it or ended this leadership."""

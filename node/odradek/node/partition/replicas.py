@@ -1,4 +1,4 @@
-"""Holds the partitions that are open on this broker, appends to them, and wakes the requests that wait for them.
+"""Holds the partitions that are open on this broker, and wakes the requests that wait for them.
 
 A Fetch is woken once per event-loop iteration, however many of its partitions changed. New metadata is applied to the
 partitions gradually, so `find` first updates a partition that a request needs. A broker appends only while it holds its
@@ -6,8 +6,8 @@ lease (the controller cannot have fenced it yet), because one that was paused ma
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Final, Protocol
 
 from odradek.common.slices import Steps, begin
@@ -24,9 +24,8 @@ from odradek.node.runtime.metrics import Traffic
 from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker, iter_headers, stamp
-from odradek.storage.log.partition_log import AppendResult, PartitionLog, Produced
+from odradek.storage.log.partition_log import AppendResult, PartitionLog
 from odradek.storage.manager.log_dirs import LogDirs
-from odradek.storage.validation.batch_validator import Rejected, Validated
 
 ACKS_ALL: Final = -1
 _MARKER_BYTES: Final = 78
@@ -65,6 +64,8 @@ class Replicas:
         self._on_opened = on_opened
         self._on_behind = on_behind
         self._partitions: dict[tuple[str, int], LocalPartition] = {}
+        self.by_key: dict[tuple[str | bytes, int], LocalPartition] = {}
+        """The open partitions, both by their topic's name and by its id. Pending updates and deletions need `find`."""
         self._created: set[bytes] = set()  # topics made since the node started: they have no records anywhere
         self._changed: dict[LocalPartition, int] = {}  # the change flags of this turn of the loop
         self.watchers: PartitionWatchers[LocalPartition, FetchWaiter] = PartitionWatchers()
@@ -95,13 +96,6 @@ class Replicas:
         if isinstance(found, LocalPartition) and not found.replica.is_leader:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         return found
-
-    def get_leader(self, topic: str, index: int) -> LocalPartition | None:
-        """Return the partition if this broker leads it and can append to it at once, or else None. A cheap `find`."""
-        partition = self._partitions.get((topic, index))
-        if partition is None or self.updates or self._deleted or not partition.replica.is_leader:
-            return None
-        return partition if partition.log.is_ready else None
 
     def find_readable(self, topic: str, index: int) -> LocalPartition | ErrorCode:
         """Return a partition that this broker leads, or one that it follows and has open."""
@@ -190,8 +184,9 @@ class Replicas:
             topic, topic_image.topic_id, index, log, replica, SequenceGaps(self._ports.monotonic)
         )
         partition.traffic = self.traffic.of(topic)
-        log.flush_listener = lambda _: self._on_flushed(partition)
+        log.flush_listener = partial(self._on_flushed, partition)
         self._partitions[topic, index] = partition
+        self.by_key[topic, index] = self.by_key[partition.topic_id, index] = partition
         self.apply(partition, partition_image)
         self._on_opened(partition, topic_image)
         return partition
@@ -241,7 +236,7 @@ class Replicas:
             self.advance(partition)
         if not partition.replica.has_enough_replicas and len(partition.produce_waiters):
             error = ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
-            self._fail_waiters_soon(partition, partition.produce_waiters.clear(), error)
+            self._fail_waiters_soon(partition, partition.produce_waiters.take_all(), error)
 
     @property
     def is_lease_held(self) -> bool:
@@ -249,47 +244,6 @@ class Replicas:
         return self._ports.is_lease_held()
 
     # -- what happens to a partition
-
-    def append(
-        self,
-        partition: LocalPartition,
-        records: Produced,
-        now_ms: int,
-        version: int,
-        acks: int = ACKS_ALL,
-        bulk: Hashable = None,
-        checked: Validated | Rejected | None = None,
-    ) -> AppendResult:
-        """Append a producer's batch as leader. The caller waits for replication or fsync before it acknowledges."""
-        replica = partition.replica
-        gaps = partition.sequence_gaps
-        if not self._ports.is_lease_held():
-            gaps.on_refused(records)
-            return _NOT_LEADER
-        log = partition.log
-        if acks == ACKS_ALL and not replica.has_enough_replicas:
-            gaps.on_refused(records)
-            _count_rejected(partition, records)
-            return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS, log_start_offset=log.log_start_offset)
-        result = log.append_as_leader(records, replica.leader_epoch, now_ms, version, gaps, bulk, checked)
-        if size := result.size:
-            partition.appended_bytes += size
-            traffic = partition.traffic
-            traffic.bytes_in += size
-            traffic.messages_in += result.last_offset - result.base_offset + 1
-            traffic.produces += len(records) if isinstance(records, list) else 1
-            if replica.followers or not log.offsets.waits_for_sync:
-                self._after_append(partition, result.base_offset)
-            return result
-        if not result.error:  # a retry of a batch that the log has
-            partition.traffic.produces += 1
-        elif result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
-            _count_rejected(partition, records)
-        if result.error.retriable and result.error is not ErrorCode.NOT_LEADER_OR_FOLLOWER:
-            gaps.on_refused(records)  # e.g. a full disk, where a later, smaller batch might still fit
-        if result.log_start_offset < 0 and not log.is_offline:
-            return replace(result, log_start_offset=log.log_start_offset)
-        return result
 
     def append_marker(
         self,
@@ -313,7 +267,7 @@ class Replicas:
         )
         if result.error is _NONE:
             partition.appended_bytes += _MARKER_BYTES
-            self._after_append(partition, result.base_offset)
+            self.after_append(partition, result.base_offset)
         return result.error
 
     def append_restored(self, partition: LocalPartition, batches: memoryview, now_ms: int) -> AppendResult:
@@ -327,10 +281,10 @@ class Replicas:
         result = partition.log.append_as_follower(batches, now_ms)
         if result.error is _NONE:
             partition.appended_bytes += len(batches)
-            self._after_append(partition, result.base_offset)
+            self.after_append(partition, result.base_offset)
         return result
 
-    def _after_append(self, partition: LocalPartition, base_offset: int) -> None:
+    def after_append(self, partition: LocalPartition, base_offset: int) -> None:
         """Notify followers of an append, and advance the high watermark if the topic does not wait for fsync."""
         replica = partition.replica
         if not replica.offsets.waits_for_sync and replica.advance():
@@ -340,7 +294,7 @@ class Replicas:
             self._wake_soon(partition, APPENDED)
             self._watch_lag(partition)
 
-    def _on_flushed(self, partition: LocalPartition) -> None:
+    def _on_flushed(self, partition: LocalPartition, _: PartitionLog) -> None:
         replica = partition.replica
         if not replica.is_leader:
             if partition.on_durable is not None:
@@ -348,16 +302,19 @@ class Replicas:
             return
         if replica.advance():
             self.advance(partition)
-        if partition.durable_waiters.queue:
+        if partition.durable_waiters:
             self.acknowledgements.on_durable(partition)
 
     def advance(self, partition: LocalPartition) -> None:
         """After the high watermark has moved, acknowledge the writes and wake the fetches that waited for it."""
-        if partition.replica.offsets.first_unstable is not None:
+        offsets, waiters = partition.replica.offsets, partition.produce_waiters
+        if offsets.first_unstable is not None:
             partition.log.update_first_unstable()
         partition.visible_bytes = partition.appended_bytes
-        if partition.produce_waiters.queue:
-            self.acknowledgements.on_committed(partition)
+        if self.updates:
+            self.acknowledgements.fail_if_deposed(partition, waiters)
+        while waiters and waiters[0][0] <= offsets.high_watermark:
+            waiters.pop(0)[1].on_passed(partition)
         self._wake_soon(partition, HW_ADVANCED)
 
     def delete_before(self, partition: LocalPartition, offset: int) -> ErrorCode:
@@ -370,7 +327,7 @@ class Replicas:
     def save_start(self, partition: LocalPartition) -> Steps[None]:
         """Make a leader's log start offset durable, and complete the DeleteRecords requests that waited for that."""
         if error := (yield from partition.log.save_start_offset()):
-            self._fail_waiters_soon(partition, partition.start_waiters.clear(), error)
+            self._fail_waiters_soon(partition, partition.start_waiters.take_all(), error)
         elif len(partition.start_waiters):
             self.check_starts(partition)
 
@@ -422,6 +379,8 @@ class Replicas:
         partition.is_closed = True
         partition.on_durable = None
         self._partitions.pop((partition.topic, partition.index), None)
+        for topic in partition.topic, partition.topic_id:
+            self.by_key.pop((topic, partition.index), None)
         self._fail_soon(partition, error)
 
     def on_topics_changed(self, deleted: Sequence[TopicImage], reconfigured: Sequence[str]) -> None:
@@ -472,8 +431,8 @@ class Replicas:
                 partition.replica.use_offsets(log.offsets, partition.replica.high_watermark)
             if is_loaded:
                 log.update_first_unstable()
-            log.flush_listener = lambda _: self._on_flushed(partition)
-            self._on_flushed(partition)  # the moved log is completely on disk
+            log.flush_listener = partial(self._on_flushed, partition)
+            self._on_flushed(partition, log)  # the moved log is completely on disk
 
     def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> list[LocalPartition]:
         """Fail the requests that wait for these logs, whose directory went offline. Return their partitions."""
@@ -487,7 +446,7 @@ class Replicas:
 
     def _fail_soon(self, partition: LocalPartition, error: ErrorCode) -> None:
         waiting = (partition.produce_waiters, partition.durable_waiters, partition.start_waiters)
-        waiters = [waiter for queue in waiting for waiter in queue.clear()]
+        waiters = [waiter for queue in waiting for waiter in queue.take_all()]
         self._fail_waiters_soon(partition, waiters, error)
         self._wake_soon(partition, INVALIDATED)
 
@@ -502,9 +461,3 @@ class Replicas:
 
         if waiters:
             self._ports.call_soon(fail)
-
-
-def _count_rejected(partition: LocalPartition, records: Produced) -> None:
-    if not isinstance(records, list):  # the batches of a list are tried again one by one
-        partition.traffic.produces += 1
-        partition.traffic.failed_produces += 1

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, parse_header
-from odradek.storage.log.partition_log import Produced
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 REPEATED_WITHIN_MS: Final = 2_000
@@ -79,12 +79,10 @@ class SequenceGaps:
             self._leads_since_ms = self._clock()
         self._new_below = epoch_start_offset if is_followed or self._was_led_elsewhere else _NOBODY
 
-    def on_refused(self, records: Produced) -> None:
+    def on_refused(self, records: Buffer) -> None:
         """Record that a producer's batch got a retriable error, so that its next batches will have a sequence gap."""
-        if isinstance(records, list):
-            return  # each of its batches is tried alone next
         try:
-            header = parse_header(records or b"")
+            header = parse_header(records)
         except InvalidBatchError:
             return
         now = self._clock()

@@ -6,7 +6,6 @@ a partition that nobody waits for holds nothing.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Final, Generic, TypeVar
 
 from odradek.common.slices import Steps
@@ -25,38 +24,23 @@ INVALIDATED: Final = 8
 """The partition was deleted, went offline, or has another leader or leader epoch."""
 
 
-class OffsetWaiters(Generic[W]):
-    """The queue of requests that wait until one partition has passed an offset, in the order of their appends."""
+class OffsetWaiters(list[tuple[int, W]]):
+    """The requests that wait until one partition has reached their end offset. None overtakes an earlier one.
 
-    __slots__ = ("queue",)
+    It is no deque, because that takes 600 bytes, and there are three for each of thousands of partitions."""
 
-    def __init__(self) -> None:
-        # Created on demand: a deque takes 600 bytes, and there are three for each of thousands of partitions.
-        self.queue: deque[tuple[int, W]] | None = None
+    __slots__ = ()
 
-    def __len__(self) -> int:
-        return len(self.queue) if self.queue else 0
-
-    def add(self, end_offset: int, waiter: W) -> None:
-        """Queue a request until `end_offset` is reached. A lower offset than the last is raised, to keep the order."""
-        queue = self.queue
-        if queue is None:
-            queue = self.queue = deque()
-        elif queue:
-            end_offset = max(end_offset, queue[-1][0])
-        queue.append((end_offset, waiter))
-
-    def advance(self, high_watermark: int) -> list[W]:
-        """Remove and return the waiters whose offset is not above `high_watermark`."""
-        queue = self.queue
+    def advance(self, offset: int) -> list[W]:
+        """Remove and return the first waiters whose end offset is not above `offset`."""
         passed: list[W] = []
-        while queue and queue[0][0] <= high_watermark:
-            passed.append(queue.popleft()[1])
+        while self and self[0][0] <= offset:
+            passed.append(self.pop(0)[1])
         return passed
 
-    def clear(self) -> list[W]:
-        everyone = [waiter for _, waiter in self.queue or ()]
-        self.queue = None
+    def take_all(self) -> list[W]:
+        everyone = [waiter for _, waiter in self]
+        self.clear()
         return everyone
 
 

@@ -58,7 +58,7 @@ class Writability:
         self._reserve_bytes = reserve_bytes
         self.is_full = False
         self._since_full = _RECENT_MEASURES
-        self._allowance = 0
+        self.allowance = 0
         """The bytes that may be written before the free space is measured again."""
         self._synced = -1
         self._waited_ms = 0
@@ -80,10 +80,10 @@ class Writability:
 
     def admit(self, size: int, part: float) -> None:
         """Raise DiskFullError unless `size` more bytes of records leave that `part` of the headroom free."""
-        self._allowance -= size + _BLOCK_BYTES
-        if self._allowance >= 0 and not self._disk.is_short:
+        self.allowance -= size + _BLOCK_BYTES
+        if self.allowance >= 0 and not self._disk.is_short:
             return
-        self._allowance = 0
+        self.allowance = 0
         total, free = self._disk.space(self._path)
         headroom = self._headroom(total)
         if headroom and (
@@ -91,7 +91,7 @@ class Writability:
         ):
             raise DiskFullError(self._path, "the disk is full, and its last space is kept for deleting data")
         # A small share, because other directories and processes may use the same volume.
-        self._allowance = min(free - size - headroom, headroom // 16)
+        self.allowance = min(free - size - headroom, headroom // 16)
 
     def _headroom(self, total: int) -> int:
         return min(total // ROOM_PART, 8 * self._reserve_bytes)
@@ -108,7 +108,7 @@ class Writability:
 
     def measure(self) -> None:
         """Notice that another program has filled the disk, or that it has room again. The disk must not hang."""
-        self._allowance = 0
+        self.allowance = 0
         try:
             self.admit(0, Headroom.PRODUCE)
         except DiskError as error:

@@ -28,10 +28,8 @@ def write_then(log: PartitionLog, batch: Buffer, now_ms: int, append: Callable[[
     header = parse_header(batch)
     try:
         try:
-            log.log_dir.writability.admit(len(batch), Headroom.REPLICATION)
-            log.make_room(
-                local, len(batch), local.end_offset + header.last_offset_delta, header.written_ms, now_ms
-            )
+            last_offset = local.end_offset + header.last_offset_delta
+            log.make_room(local, len(batch), last_offset, header.written_ms, now_ms, Headroom.REPLICATION)
             yield from local.write_ahead(batch)
         except DiskError as error:
             log.log_dir.on_write_error(error)  # `append` meets the error too, and reports it

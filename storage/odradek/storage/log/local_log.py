@@ -86,6 +86,8 @@ class LocalLog:
         "path",
         "prerequisites",
         "purge_point",
+        "room",
+        "room_until_ms",
         "segments",
         "swap_mark",
         "swaps",
@@ -98,7 +100,6 @@ class LocalLog:
         found: LoadedLog,
         topic_id: bytes,
         offsets: PartitionOffsets,
-        on_flush: Callable[[], None],
         is_compacted: bool,
     ) -> None:
         self.log_dir = log_dir
@@ -112,7 +113,7 @@ class LocalLog:
         self.has_directory = not found.is_new
         self.damaged_offset = found.damaged_offset
         """The offset of the first record known to be lost or corrupt (see `damage`), or -1."""
-        self.on_flush = on_flush
+        self.on_flush: Callable[[], None] | None = None
         self.flush_due_ms = NEVER
         """The time by which `flush.ms` requires the unsubmitted records to be submitted to the flusher."""
         self._unsynced: dict[Syncable, None] = {}
@@ -122,6 +123,10 @@ class LocalLog:
         """The file of the journal that got the last copy, until it is submitted."""
         self.prerequisites: list[Callable[[], Steps[None]]] = []
         """The syncs that must end, in this order, before the next append or roll. Each may run more than once."""
+        self.room = self.room_until_ms = 0
+        """How many more bytes of plain batches, with timestamps up to `room_until_ms`, need no `make_room`.
+
+        Whatever could make an append wait or roll sets it to 0."""
         self.is_truncating = False
         """Whether a truncation is under way. Retention, compaction, checkpoints and moves then leave the log alone."""
         self.is_sealed = False
@@ -146,7 +151,7 @@ class LocalLog:
         self.swap_mark: str | None = None
         """The path of the `.swap` file while compaction replaces segments: see `segment_swap`."""
         if found.unsynced:
-            self.prerequisites.append(partial(log_dir.syncs.sync, *found.unsynced))
+            self.require(partial(log_dir.syncs.sync, *found.unsynced))
             self._unsynced |= dict.fromkeys(found.unsynced)
         if not found.names_are_synced:
             self.require_sync(self.active.log_path, names=True)
@@ -164,12 +169,17 @@ class LocalLog:
             if self.prerequisites and self.prerequisites[0] is first:
                 del self.prerequisites[0]
 
+    def require(self, prerequisite: Callable[[], Steps[None]]) -> None:
+        """Hold appends until this has run."""
+        self.prerequisites.append(prerequisite)
+        self.room = 0
+
     def require_true_start(self) -> None:
         """Hold appends while the checkpoint has too high a log start offset, with which a restart would hide them."""
         starts = self.log_dir.log_start_offsets
         if self.has_directory and starts.may_exceed(self.name, self.offsets.log_start):
             starts[self.name] = self.offsets.log_start
-            self.prerequisites.append(starts.write)
+            self.require(starts.write)
 
     def require_sync(self, path: str, *, names: bool) -> None:
         """Hold appends until a file is durable, and with `names` the entries of the log's folder.
@@ -179,26 +189,49 @@ class LocalLog:
         targets = [PathSync(self.log_dir.disk, path)]
         if names:
             targets.append(PathSync(self.log_dir.disk, self.path, is_directory=True))
-        self.prerequisites.append(partial(self.log_dir.syncs.sync, *targets))
+        self.require(partial(self.log_dir.syncs.sync, *targets))
 
-    def append_all(
-        self, records: Buffer, headers: Sequence[BatchHeader], interval: int, joined: Joined | None = None
+    def append(
+        self,
+        records: Buffer,
+        headers: Sequence[BatchHeader],
+        joined: Joined | None,
+        interval: int,
+        bulk: Hashable,
     ) -> None:
-        """Write batches into the active segment, which has a file, and offer them to the journal.
+        """Write batches into the active segment, which has a file, and submit them if the topic waits for syncs.
 
-        With `joined`, `headers` has only the first."""
-        offsets, active, is_ahead = self.offsets, self.active, self.ahead is not None
-        position = active.append_all(self._rest_of(records) if is_ahead else records, headers, interval)
-        if joined is not None:
-            active.index_later_batches(joined)
-        if self._is_followed and len(headers) == 1 and HEADER_SIZE < len(records) <= SMALL_WRITE_BYTES:
-            self.log_dir.recent_writes.add(active, offsets.log_end, records)
-        was_covered = self._covered == offsets.log_end and not is_ahead
-        offsets.log_end, self.ahead = active.next_offset, None
-        if was_covered and offsets.waits_for_sync:
-            file = self.log_dir.journal.add(self.name, self.topic_id, active.base_offset, position, records)
+        They are described by `joined`, or else by their `headers`."""
+        offsets, active, log_dir = self.offsets, self.active, self.log_dir
+        size, base_offset = len(records), offsets.log_end
+        is_covered = self._covered == base_offset
+        rest = records
+        if self.ahead is not None:
+            rest, is_covered = self._rest_of(records), False
+        if joined is None:
+            position = active.append_all(rest, headers, interval)
+        else:
+            position = active.append_joined(joined, interval)
+        end = offsets.log_end = active.next_offset
+        self.ahead = None
+        self.room = 0 if active.is_just_indexed else self.room - size
+        if self._is_followed and (joined or len(headers) == 1) and HEADER_SIZE < size <= SMALL_WRITE_BYTES:
+            log_dir.recent_writes.add(active, base_offset, records)
+        growth = log_dir.growth
+        growth.names[self.name] = None
+        growth.appended_bytes += size
+        if not offsets.waits_for_sync:
+            return
+        if is_covered:
+            file = log_dir.journal.add(self.name, self.topic_id, active.base_offset, position, records)
             if file is not None:
-                self._covered, self._journal_file = offsets.log_end, file
+                self._covered = end
+                if not self._unsynced:  # the journal is all that these records need
+                    self._submitted = end
+                    log_dir.flusher.submit(self, end, self.segments.generation, file)
+                    return
+                self._journal_file = file
+        self.submit(bulk)
 
     def write_ahead(self, batch: Buffer) -> Steps[None]:
         """Write most of a large batch past the log end, so that appending it is quick. Any other write discards this.
@@ -292,7 +325,7 @@ class LocalLog:
     def finish_active(self) -> None:
         """Complete the index files of the active segment, which is about to be closed or rolled."""
         self.drop_ahead()
-        active = self.active
+        active, self.room = self.active, 0
         active.finish_indexes()
         active.write_indexes()
         self._unsynced |= {PathSync(self.log_dir.disk, path): None for path in active.index_paths}
@@ -365,7 +398,8 @@ class LocalLog:
             return  # a checkpoint may have taken the error that this sync should have got
         if generation == self.segments.generation and end_offset > self.offsets.durable_end:
             self.offsets.durable_end = end_offset
-            self.on_flush()
+            if self.on_flush is not None:
+                self.on_flush()
 
     def _shorten(self, end: int, *, has_removed: bool) -> None:
         self.segments.generation += 1
@@ -584,5 +618,5 @@ class LocalLog:
         """Close the files of a log that is deleted or unloaded, and ignore the flusher's further reports."""
         self.segments.generation += 1
         self.ahead = None
-        self.on_flush = lambda: None  # breaks the reference cycle with the `PartitionLog`
+        self.on_flush = None  # breaks the reference cycle with the `PartitionLog`
         self.segments.close()

@@ -15,13 +15,12 @@ Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
-from dataclasses import dataclass
-from typing import Final
+from functools import partial
+from typing import Final, NamedTuple
 
 from odradek.common.slices import SharedSteps, Steps, Wait, collect, finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import (
-    ARRIVAL_TIME,
     CONTROL,
     NO_TIMESTAMP,
     TRANSACTIONAL,
@@ -47,7 +46,7 @@ from odradek.storage.producers.producer_entry import ProducerEntry
 from odradek.storage.producers.producer_state import ActiveProducer, Duplicate, SequenceGapPolicy
 from odradek.storage.queue.index import INDEX_DELAY_MS, QueueIndex
 from odradek.storage.segment.gaps import from_offset
-from odradek.storage.segment.segments import must_roll, roll_jitter_ms
+from odradek.storage.segment.segments import must_roll, roll_jitter_ms, room_of
 from odradek.storage.validation.batch_validator import (
     RecordFault,
     Rejected,
@@ -64,14 +63,13 @@ QUICK_BYTES: Final = 128 * 1024
 """Recovery scans this many bytes so quickly that no file is written to spare it the work."""
 _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
 _NEWEST_PRODUCE: Final = 13
+_ROOM_BYTES: Final = 4096
+"""The most bytes that follow an append without another `make_room`. `Writability.admit` counts them in advance."""
+_new_tuple: Final = tuple.__new__  # skips a named tuple's constructor, which is in Python
 
 
-@dataclass(slots=True)
-class AppendResult:
-    """The result of an append by a leader or a follower: its offsets, or an error and offsets of -1.
-
-    It is never changed, but not frozen, because that triples the cost of making one.
-    """
+class AppendResult(NamedTuple):
+    """The result of an append by a leader or a follower: its offsets, or an error and offsets of -1."""
 
     error: ErrorCode
     base_offset: int = -1
@@ -102,6 +100,7 @@ class PartitionLog:
     """
 
     __slots__ = (
+        "_flush_listener",
         "_hold",
         "_is_released",
         "_jitter_ms",
@@ -110,7 +109,6 @@ class PartitionLog:
         "_stored_high_watermark",
         "config",
         "epochs",
-        "flush_listener",
         "is_retention_due",
         "loading",
         "local",
@@ -143,7 +141,7 @@ class PartitionLog:
         self.name = f"{topic}-{partition}"
         self._scheduler = scheduler
         """Asks `LogSchedule` to run `upkeep` on a log at a time (ms)."""
-        self.flush_listener: Callable[[PartitionLog], None] | None = None
+        self._flush_listener: Callable[[PartitionLog], None] | None = None
         self.offsets = PartitionOffsets()
         self._stored_high_watermark = log_dir.high_watermarks.get(self.name, -1)
         self.local: LocalLog | None = None
@@ -169,6 +167,16 @@ class PartitionLog:
     @property
     def path(self) -> str:
         return f"{self.log_dir.path}/{self.name}"
+
+    @property
+    def flush_listener(self) -> Callable[[PartitionLog], None] | None:
+        return self._flush_listener
+
+    @flush_listener.setter
+    def flush_listener(self, listener: Callable[[PartitionLog], None] | None) -> None:
+        self._flush_listener = listener
+        if self.local is not None:
+            self.local.on_flush = None if listener is None else partial(listener, self)
 
     @property
     def is_loaded(self) -> bool:
@@ -284,9 +292,7 @@ class PartitionLog:
             found = yield from load_log(
                 log_dir, self.name, self.topic_id, interval, now_ms, is_repairing=is_repairing
             )
-            local = LocalLog(
-                log_dir, found, self.topic_id, self.offsets, self._on_flush, self.config.is_compacted
-            )
+            local = LocalLog(log_dir, found, self.topic_id, self.offsets, self.config.is_compacted)
             is_saved = found.epochs_are_saved
             self.epochs = StoredEpochs(
                 found.epochs, is_saved=is_saved, is_durable=is_saved and found.was_clean
@@ -305,6 +311,7 @@ class PartitionLog:
         self._stored_high_watermark = min(self._stored_high_watermark, local.end_offset)
         self.update_first_unstable()
         self.local = local
+        self.flush_listener = self._flush_listener  # gives it to `local`
         self._scheduler(self, NEVER if self.queue is None else now_ms + INDEX_DELAY_MS)
 
     def reload_intact_part(self, on_loaded: Callable[[], object]) -> None:
@@ -331,6 +338,7 @@ class PartitionLog:
         )
         self._configure(config)
         if self.local is not None:
+            self.local.room = 0
             if is_stricter:
                 self.local.flush_due_ms = 0  # `upkeep` syncs what waits
             if self.offsets.waits_for_sync and self.local.needs_flush:
@@ -371,6 +379,8 @@ class PartitionLog:
         if self._hold is not None:
             self._hold.end()
         self._hold = Wait()
+        if self.local is not None:
+            self.local.room = 0
         return self._hold
 
     def prepare_append(self) -> Steps[ErrorCode]:
@@ -405,61 +415,73 @@ class PartitionLog:
         `gaps` decides whether skipped sequence numbers get a retriable error. `bulk` identifies a write to many
         partitions, whose syncs are queued (`backlog`). `checked` is the result of a validation done in advance.
         """
-        local = self.local if self.local and self.log_dir.error is None else self.load(now_ms)
-        if local is None:
+        local = self.local
+        if (local is None or self.log_dir.error is not None) and (local := self.load(now_ms)) is None:
             return _UNAVAILABLE
-        config = self.config
-        producers = self.producers.state
-        base_offset = self.offsets.log_end
-        position = local.active.size
+        config, offsets, producers = self.config, self.offsets, self.producers
+        base_offset = offsets.log_end
         batches = records if isinstance(records, list) else [records or bytearray()]
 
         # One call checks all batches of the usual kind (see `plain_batches`). Any other gets the full validation.
-        joined = None
-        if checked is None:
-            joined = join_plain(batches, base_offset, position, leader_epoch, now_ms, self._plain_limits)
+        joined = (
+            None if checked else join_plain(batches, base_offset, leader_epoch, now_ms, self._plain_limits)
+        )
         if joined is not None:
-            data, headers, end_offset, newest_ms, _newest_offset, later_offsets, _later_positions = joined
-            append_ms = NO_TIMESTAMP
-            if (config.queue_enable and may_have_queue_headers(data)) or not producers.are_next(headers):
+            data, headers, end_offset, newest_ms, _, later_offsets, _ = joined
+            append_ms, attributes = NO_TIMESTAMP, 0
+            if (config.queue_enable and may_have_queue_headers(data)) or (
+                headers and not producers.state.are_next(headers)
+            ):
                 joined = None
         if joined is None:
-            if isinstance(records, list):
+            if len(batches) > 1:
                 return _NOT_PLAIN
             valid = self._check(batches[0], leader_epoch, now_ms, produce_version, gaps, checked)
             if isinstance(valid, AppendResult):
                 return valid
-            data = valid.records
-            headers = [valid.header]
-            end_offset = headers[0].last_offset + 1
-            newest_ms = headers[0].written_ms
-            later_offsets = b""
-            append_ms = valid.log_append_time_ms
+            data, append_ms, header = valid.records, valid.log_append_time_ms, valid.header
+            end_offset, newest_ms, attributes = header.last_offset + 1, header.written_ms, header.attributes
+            headers, later_offsets = [header], b""
 
-        size = len(data)
-        first = headers[0]
+        size, last_offset = len(data), end_offset - 1
         try:
-            headroom = Headroom.REPLICATION if first.attributes & CONTROL else Headroom.PRODUCE
-            self.log_dir.writability.admit(size, headroom)
-            self.make_room(local, size, end_offset - 1, newest_ms, now_ms)
-            if later_offsets and (local.active.size != position or size > config.segment_bytes):
-                return _NOT_PLAIN  # the batches do not all fit at `position`
+            has_room = joined is not None and size <= local.room and newest_ms <= local.room_until_ms
+            if not has_room or self.log_dir.writability.allowance < _ROOM_BYTES:
+                if later_offsets and size > config.segment_bytes:
+                    return _NOT_PLAIN
+                headroom = Headroom.REPLICATION if attributes & CONTROL else Headroom.PRODUCE
+                self.make_room(local, size, last_offset, newest_ms, now_ms, headroom)
+                if joined is not None and size < _ROOM_BYTES and self.is_ready:
+                    room, local.room_until_ms = room_of(local.active, config, self._jitter_ms)
+                    local.room = min(room, size + _ROOM_BYTES)
             if leader_epoch != self.epochs.cache.latest_epoch:
                 self.epochs.assign(local, leader_epoch, base_offset)
-            local.append_all(data, (first,), config.index_interval_bytes, joined if later_offsets else None)
+            local.append(data, headers, joined, config.index_interval_bytes, bulk)
         except DiskError as error:
             return AppendResult(self.log_dir.on_write_error(error), error_message=error.reason)
-        assert self.offsets.log_end == end_offset, f"{self.name}: wrote to {end_offset}, but {self.offsets}"
 
         for header in headers:
-            if header.producer_id >= 0:
-                producers.update(header, None, now_ms)
-        if first.attributes & TRANSACTIONAL:
+            producers.state.update(header, None, now_ms)
+        producers.unsaved_bytes += size
+        if attributes & TRANSACTIONAL:
             self.update_first_unstable()
-        self._after_append(local, size, now_ms, bulk)
-        last_offset = end_offset - 1
-        log_start = self.offsets.log_start
-        return AppendResult(_NONE, base_offset, last_offset, append_ms, log_start, size, later_offsets)
+        if self.queue is not None or not offsets.waits_for_sync:
+            self._schedule_upkeep(local, now_ms)
+        return _new_tuple(
+            AppendResult,
+            (
+                _NONE,
+                base_offset,
+                last_offset,
+                append_ms,
+                offsets.log_start,
+                size,
+                later_offsets,
+                False,
+                (),
+                None,
+            ),
+        )
 
     def _check(
         self,
@@ -532,29 +554,31 @@ class PartitionLog:
             return AppendResult(found.error, error_message=found.message)
         if not found.headers:
             return AppendResult(_NONE, log_start_offset=self.offsets.log_start)
-        headers = [header for _, header in found.headers]
-        first = headers[0]
-        last_offset = headers[-1].last_offset
-        if first.base_offset != self.offsets.log_end:
-            message = f"offset {first.base_offset} comes after {local.end_offset - 1}"
+        _, headers = zip(*found.headers)
+        size, offsets = found.size, self.offsets
+        base_offset = headers[0].base_offset
+        if base_offset != offsets.log_end:
+            message = f"offset {base_offset} comes after {local.end_offset - 1}"
             return AppendResult(ErrorCode.INVALID_RECORD, error_message=message)
-        newest_ms = max(
-            [one.base_timestamp if one.attributes & ARRIVAL_TIME else one.max_timestamp for one in headers]
-        )
+        newest_ms, attributes, last_offset = NO_TIMESTAMP, 0, headers[-1].last_offset
+        for header in headers:
+            attributes |= header.attributes
+            newest_ms = max(newest_ms, header.written_ms)
         try:
-            self.log_dir.writability.admit(found.size, Headroom.REPLICATION)
-            self.make_room(local, found.size, last_offset, newest_ms, now_ms)
+            self.make_room(local, size, last_offset, newest_ms, now_ms, Headroom.REPLICATION)
             for header in headers:
                 if header.partition_leader_epoch > self.epochs.cache.latest_epoch:
                     self.epochs.assign(local, header.partition_leader_epoch, header.base_offset)
-            whole = records if found.size == len(records) else memoryview(records)[: found.size]
-            local.append_all(whole, headers, self.config.index_interval_bytes)
+            whole = records if size == len(records) else memoryview(records)[:size]
+            local.append(whole, headers, None, self.config.index_interval_bytes, bulk)
         except DiskError as error:
             return AppendResult(self.log_dir.on_write_error(error), error_message=error.reason)
         self.producers.take_in(records, found.headers, now_ms)
-        self.update_first_unstable()
-        self._after_append(local, found.size, now_ms, bulk)
-        return AppendResult(_NONE, first.base_offset, last_offset, log_start_offset=self.offsets.log_start)
+        self.producers.unsaved_bytes += size
+        if attributes & (TRANSACTIONAL | CONTROL) or offsets.first_unstable is not None:
+            self.update_first_unstable()
+        self._schedule_upkeep(local, now_ms)
+        return AppendResult(_NONE, base_offset, last_offset, log_start_offset=offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> Steps[ErrorCode]:
         """Durably adopt the leader's purge point, the offset up to which compaction removed tombstones."""
@@ -570,8 +594,12 @@ class PartitionLog:
         local.require_sync(f"{local.path}/{PURGE_POINT}", names=True)
         return (yield from self.prepare_append())
 
-    def make_room(self, local: LocalLog, size: int, last_offset: int, newest_ms: int, now_ms: int) -> None:
-        """Roll if the batch needs a new segment, and open the active file. A DiskError changes nothing."""
+    def make_room(
+        self, local: LocalLog, size: int, last_offset: int, newest_ms: int, now_ms: int, headroom: float
+    ) -> None:
+        """Check the free space, roll if necessary, and open the active file. A DiskError changes nothing."""
+        local.room = 0
+        self.log_dir.writability.admit(size, headroom)
         if local.prerequisites:
             finish(local.settle())
         if local.is_sealed or must_roll(
@@ -593,22 +621,12 @@ class PartitionLog:
             local.begin_segment(now_ms, bulk)
         local.is_sealed = False
 
-    def _after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
-        """Count the new bytes towards the next checkpoint, and have them synced as the topic requires."""
-        self.producers.unsaved_bytes += size
-        growth = self.log_dir.growth
-        growth.names[self.name] = None
-        growth.appended_bytes += size
-        if self.offsets.waits_for_sync:
-            local.submit(bulk)
-        elif (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:
+    def _schedule_upkeep(self, local: LocalLog, now_ms: int) -> None:
+        """After an append, schedule the sync of a topic that does not wait for it, and the indexing of a queue."""
+        if not self.offsets.waits_for_sync and (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:
             self._scheduler(self, due_ms)
         if self.queue is not None:
             self._scheduler(self, now_ms + INDEX_DELAY_MS)
-
-    def _on_flush(self) -> None:
-        if self.flush_listener is not None:
-            self.flush_listener(self)
 
     # read
 

@@ -62,10 +62,12 @@ class StoredProducers:
         """Update the producer state with appended markers or replicated batches, given by position and header."""
         for position, header in headers:
             if header.producer_id >= 0:
-                ended = self.state.update(header, parse_marker(records, position, header), now_ms)
+                marker = parse_marker(records, position, header) if header.attributes else None
+                ended = self.state.update(header, marker, now_ms)
                 if ended is not None and ended.is_aborted:
                     self.aborts.add(self._local.active.base_offset, ended)
-        self._write_index()
+        if self.aborts.runs:
+            self._write_index()
 
     def aborted(self, start: int, end: int) -> list[tuple[int, int, int]] | None:
         """Return the aborted transactions that overlap [start, end). Raises DiskError.

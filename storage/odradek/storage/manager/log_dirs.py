@@ -442,7 +442,7 @@ class LogDirs:
         target.last_stop.clean_names.add(name)
         moved = self._replace(source, target)
         if (local := moved.load(now_ms)) is not None:
-            local.prerequisites.append(partial(_sync_move, name, log_dir, target))
+            local.require(partial(_sync_move, name, log_dir, target))
             if damaged_offset >= 0:
                 local.note_loss(damaged_offset)  # the load checks nothing
         return moved

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 import google_crc32c
@@ -48,8 +47,7 @@ class SnapshotTrailer(NamedTuple):
     """The checksums and positions of the transaction index's entries: see `txn_index`."""
 
 
-@dataclass(slots=True)
-class RetainedBatch:
+class RetainedBatch(NamedTuple):
     """The sequence numbers and offsets of one of a producer's last batches, kept to recognize a retry."""
 
     last_sequence: int

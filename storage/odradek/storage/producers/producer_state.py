@@ -243,7 +243,8 @@ class ProducerState:
         batches = entry.batches
         if len(batches) >= BATCHES_RETAINED:
             del batches[0]
-        batches.append(RetainedBatch(header.last_sequence if delta else sequence, last_offset, delta, newest))
+        last_sequence = header.last_sequence if delta else sequence
+        batches.append(tuple.__new__(RetainedBatch, (last_sequence, last_offset, delta, newest)))
         if attributes & TRANSACTIONAL and entry.txn_first_offset == NO_OFFSET:
             entry.txn_first_offset = offset
             self._open[offset] = producer_id

@@ -39,7 +39,7 @@ from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, Rea
 from odradek.storage.segment.gaps import without_empty
 from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.segment.offset_index import OffsetIndex
-from odradek.storage.segment.tail import Tail
+from odradek.storage.segment.tail import MAX_BATCHES, Tail
 from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
 from odradek.storage.segment.time_index import TimeIndex
 
@@ -58,10 +58,10 @@ Joined = tuple[Buffer, Sequence[BatchHeader], int, int, int, bytes, bytes]
 """A leader's batches for one write. It is a plain tuple, because C builds one for each Produce. Its fields:
 
 * `data`: the bytes of all batches
-* `headers`: those of the first batch and of all with a producer id
+* `headers`: those of the batches with a producer id
 * `end_offset`: the offset after the last batch
 * `newest_ms`, `newest_offset`: the greatest timestamp, and the last offset of the first batch that has it
-* `later_offsets`, `later_positions`: where all batches but the first begin, as the bytes of the arrays in `Tail`
+* `later_offsets`, `later_positions`: where all batches but the first begin in the log and in `data`, for `Tail`
 """
 
 
@@ -320,29 +320,41 @@ class Segment:
         self.index_batches(position, headers, index_interval_bytes)
         return position
 
-    def index_later_batches(self, joined: Joined) -> None:
-        """Index the batches after the first of a leader's write. They get no entry in the sparse indexes."""
-        data, headers, end_offset, newest_ms, newest_offset, later_offsets, later_positions = joined
-        self.next_offset = end_offset
+    def append_joined(self, joined: Joined, index_interval_bytes: int) -> int:
+        """Like `append_all`, for a leader's plain batches. Only the first can get an entry in the sparse indexes."""
+        data, _, end_offset, newest_ms, newest_offset, later_offsets, later_positions = joined
+        position, tail = self._size, self._tail
+        if position <= 0 or self._since_entry > index_interval_bytes or len(tail.offsets) >= MAX_BATCHES:
+            first = parse_header(data)
+            self.append_all(data, (first,), index_interval_bytes)
+            self._since_entry += len(data) - first.size
+        else:  # nothing needs the first header
+            self._size = (self.file or self.open()).append((data,))
+            self._since_entry += len(data)
+            self.is_just_indexed = False
+            tail.offsets.append(self.next_offset)
+            tail.positions.append(position)
+        if later_offsets:
+            tail.extend(later_offsets, later_positions, position)
         if newest_ms > self._max_timestamp:
             self._max_timestamp = newest_ms
             self.max_timestamp_offset = newest_offset
-        self._since_entry += len(data) - headers[0].size
-        self._tail.extend(later_offsets, later_positions)
+        self.next_offset = end_offset
+        return position
 
     def index_batches(self, position: int, headers: Sequence[BatchHeader], interval: int) -> None:
         """Add the batches that are in the file from `position` on to the indexes, and advance the end offset."""
         since_entry = self._since_entry
         for header in headers:
             size = header.batch_length + LOG_OVERHEAD
-            newest_ms = header.max_timestamp
+            newest_ms, last_offset = header.max_timestamp, header.base_offset + header.last_offset_delta
             if newest_ms > self._max_timestamp and size > HEADER_SIZE:  # an empty batch has no record to find
                 self._max_timestamp = newest_ms
-                self.max_timestamp_offset = header.last_offset
+                self.max_timestamp_offset = last_offset
             if not position and size > HEADER_SIZE:
                 self.first_timestamp = header.written_ms
             if since_entry > interval:
-                self.offsets.append(header.last_offset, position)
+                self.offsets.append(last_offset, position)
                 self.times.maybe_append(self.max_timestamp, self.max_timestamp_offset)
                 since_entry = 0
                 self.is_just_indexed = True
@@ -350,7 +362,7 @@ class Segment:
             self._tail.add(header.base_offset, position)
             position += size
         self._since_entry = since_entry
-        self.next_offset = header.base_offset + header.last_offset_delta + 1
+        self.next_offset = last_offset + 1
 
     def finish_indexes(self) -> None:
         """Add a last entry to the time index, with the largest timestamp of the whole segment."""

@@ -54,6 +54,15 @@ def must_roll(
     return age_ms + jitter_ms > config.max_segment_ms
 
 
+def room_of(segment: Segment, config: LogConfig, jitter_ms: int) -> tuple[int, int]:
+    """Return how many bytes of plain batches, and up to which timestamp, need no roll until the next index entry."""
+    first = segment.first_timestamp
+    if first is None or first < 0:
+        return 0, 0
+    offsets_left = MAX_RELATIVE_OFFSET - segment.next_offset + segment.base_offset  # each takes several bytes
+    return min(config.segment_bytes - segment.size, offsets_left), first + config.max_segment_ms - jitter_ms
+
+
 def roll_jitter_ms(topic: str, partition: int, config: LogConfig) -> int:
     """Return what is added to a segment's age, so that logs created together do not roll together.
 

@@ -30,10 +30,11 @@ class Tail:
         offsets.append(base_offset)
         self.positions.append(position)
 
-    def extend(self, base_offsets: bytes, positions: bytes) -> None:
-        """Add several batches, given as the bytes of two arrays."""
+    def extend(self, base_offsets: bytes, positions: bytes, start: int) -> None:
+        """Add several batches, given as the bytes of two arrays. The positions count from `start`."""
         self.offsets.frombytes(base_offsets)
-        self.positions.frombytes(positions)
+        for position in memoryview(positions).cast("I"):
+            self.positions.append(start + position)
         del self.offsets[:-MAX_BATCHES], self.positions[:-MAX_BATCHES]
 
     def covers(self, offset: int) -> bool:

@@ -67,9 +67,9 @@ static bool append_header(PyObject *headers, const int64_t header[FIELDS]) {
 static PyObject *join_plain(PyObject *module, PyObject *args) {
     PyObject *batches;
     Limits limits;
-    long long offset, position, newest_ms = -1, newest_offset = -1;
+    long long offset, newest_ms = -1, newest_offset = -1;
     int leader_epoch;
-    if (!PyArg_ParseTuple(args, "O!LLiL(LLLp)", &PyList_Type, &batches, &offset, &position, &leader_epoch,
+    if (!PyArg_ParseTuple(args, "O!LiL(LLLp)", &PyList_Type, &batches, &offset, &leader_epoch,
                           &limits.now_ms, &limits.bytes_max, &limits.before_ms, &limits.after_ms, &limits.needs_key))
         return NULL;
     PyObject *headers = PyList_New(0);
@@ -83,7 +83,7 @@ static PyObject *join_plain(PyObject *module, PyObject *args) {
             header[BASE_OFFSET] = offset;
             header[LEADER_EPOCH] = leader_epoch;
             if (i) put(&offsets, &header[BASE_OFFSET], 8);
-            if (i) put(&positions, &(uint32_t){(uint32_t)wrapping_add(position, out.size)}, 4);
+            if (i) put(&positions, &(uint32_t){(uint32_t)out.size}, 4);
             for (int field = 0; field < MAGIC; field++) put_fixed(&out, SIZES[field], header[field]);
             put(&out, (uint8_t *)batch.buf + BEFORE_MAGIC, batch.len - BEFORE_MAGIC);
             offset = wrapping_add(offset, header[COUNT]);
@@ -91,7 +91,7 @@ static PyObject *join_plain(PyObject *module, PyObject *args) {
                 newest_ms = header[MAX_TIMESTAMP];
                 newest_offset = wrapping_sub(offset, 1);
             }
-            ok = (i && header[PRODUCER_ID] < 0) || append_header(headers, header);
+            ok = header[PRODUCER_ID] < 0 || append_header(headers, header);
         }
         PyBuffer_Release(&batch);
     }

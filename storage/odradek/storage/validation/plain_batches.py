@@ -42,11 +42,9 @@ def plain_limits(config: LogConfig) -> PlainLimits:
 
 @twin
 def join_plain(
-    batches: list[Any], offset: int, position: int, leader_epoch: int, now_ms: int, limits: PlainLimits, /
+    batches: list[Any], offset: int, leader_epoch: int, now_ms: int, limits: PlainLimits, /
 ) -> Joined | None:
-    """Check every field of the batches, and copy them with offsets from `offset` on. None unless all are plain.
-
-    `position` is where they will be in their segment."""
+    """Check every field of the batches, and copy them with offsets from `offset` on. None unless all are plain."""
     joined, newest_ms, newest_offset = bytearray(), -1, -1
     headers: list[BatchHeader] = []
     offsets, positions = array("q"), array("I")
@@ -59,8 +57,8 @@ def join_plain(
         header = parse_header(joined, start)
         if start:
             offsets.append(offset)
-            positions.append((position + start) % 2**32)
-        if not start or header.producer_id >= 0:
+            positions.append(start)
+        if header.producer_id >= 0:
             headers.append(header)
         if header.max_timestamp > newest_ms:
             newest_ms, newest_offset = header.max_timestamp, header.last_offset

@@ -99,7 +99,7 @@ async def test_a_request_that_follows_the_end_of_a_deleted_topic_finds_the_new_o
 
     follower = Next()
     world.produce(("t", 0, batch(5)))
-    world.partition().produce_waiters.add(5, follower)
+    world.partition().produce_waiters.append((5, follower))
     deleted = world.topics.known["t"]
     world.topics.known["t"] = type(deleted)("t", b"T" * 16)
     world.replicas.on_topics_changed([deleted], [])

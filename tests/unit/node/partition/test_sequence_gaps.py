@@ -101,7 +101,7 @@ def test_who_was_refused_is_asked_until_two_seconds_after_the_last_time():
 def test_what_is_no_batch_of_such_a_producer_is_forgotten_at_once():
     world = World()
     world.become_leader(0, is_followed=False)
-    for refused in (None, bytearray(), bytearray(20), batch(-1), batch(FIRST_SPARSE_PRODUCER_ID)):
+    for refused in (bytearray(), bytearray(20), batch(-1), batch(FIRST_SPARSE_PRODUCER_ID)):
         world.gaps.on_refused(refused)
     assert not world.asked(12) and not world.gaps._asked
 

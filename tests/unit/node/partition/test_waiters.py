@@ -4,17 +4,17 @@ from odradek.node.partition.waiters import OffsetWaiters, PartitionWatchers
 def test_an_advance_completes_those_it_passes_in_order():
     waiters = OffsetWaiters()
     for end, name in ((10, "a"), (20, "b"), (20, "c"), (30, "d")):
-        waiters.add(end, name)
+        waiters.append((end, name))
     assert waiters.advance(9) == []
     assert waiters.advance(20) == ["a", "b", "c"]
-    assert waiters.clear() == ["d"]
+    assert waiters.take_all() == ["d"]
     assert len(waiters) == 0
 
 
 def test_a_duplicate_of_an_earlier_batch_waits_with_the_newest():
     waiters = OffsetWaiters()
-    waiters.add(20, "new")
-    waiters.add(10, "duplicate")
+    waiters.append((20, "new"))
+    waiters.append((10, "duplicate"))
     assert waiters.advance(10) == []
     assert waiters.advance(20) == ["new", "duplicate"]
 

@@ -45,7 +45,7 @@ def test_what_the_fast_path_accepts_the_validator_accepts_with_the_same_result()
         batches = [draw_batch(random, is_damaged=number == 0) for number in range(random.choice([1, 1, 3]))]
         random.shuffle(batches)
         copies = [batch.copy() for batch in batches]
-        joined = join_plain(copies, 40, 0, 3, NOW_MS, plain_limits(config))
+        joined = join_plain(copies, 40, 3, NOW_MS, plain_limits(config))
         assert copies == batches
         if joined is not None:
             headers = []
@@ -54,7 +54,7 @@ def test_what_the_fast_path_accepts_the_validator_accepts_with_the_same_result()
                     validate(batch, config, 40 + sum(one.record_count for one in headers), 3, NOW_MS).header
                 )
             newest = max(headers, key=lambda one: one.max_timestamp)
-            kept = [one for one in headers if one is headers[0] or one.producer_id >= 0]
+            kept = [one for one in headers if one.producer_id >= 0]
             end = headers[-1].last_offset + 1
             assert joined[:5] == (b"".join(batches), kept, end, newest.max_timestamp, newest.last_offset)
             accepted += 1
@@ -63,6 +63,6 @@ def test_what_the_fast_path_accepts_the_validator_accepts_with_the_same_result()
 
 def test_the_halves_of_a_batch_from_two_requests_are_no_batch():
     batch, limits = draw_batch(Random(0), is_damaged=False), plain_limits(LogConfig())
-    assert join_plain([batch, batch], 0, 0, 0, NOW_MS, limits) is not None
-    assert join_plain([batch[:65], batch[65:]], 0, 0, 0, NOW_MS, limits) is None
-    assert join_plain([batch + batch], 0, 0, 0, NOW_MS, limits) is None
+    assert join_plain([batch, batch], 0, 0, NOW_MS, limits) is not None
+    assert join_plain([batch[:65], batch[65:]], 0, 0, NOW_MS, limits) is None
+    assert join_plain([batch + batch], 0, 0, NOW_MS, limits) is None

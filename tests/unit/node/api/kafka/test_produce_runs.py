@@ -8,12 +8,12 @@ from tests.support.in_process.data_path import NOW_MS, Place, Topic, at, batch, 
 from tests.unit.node.api.kafka.sides import Side
 
 from odradek.common.slices import finish
-from odradek.node.partition.replicas import Replicas
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.produce import ProduceResponse
 from odradek.proto.kafka.record_batch import iter_headers, parse_header
+from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.timestamps import search_timestamp
 from odradek.storage.log_config import LogConfig
 
@@ -62,8 +62,10 @@ def send_each(side, *batches, **fields):
 
 
 def test_batches_of_one_turn_take_one_append_and_are_answered_after_the_sync(monkeypatch):
-    side, appends, append = opened(), [], Replicas.append
-    monkeypatch.setattr(Replicas, "append", lambda *all_: appends.append(all_[2]) or append(*all_))
+    side, appends, append = opened(), [], PartitionLog.append_as_leader
+    monkeypatch.setattr(
+        PartitionLog, "append_as_leader", lambda *all_: appends.append(all_[2]) or append(*all_)
+    )
     send_each(side, batch(2), batch(1), batch(3))
     side.turn()
     assert len(appends) == 1 and not side.written and not side.handled

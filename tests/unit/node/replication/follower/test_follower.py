@@ -325,8 +325,10 @@ async def test_many_batches_are_appended_in_steps_while_the_replica_follows(clus
     await following(cluster)
     vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
     count = 6 * PIECE_BATCHES_MAX
+    led = cluster.nodes[1].partition()
     for _ in range(count):
-        cluster.nodes[1].replicas.append(cluster.nodes[1].partition(), batch(), NOW_MS, 9)
+        led.appended_bytes += led.log.append_as_leader(batch(), led.replica.leader_epoch, NOW_MS).size
+    cluster.nodes[1].replicas.after_append(led, 0)
     partition = cluster.nodes[3].partition()
     await cluster.until(lambda: partition.log.log_end_offset)
     if is_elected:

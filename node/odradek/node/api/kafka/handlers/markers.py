@@ -102,7 +102,7 @@ class _MarkerWrite(Deferred[ErrorCode]):
         elif not found.replica.has_enough_replicas:
             self.resolve(ErrorCode.NOT_ENOUGH_REPLICAS)
         else:  # also for a duplicate, whose original a new leader may lack
-            found.produce_waiters.add(end_offset, self)
+            found.produce_waiters.append((end_offset, self))
 
     def on_passed(self, partition: LocalPartition) -> None:
         self.resolve(ErrorCode.NONE)

@@ -242,7 +242,7 @@ class _Deletion(Deferred[None]):
         if self._replicas.low_watermark(partition) >= target:
             self.on_passed(partition)
         else:
-            partition.start_waiters.add(partition.log.log_start_offset, self)
+            partition.start_waiters.append((partition.log.log_start_offset, self))
             later(self._replicas.save_start(partition))
         return ErrorCode.NONE
 

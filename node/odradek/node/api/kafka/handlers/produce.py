@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from contextlib import closing
-from dataclasses import replace
 from functools import partial
 from struct import pack
 from typing import cast
@@ -23,7 +23,7 @@ from odradek.common.slices import Steps, Wait, begin, finish, release, run
 from odradek.common.work_time import running
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
-from odradek.node.dataplane.produce import SMALL_BYTES, Records
+from odradek.node.dataplane.produce import SMALL_BYTES, PartitionWrite, Records
 from odradek.node.dataplane.produce_pipeline import Pipeline, collect_produce, receive_produces
 from odradek.node.dataplane.produce_runs import BATCHES_MAX, Run
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
@@ -208,23 +208,13 @@ class _PendingProduce(Deferred[Outcome]):
     def _append(
         self, partition: LocalPartition, records: Records | None, checked: Validated | Rejected | None
     ) -> None:
-        if partition.is_closed and isinstance(checked, Rejected):
-            self._results.append(AppendResult(checked.error))
-            return
-        result, waits = self._node.produce.append(
-            self,
-            partition,
-            records,
-            self._acks,
-            self._timeout_ms,
-            self._version,
-            self._bulk,
-            checked,
-            self._verified,
-        )
-        if waits:
+        write = PartitionWrite()
+        write.partition, write.batches, write.checked = partition, [records or bytearray()], checked
+        write.terms, write.version = (self._acks, self._timeout_ms), self._version
+        has_lease = self._node.replicas.is_lease_held
+        if self._node.produce.append(deque([write]), has_lease, self, self._bulk, self._verified) is None:
             self._waiting[partition] = len(self._results)
-        self._results.append(result)
+        self._results.append(write.result)
 
     def on_passed(self, partition: LocalPartition) -> None:
         if self._waiting.pop(partition, None) is not None and not self._waiting:
@@ -233,7 +223,7 @@ class _PendingProduce(Deferred[Outcome]):
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         at = self._waiting.get(partition)
         if at is not None:
-            self._results[at] = replace(self._results[at], error=error)
+            self._results[at] = self._results[at]._replace(error=error)
             self.on_passed(partition)
 
     def expire(self) -> None:
@@ -249,7 +239,7 @@ class _PendingProduce(Deferred[Outcome]):
     def _respond(self) -> Steps[None]:
         results = self._results
         for at in self._timed_out:
-            results[at] = replace(results[at], error=ErrorCode.REQUEST_TIMED_OUT)
+            results[at] = results[at]._replace(error=ErrorCode.REQUEST_TIMED_OUT)
             yield
         self.resolve(
             (yield from _outcome(self._node, self.context, self._version, self._acks, self._topics, results))
