@@ -28,7 +28,6 @@ from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.fetch_reads import aborted_transactions, check_refused, read_for_consumer
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PurgePoint
 from odradek.storage.log.region import Region
 
@@ -274,8 +273,10 @@ class FetchReader:
         if not (limit or is_first) or (is_throttled and not throttle.may_send(partition, fetch.replica_id)):
             return read
         on_ready = fetch.on_read_ready if fetch.disk_waits_left else None
-        read_log = PartitionLog.read if is_follower else read_for_consumer
-        records = read_log(partition.log, offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room)
+        if (local := partition.log.local) is None:  # `read` has tried to load it
+            return PartitionRead(asked, ErrorCode.KAFKA_STORAGE_ERROR)
+        limits = offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room
+        records = local.read(*limits) if is_follower else read_for_consumer(partition.log, *limits)
         if records is None:
             return read if fetch.skips_cold else None
         if isinstance(records, int):
@@ -310,7 +311,7 @@ class FetchReader:
         if is_throttled:
             throttle.on_sent(partition, fetch.replica_id, len(records))
         if is_follower and records:
-            if offset < partition.log.purge_point.offset:
+            if offset < local.purge_point.offset:
                 read.purge_point = partition.purge_point_for(fetch.replica_id, offset)
             before, times = partition.sent.get(fetch.replica_id, (-1, 0))
             times = times + 1 if before == offset else 1

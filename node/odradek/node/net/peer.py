@@ -137,11 +137,11 @@ class PeerConnection(asyncio.BufferedProtocol):
         return self._reader.get_buffer()
 
     def buffer_updated(self, nbytes: int) -> None:
-        if self._claim is not None:
-            self._claim.hold(self._claim.size + nbytes)
         if (frame := self._reader.sole_frame(nbytes)) is not None:
             self._take(keep(frame))
             return
+        if self._claim is not None:
+            self._claim.hold(self._claim.size + nbytes)
         self._reader.buffer_updated(nbytes)
         self._turn_bytes += nbytes
         try:
@@ -348,7 +348,7 @@ class PeerChannel:
     """Sends encoded requests of one API to one node, one after the other, and gives each response to a callback.
 
     The requests of _BORROWED_S share one connection of the pool and one timer, so a timeout may come that much later.
-    `claim` counts the responses against the memory limit, without ever waiting. Its owner releases it."""
+    `claim` counts a response that arrives in pieces against the memory limit. Its owner releases it."""
 
     def __init__(
         self, peers: Peers, node_id: int, key: int, version: int, timeout_ms: int, claim: MemoryClaim

@@ -124,15 +124,14 @@ class Replica:
 
     def advance(self) -> bool:
         """On a leader, raise the high watermark to the offset that all in-sync replicas have. True if it moved."""
-        end = self.offsets.acknowledgeable_end
-        if end <= self.offsets.high_watermark or not self.is_leader:
-            return False
+        end, before = self.offsets.log_end, self.offsets.high_watermark
         for follower in self._counted:
             if follower.log_end_offset < end:
                 end = follower.log_end_offset
-        if end <= self.offsets.high_watermark or not self.has_enough_replicas or self._awaits_image:
+        if end <= before or not self.is_leader or not self.has_enough_replicas or self._awaits_image:
             return False
-        assert end <= self.offsets.log_end, f"high watermark {end} is past the log end: {self.offsets}"
+        if (end := min(end, self.offsets.acknowledgeable_end)) <= before:
+            return False
         self.offsets.high_watermark = end
         return True
 

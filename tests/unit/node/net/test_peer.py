@@ -142,8 +142,8 @@ async def test_closing_fails_what_is_under_way():
             await waiting
 
 
-def channel_of(peers, timeout_ms=5_000, memory=None):
-    claim = MemoryClaim(memory or MemoryLimit(1))
+def channel_of(peers, timeout_ms=5_000):
+    claim = MemoryClaim(MemoryLimit(1))
     return PeerChannel(peers, 7, BrokerHeartbeatRequest.INFO.key, 1, timeout_ms, claim)
 
 
@@ -187,26 +187,17 @@ async def test_a_request_that_a_channel_gives_up_leaves_no_answer_in_the_pool():
         assert await ask(peers) == 0 and not answer.done()
 
 
-async def test_a_response_is_counted_and_does_not_wait_for_memory():
-    memory = MemoryLimit(1)
-    async with running() as (_, peers):
-        channel = channel_of(peers, memory=memory)
-        answer = decode(BrokerHeartbeatResponse, 1, await send(channel))
-        channel.reset()
-        await ask(peers)
-    assert memory.used_bytes == sum(map(len, encode_response_frame(1, answer.INFO.key, 1, answer)))
-
-
-async def test_a_large_response_is_read_over_several_turns():
+async def test_a_large_response_is_read_over_several_turns_and_counted_without_waiting_for_memory():
     transport, connection = Mock(is_closing=lambda: False), PeerConnection(memoryview(bytearray(1 << 18)))
     connection.connection_made(transport)
+    connection.send(1, 17, b"", MemoryClaim(memory := MemoryLimit(1)), Mock())
     connection.get_buffer(0)[:4] = (50 << 20).to_bytes(4)
     for _ in range(5):
         if not transport.pause_reading.called:
             connection.buffer_updated(len(connection.get_buffer(0)))
     assert transport.pause_reading.called and not transport.resume_reading.called
     await asyncio.sleep(0)
-    assert transport.resume_reading.called
+    assert transport.resume_reading.called and memory.used_bytes == 1 << 20
 
 
 async def test_a_break_shows_before_the_event_loop_has_read_it(monkeypatch):

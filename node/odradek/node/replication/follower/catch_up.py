@@ -25,7 +25,6 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log import large_batches
 from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PurgePoint
 from odradek.storage.log.truncation import repair, start_over, truncate
 from odradek.storage.segment.gaps import from_offset
@@ -70,10 +69,9 @@ class CatchUp:
         """Append the records of a successful Fetch response, and adopt its log start offset and high watermark.
 
         A `bulk` writer's fsyncs yield to others. `purge_point` is up to where the leader has removed tombstones."""
-        offsets = partition.log.offsets
         if (
             records
-            and (purge_point or partition.log.purge_point.offset > offsets.log_end)
+            and (purge_point or partition.log.purge_point.offset > partition.log.offsets.log_end)
             and (step := (yield from self._follow_purges(partition, purge_point, log_start_offset)))
         ):
             return step
@@ -82,7 +80,8 @@ class CatchUp:
         for piece in () if not records else (records,) if is_short else _pieces(records):
             if moved:
                 yield
-            start = _earlier_start(partition.log, piece)
+            offsets = partition.log.offsets
+            start = _earlier_start(offsets.log_end, piece) if offsets.log_end == offsets.log_start else None
             if start is not None and (
                 yield from start_over(partition.log, start, partial(self._on_cut, partition))
             ):
@@ -225,10 +224,8 @@ class CatchUp:
         return ApplyResult.MOVED if has_moved else ApplyResult.RETRY
 
 
-def _earlier_start(store: PartitionLog, records: Buffer) -> int | None:
-    """Return where the first batch begins if the log is empty and starts inside that batch, as the leader's may."""
-    if not 0 < (end := store.offsets.log_end) == store.offsets.log_start:
-        return None
+def _earlier_start(end: int, records: Buffer) -> int | None:
+    """Return where the first batch begins if an empty log at `end` starts inside that batch, as the leader's may."""
     try:
         first = parse_header(from_offset(records, end))
     except InvalidBatchError:

@@ -205,8 +205,8 @@ class ReplicaFetcher:
 
     def _on_durable(self, partition: LocalPartition) -> None:
         """Ask for more of the partition, if all of its log is on disk now."""
-        store = partition.log
-        if partition in self._unsynced and store.log_end_offset <= store.offsets.acknowledgeable_end:
+        offsets = partition.log.offsets
+        if partition in self._unsynced and offsets.log_end <= offsets.acknowledgeable_end:
             del self._unsynced[partition]
             self._report(partition, self._states[partition])
             self._fetch()
@@ -225,12 +225,13 @@ class ReplicaFetcher:
             self._source.by_kind[followed.kind].follow(partition, followed)
             return
         store = partition.log
+        last_epoch = store.latest_epoch  # loads the log if necessary
         start = store.durable_start_offset if store.offsets.log_start else 0
         if start < store.offsets.log_start and partition not in self._unsaved_starts:
             self._unsaved_starts[partition] = store.offsets.log_start
             slices.later(store.save_start_offset())
         self.session.set_position(
-            followed, partition.replica.leader_epoch, store.log_end_offset, store.latest_epoch, start
+            followed, partition.replica.leader_epoch, store.offsets.log_end, last_epoch, start
         )
         until_ms = followed.held_until_ms
         if self._ports.throttle.is_set:
@@ -330,8 +331,9 @@ class ReplicaFetcher:
                 other._fetch()
         if isinstance(answer, Exception):
             self._on_failure(answer)
-        else:
-            self._applying = slices.begin(self._take_response(answer), 0)
+        elif (rest := slices.begin(self._take_response(answer), 0)) and not rest.done():
+            self._applying = rest
+            self._claim.hold(len(answer))
 
     def _take_response(self, body: memoryview) -> Steps[None]:
         try:
@@ -346,7 +348,8 @@ class ReplicaFetcher:
         except Exception as error:
             self._on_failure(error)
             return
-        self._claim.hold(0)
+        if self._claim.size:
+            self._claim.release()
         if out_of_range:
             self._finding_ranges = asyncio.get_running_loop().create_task(self._find_ranges(out_of_range))
         else:

@@ -208,5 +208,6 @@ class FetchSessionHandler:
     # -- inside
 
     def _make_ready(self, followed: FetchState) -> None:
-        self.hold(followed)
+        if followed.is_delayed or followed.key in self.sent:
+            self.hold(followed)
         (self._changed if followed.key in self._forgotten else self._to_add)[followed.key] = followed
