@@ -55,6 +55,7 @@ _HANDLERS = "tests/unit/node/api/kafka/handlers/test_transactions.py"
 _STREAMS_PROTOCOL = "tests/unit/node/groups/streams/test_protocol.py"
 _WAL = "tests/unit/raft/store/test_wal.py"
 _JOURNAL = "tests/unit/storage/log/test_journal.py"
+_PENDING_ACCEPTS = "tests/unit/node/gateway/queue/test_pending_accepts.py"
 _CONSUMERS, _STREAMS = ("consumer_groups",), ("streams_groups",)
 _SHARE, _WORKERS = ("share_groups",), ("queue_workers",)
 _IMPATIENT = ("impatient_clients", "separate_roles")
@@ -151,6 +152,8 @@ MUTANTS = [
     Mutant(share.share_claim_counts_as_a_delivery, 30, conditions=_WORKERS),
     Mutant(share.share_accept_confirmed_to_a_stream_that_lost_its_lock, 30, conditions=_WORKERS),
     Mutant(share.share_unseen_message_uses_a_delivery, 30, conditions=_WORKERS),
+    Mutant(share.share_pending_accepts_without_a_bound, scenario=_PENDING_ACCEPTS),
+    Mutant(share.share_stream_ends_before_its_lingering_accepts, scenario=_PENDING_ACCEPTS),
     Mutant(share.share_end_of_a_deleted_queue_forgotten, 30, conditions=_WORKERS),
     Mutant(edges.sessions_of_the_controllers_own_setting, 40, conditions=("settings_that_differ",)),
     Mutant(

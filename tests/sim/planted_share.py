@@ -306,6 +306,15 @@ def share_unseen_message_uses_a_delivery(patch: Patches) -> None:
     patch.setattr(Settler, "abandon", lambda self, _, **how: original(self, self._held.next_id, **how))
 
 
+def share_pending_accepts_without_a_bound(patch: Patches) -> None:
+    patch.setattr(Settler, "freed_credit", property(lambda self: self._accepting))
+
+
+def share_stream_ends_before_its_lingering_accepts(patch: Patches) -> None:
+    original = Settler.flush
+    patch.setattr(Settler, "flush", lambda self, *_: original(self, 0))
+
+
 def share_end_of_a_deleted_queue_forgotten(patch: Patches) -> None:
     async def at_the_start(*_: Any) -> list[int]:
         return [0]

@@ -330,7 +330,8 @@ class QueueConsumer(Generic[V, K]):
 
     def _decoded(self, message: QueueMessage) -> QueueMessage[V, K] | None:
         try:
-            return QueueMessage(*self._decode(ConsumerRecord(*message[:7])), *message[7:])
+            decoded = self._decode(record := ConsumerRecord(*message[:7]))
+            return message if decoded is record else QueueMessage(*decoded, *message[7:])
         except DeserializationError as error:
             log.error("%s, so it is a dead letter", error.message)
             self._settle(message, Disposition(pb.OUTCOME_REJECT, None, _short(error.message)))

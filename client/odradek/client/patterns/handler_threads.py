@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import threading
 import weakref
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from queue import SimpleQueue
@@ -21,12 +22,15 @@ class HandlerThreads:
 
     def __init__(self) -> None:
         self._calls: _Calls = SimpleQueue()
-        self._idle = threading.Semaphore(0)
+        self._idle: deque[None] = deque()
+        """An item for each idle thread: a semaphore without the cost of its lock."""
         weakref.finalize(self, self._calls.put, None)
 
     def submit(self, function: Callable[[], T]) -> Future[T]:
         """Start a function that does not raise. The future cannot be cancelled."""
-        if not self._idle.acquire(blocking=False):
+        try:
+            self._idle.pop()
+        except IndexError:
             _HandlerThread(target=_work, name="odradek handler", args=(self._calls, self._idle)).start()
         future: Future[T] = Future()
         future.set_running_or_notify_cancel()
@@ -44,10 +48,10 @@ class _HandlerThread(threading.Thread):
         super().run()
 
 
-def _work(calls: _Calls, idle: threading.Semaphore) -> None:
+def _work(calls: _Calls, idle: deque[None]) -> None:
     while (call := calls.get()) is not None:
         result = call[0]()
-        idle.release()  # before the result, so that calls that follow each other use one thread
+        idle.append(None)  # before the result, so that calls that follow each other use one thread
         call[1].set_result(result)
         del call, result
     calls.put(None)

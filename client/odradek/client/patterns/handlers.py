@@ -15,7 +15,7 @@ import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import CancelledError, Future, wait
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from types import FrameType
 from typing import Any, Final, NamedTuple, Self, TypeVar
 
@@ -35,6 +35,7 @@ _LOOP_CALLS: Final = ("get_running_loop", "get_event_loop", "_get_event_loop", "
 _PROOFS: Final = 3
 """A plain function is written for the event loop if so many calls have worked only there, and none in a thread."""
 _ERROR_CHARACTERS_MAX: Final = 2_000
+_NO_LIMIT: Final = nullcontext()
 _thread = threading.local()
 _caller: contextvars.ContextVar[asyncio.Task[Any] | None] = contextvars.ContextVar("caller", default=None)
 """In the task of a handler, the task that awaits it."""
@@ -133,6 +134,8 @@ class HandlerRunner:
         loop, task = asyncio.get_running_loop(), asyncio.current_task()
         context = contextvars.copy_context()
         call = self.submit(lambda: context.run(_run, loop, handler, argument))
+        ended = asyncio.Event()
+        call.add_done_callback(lambda _: loop.is_closed() or loop.call_soon_threadsafe(ended.set))
         limit_s = None if timeout_ms is None else timeout_ms / 1000 + GRACE_S
         late = "%r exceeds attempt_timeout_ms: the attempt fails unless it ends within %g s"
         timer = (
@@ -142,8 +145,9 @@ class HandlerRunner:
         )
         self.in_thread.add(task)
         try:
-            async with asyncio.timeout(limit_s):
-                return await asyncio.wrap_future(call)
+            async with _NO_LIMIT if limit_s is None else asyncio.timeout(limit_s):
+                await ended.wait()
+            return call.result()
         except TimeoutError:
             if call.done():  # the loop was blocked
                 return call.result()
@@ -181,14 +185,14 @@ class _LoopWatch:
 
 async def _completed(returned: Any, timeout_ms: int | None) -> Any:
     """Return what a handler has returned, after awaiting it if that is needed."""
-    if inspect.isasyncgen(returned):
-        returned = _listed(returned)
     if not inspect.isawaitable(returned):
-        return returned
+        if not inspect.isasyncgen(returned):
+            return returned
+        returned = _listed(returned)
     caller, context = asyncio.current_task(), contextvars.copy_context()
     context.run(_caller.set, caller)
     was_cancelled = _is_cancelled(caller)
-    async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
+    async with _NO_LIMIT if timeout_ms is None else asyncio.timeout(timeout_ms / 1000):
         try:
             # In a task of its own, a handler that cancels its task does not cancel the caller.
             outcome = await asyncio.create_task(outcome_of(returned), context=context)

@@ -19,6 +19,7 @@ from odradek.client.patterns import (
     running,
 )
 from odradek.client.patterns.dead_letters import attempts_of
+from odradek.node.gateway.queue.settler import Settler
 from odradek.testing import Broker
 
 
@@ -40,6 +41,29 @@ def worker_of(broker, handler, **settings):
 async def reasons(broker, count):
     letters = await broker.wait_for_records("dlq.jobs", count)
     return {one.value: dict(one.headers)["__dlq.errors.message"].decode() for one in letters}
+
+
+async def test_a_worker_goes_on_while_accepts_are_pending_and_stops_when_they_are_stored(broker, monkeypatch):
+    may_store, ask = asyncio.Event(), Settler._ask
+
+    async def held_up(*arguments):
+        await may_store.wait()
+        return await ask(*arguments)
+
+    monkeypatch.setattr(Settler, "_ask", held_up)
+    monkeypatch.setattr("odradek.client.consumer.stream.CLOSE_TIMEOUT_S", 0)
+    await publish(broker, *[b"x"] * 5)
+    worker = worker_of(broker, lambda _: None, concurrency=1)
+    work = asyncio.create_task(worker.run())
+    await until(lambda: worker.counts.done == 5)
+    worker.stop()
+    await asyncio.wait([work], timeout=0.1)
+    assert not work.done()
+    may_store.set()
+    await work
+    async with broker.admin() as admin:
+        counts = (await admin.describe_queue("jobs")).counts
+    assert counts.ready == counts.in_progress == 0
 
 
 async def test_a_worker_creates_its_queue_retries_and_makes_dead_letters(broker):

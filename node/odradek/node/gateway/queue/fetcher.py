@@ -12,7 +12,7 @@ displaces the one that waits.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -22,7 +22,7 @@ from odradek.node.gateway.queue.held import PartitionId
 from odradek.node.gateway.queue.membership import ShareMember
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
-from odradek.node.share.suspects import NO_TRIALS, TAKES_ALL
+from odradek.node.share.suspects import HARMLESS, NO_TRIALS, TAKES_ALL
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import ShareFetchRequest, ShareFetchResponse
 
@@ -31,6 +31,8 @@ ANY_EPOCH: Final = 1
 _CLOSE: Final = -1
 _RECORD_LIMIT: Final = 1
 _BRIEF_WAIT_MS: Final = 500
+_SHARE_MIN: Final = 32
+"""Credit is not split further among ready leaders. Each part is freed and split again, down to a fetch per message."""
 _LATE_S: Final = 1.0
 """How long a closing stream waits for an acquisition that the end of its session has not ended."""
 
@@ -48,9 +50,21 @@ class Acquisition:
     answered_s: float = 0.0
     give_up: asyncio.TimerHandle | None = None
     """Set once it is being taken back."""
+    parts: list[tuple[PartitionId, ShareFetchResponse.PartitionData]] = field(default_factory=list)
+    """What the response has acquired. `count` is the number of these offsets, and `risk` the highest among them."""
+    count: int = 0
+    risk: int = HARMLESS
 
-    def parts(self) -> Iterator[tuple[PartitionId, ShareFetchResponse.PartitionData]]:
-        return iter(()) if self.task.cancelled() else _parts(self.task.result())
+    def on_response(self, response: ShareFetchResponse) -> None:
+        self.answered_s, size = after(0), 0
+        for topic in response.responses:
+            for one in topic.partitions:
+                if one.acquired_records:
+                    self.parts.append(((topic.topic_id, one.partition_index), one))
+                    self.risk, size = max(self.risk, one.risk), size + len(one.records or b"")
+                for acquired in one.acquired_records:
+                    self.count += acquired.last_offset + 1 - acquired.first_offset
+        self.claim.hold(RECORD_COPIES * size)
 
 
 @dataclass(slots=True, eq=False)
@@ -59,6 +73,8 @@ class _LeaderSession:
 
     node_id: int
     partitions: list[PartitionId] = field(default_factory=list)
+    topics: list[ShareFetchRequest.FetchTopic] = field(default_factory=list)
+    """The same partitions, as each request names them."""
     is_ready: bool = False
     """The leader has said that it has records, or has filled the last acquisition."""
     retry_at_s: float = 0.0
@@ -88,7 +104,7 @@ class ShareFetcher:
         self._home = next((self._sessions[node_id] for node_id in by_leader), None)
         for session in self._sessions.values():
             if (partitions := by_leader.get(session.node_id, [])) != session.partitions:
-                session.partitions, session.is_ready = partitions, False
+                session.partitions, session.topics, session.is_ready = partitions, _topics(partitions), False
                 self._ask_anew(session)
 
     def set_caution(self, caution: int) -> None:
@@ -109,14 +125,12 @@ class ShareFetcher:
         for session in self._sessions.values():
             if session.watch is not None and session.watch.done():
                 response, session.watch = session.watch.result(), None
-                session.is_ready |= any(one.has_records for _, one in _parts(response))
+                session.is_ready |= any(one.has_records for one in _parts(response))
                 self._check(session, response, is_useful=session.is_ready)
             if (acquisition := session.acquisition) is not None and acquisition.task.done():
-                ranges = (each for _, one in acquisition.parts() for each in one.acquired_records)
-                count = sum(one.last_offset + 1 - one.first_offset for one in ranges)
                 if not acquisition.task.cancelled():
-                    self._check(session, acquisition.task.result(), is_useful=count > 0)
-                session.acquisition, session.is_ready = None, count >= acquisition.most
+                    self._check(session, acquisition.task.result(), is_useful=acquisition.count > 0)
+                session.acquisition, session.is_ready = None, acquisition.count >= acquisition.most
                 self.reserved -= acquisition.most
                 if acquisition.give_up is not None:
                     acquisition.give_up.cancel()
@@ -125,7 +139,7 @@ class ShareFetcher:
 
     def _check(self, session: _LeaderSession, response: ShareFetchResponse, *, is_useful: bool) -> None:
         """Raise for an error that lasts. After another, pause unless the response has brought something."""
-        parts: list[Any] = [response, *(one for _, one in _parts(response))]
+        parts: list[Any] = [response, *_parts(response)]
         for part in parts:
             if part.error_code:
                 error = ErrorCode(part.error_code)
@@ -133,7 +147,7 @@ class ShareFetcher:
                     raise ConsumeError(error, part.error_message)
                 if not is_useful:
                     session.retry_at_s = after(RETRY_PAUSE_S)
-        if session.retry_at_s > after(0):
+        if session.retry_at_s:
             self._loop.call_at(session.retry_at_s, self._end_pause, session)
 
     def _end_pause(self, session: _LeaderSession) -> None:
@@ -142,6 +156,8 @@ class ShareFetcher:
 
     def send_fetches(self, room: int, max_bytes: int) -> None:
         """Acquire up to `room` messages in all, and take back what is reserved beyond that."""
+        if not (room or self.reserved):
+            return
         usable = [
             one
             for one in self._sessions.values()
@@ -168,7 +184,8 @@ class ShareFetcher:
             if one.acquisition is None and (one is self._home if may_wait else one.is_ready)
         ]
         for position, session in enumerate(takers):
-            if (most := -((self.reserved - room) // (len(takers) - position))) > 0:
+            free = room - self.reserved
+            if (most := min(free, max(_SHARE_MIN, free // (len(takers) - position)))) > 0:
                 # Only one at a time may bring a trial. The others wait briefly, or they would overlook one.
                 is_second = any(one.acquisition and one.acquisition.caution < NO_TRIALS for one in usable)
                 caution = max(self._caution, NO_TRIALS if is_second else TAKES_ALL)
@@ -192,11 +209,6 @@ class ShareFetcher:
         return task
 
     def _request(self, session: _LeaderSession, most: int, wait_ms: int, max_bytes: int) -> ShareFetchRequest:
-        topics: list[ShareFetchRequest.FetchTopic] = []
-        for topic_id, index in session.partitions:
-            if not topics or topics[-1].topic_id != topic_id:
-                topics.append(ShareFetchRequest.FetchTopic(topic_id=topic_id))
-            topics[-1].partitions.append(ShareFetchRequest.FetchPartition(partition_index=index))
         return ShareFetchRequest(
             share_session_epoch=ANY_EPOCH,
             caution=self._caution,
@@ -206,15 +218,14 @@ class ShareFetcher:
             max_records=most,
             batch_size=most,
             share_acquire_mode=_RECORD_LIMIT,
-            topics=topics,
+            topics=session.topics,
         )
 
     async def _acquire(self, acquisition: Acquisition, request: ShareFetchRequest) -> ShareFetchResponse:
         if self._memory.is_tight:
             await acquisition.claim.reserved(RECORD_COPIES * request.max_bytes, "own share fetch")
         response = await self._fetch(acquisition.leader, request)
-        acquisition.answered_s = after(0)
-        acquisition.claim.hold(RECORD_COPIES * sum(len(one.records or b"") for _, one in _parts(response)))
+        acquisition.on_response(response)
         return response
 
     async def _fetch(self, leader: int, request: ShareFetchRequest) -> ShareFetchResponse:
@@ -248,9 +259,14 @@ class ShareFetcher:
                 session.acquisition.claim.release()
 
 
-def _parts(response: ShareFetchResponse) -> Iterator[tuple[PartitionId, ShareFetchResponse.PartitionData]]:
-    return (
-        ((topic.topic_id, one.partition_index), one)
-        for topic in response.responses
-        for one in topic.partitions
-    )
+def _topics(partitions: list[PartitionId]) -> list[ShareFetchRequest.FetchTopic]:
+    topics: list[ShareFetchRequest.FetchTopic] = []
+    for topic_id, index in partitions:
+        if not topics or topics[-1].topic_id != topic_id:
+            topics.append(ShareFetchRequest.FetchTopic(topic_id=topic_id))
+        topics[-1].partitions.append(ShareFetchRequest.FetchPartition(partition_index=index))
+    return topics
+
+
+def _parts(response: ShareFetchResponse) -> list[ShareFetchResponse.PartitionData]:
+    return [one for topic in response.responses for one in topic.partitions]

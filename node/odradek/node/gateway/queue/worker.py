@@ -31,7 +31,7 @@ from odradek.node.gateway.queue.trials import PATIENCE_S, Trials, spread
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import Router, after
-from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryLimit
 from odradek.node.security.authorization.access import Access
 from odradek.node.share.queue import LEASE_MS
 from odradek.node.share.suspects import RETRIAL
@@ -57,6 +57,7 @@ _CLAIMS_S: Final = 2.0
 """How long a stream that resumes waits for the answers to its claims, before it goes on without them."""
 _DRAIN_S: Final = 0.7
 """How long a stream of a stopping node waits for its acquisitions, and then for its acknowledgements."""
+_STEPS_OF_A_BATCH: Final = 3
 _OF_NODE: Final = (ErrorCode.BROKER_NOT_AVAILABLE, ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
 log = logging.getLogger(__name__)
@@ -200,7 +201,8 @@ class StreamWorker:
     async def run(self, waking: Limiter) -> None:
         """Serve the stream until the client half-closes it. Raises ConsumeError. A disconnect cancels it."""
         await run(self.on_acls())
-        self._raise_failure()
+        if self._failure is not None:
+            raise self._failure
         resumed = await self._resume() if self._settings.stream_number else None
         try:
             await self._member.join(only_existing=self._settings.follows_topics)
@@ -213,9 +215,10 @@ class StreamWorker:
         await self._write(pb.ReceiveResponse(joined=self._joined, resumed=resumed))
         while not self._is_ending:
             self._awake.clear()
-            if self._is_handing_over:
-                await self._hand_over()
-            self._raise_failure()
+            if self._failure is not None:
+                if self._is_handing_over:
+                    await self._hand_over()
+                raise self._failure
             if self._told is not self._joined:
                 self._told = self._joined
                 await self._write(pb.ReceiveResponse(joined=self._joined))
@@ -281,7 +284,7 @@ class StreamWorker:
 
     def _next_acquisition(self) -> Acquisition | None:
         while (acquisition := self._fetcher.take_answered()) is not None:
-            if self._retrial or all(one.risk < RETRIAL for _, one in acquisition.parts()):
+            if self._retrial or acquisition.risk < RETRIAL:
                 return acquisition
             self._retrial = acquisition
         if (retrial := self._retrial) is not None:
@@ -376,10 +379,6 @@ class StreamWorker:
             self._joined, self._followed = joined, None
             self._wake()
 
-    def _raise_failure(self) -> None:
-        if self._failure is not None:
-            raise self._failure
-
     @property
     def _room(self) -> int:
         """How many messages may be acquired."""
@@ -440,10 +439,11 @@ class StreamWorker:
 
     async def _deliver(self, acquisition: Acquisition) -> None:
         """Send the acquired messages, in as many responses as their size needs."""
-        readers = [(key, AcquiredReader(one)) for key, one in acquisition.parts() if one.acquired_records]
+        readers = [(key, AcquiredReader(one)) for key, one in acquisition.parts]
+        unpaused = _STEPS_OF_A_BATCH if acquisition.claim.size <= SMALL_BYTES else 0
         try:
             while readers and not self._is_ending and (self._failure is None or self._is_handing_over):
-                if deliveries := await run_if_long(self._fill(acquisition, readers)):
+                if deliveries := await run_if_long(self._fill(acquisition, readers), unpaused):
                     # The results come first: they have freed the credit for these messages.
                     results = self._response(self.settler.take_results()).SerializeToString()
                     await self._write(b"".join((results, *deliveries)))
