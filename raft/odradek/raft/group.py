@@ -247,7 +247,7 @@ class RaftGroup:
         change the members. A node that lacks entries is not elected. Without a known leader nothing happens."""
         raft = self.raft
         if self._failure is None and raft.leader_id not in (NO_NODE, raft.node_id):
-            self.receive(TimeoutNow(raft.leader_id, raft.node_id, raft.term))
+            self.receive(TimeoutNow(raft.leader_id, raft.node_id, raft.term), self._context.now_ms())
 
     def status(self) -> Status:
         """Return the group's leader and indexes and, on the leader, the progress of the members."""
@@ -280,9 +280,9 @@ class RaftGroup:
         """False once the group has stopped, and while it stores a snapshot from the leader."""
         return self._failure is None and not self._installing
 
-    def receive(self, message: Message) -> None:
+    def receive(self, message: Message, now_ms: int) -> None:
         if self._failure is None:
-            self.raft.step(message, self._context.now_ms())
+            self.raft.step(message, now_ms)
             self._context.wake(self)
 
     def on_peer_lost(self, node_id: int) -> None:

@@ -61,7 +61,7 @@ class SharedHeartbeats:
                 responses.append((group_id, response))
                 may_wait = may_wait and not message.read_round
             else:
-                group.receive(message)
+                group.receive(message, now_ms)
         if responses:
             peer = responses[0][1].to
             may_wait = may_wait and peer not in self._held

@@ -67,6 +67,13 @@ class TestOneNode:
         assert asyncio.get_running_loop().time() == 0
 
     @in_virtual_time
+    async def test_a_commit_of_more_than_one_ready_is_applied_without_a_further_input(self):
+        group, machine = await open_one(host_on(new_disk()))
+        group.raft.config = replace(group.raft.config, apply_bytes_max=1)
+        await asyncio.wait_for(group.propose_many([b"aa", b"bb", b"cc"]), 1)
+        assert machine.items == [b"aa", b"bb", b"cc"]
+
+    @in_virtual_time
     async def test_a_log_that_one_node_founds_has_a_history_of_its_own(self):
         disk = new_disk()
         host = host_on(disk)

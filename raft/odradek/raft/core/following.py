@@ -108,7 +108,7 @@ class FollowerState:
                 return None
             self._unwritten_bytes += sum(len(entry.data) + WAITING_ENTRY_BYTES for entry in new)
         answer = answer_append(self._log, self._membership, message, self.damaged)
-        if isinstance(answer, AppendRejected):
+        if isinstance(answer, AppendRejected) or (self.is_writable and not self.damaged):
             return answer
         if self.damaged and is_refilled(self._log, min(message.commit, answer.index), message.term):
             self.damaged = False

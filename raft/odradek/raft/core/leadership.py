@@ -95,7 +95,13 @@ class LeaderState:
 
     @property
     def next_deadline(self) -> int | None:
-        deadline = self.replication.next_deadline
+        """The time of the next heartbeat or quorum check, which need followers, or of a transfer's end."""
+        replication = self.replication
+        deadline = (
+            min(replication.heartbeat_deadline_ms, replication.quorum_deadline_ms)
+            if replication.progress
+            else None
+        )
         if self.transfer_to == NO_NODE:
             return deadline
         transfer_ms = self._transfer_deadline_ms

@@ -430,7 +430,8 @@ class Raft:
             self._become_follower(self.term, now_ms)
         assert self.leader_id in (NO_NODE, leader_id), (self.term, self.leader_id, leader_id)
         self.leader_id = leader_id
-        self._election.on_leader_contact(leader_id, now_ms)
+        if not self._election.extend_contact(now_ms):
+            self._election.on_leader_contact(leader_id, now_ms)
 
     def _campaign(self, now_ms: int) -> None:
         """Start a pre-vote. The term is raised only if that shows that an election can be won."""

@@ -61,11 +61,6 @@ class RaftReplicator:
         self.heartbeat_deadline_ms = _next_beat(now_ms, config)
         self.quorum_deadline_ms = now_ms + config.election_timeout_ms
 
-    @property
-    def next_deadline(self) -> int | None:
-        """The time of the next heartbeat or quorum check; None for a leader without followers."""
-        return min(self.heartbeat_deadline_ms, self.quorum_deadline_ms) if self.progress else None
-
     def on_configuration(self, now_ms: int) -> None:
         """Start to replicate to new members, and mark removed ones as departing."""
         members = self._membership.configuration.members

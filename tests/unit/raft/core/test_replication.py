@@ -72,7 +72,7 @@ def test_a_heartbeat_promises_no_more_than_the_follower_holds():
     replication.progress[2].on_accepted(2)
     assert [(beat.to, beat.commit) for beat in replication.heartbeats(140, 0)] == [(2, 2), (3, 0)]
     # On the grid that all groups of a node share.
-    assert replication.next_deadline == 200
+    assert replication.heartbeat_deadline_ms == 200
 
 
 def test_an_answer_to_a_heartbeat_finds_out_about_lost_appends():

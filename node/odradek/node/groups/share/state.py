@@ -231,12 +231,18 @@ def _replaced(old: list[ShareRange], cleared: Sequence[int], new: Collection[Sha
         low, high = bisect_right(ranges, first, key=_END), bisect_left(ranges, end, key=_FIRST)
         kept = []
         if low < high and ranges[low].first < first:
-            kept.append(before := copy(ranges[low]))
-            before.end = first
+            kept.append(_part(ranges[low], ranges[low].first, first))
         if low < high and ranges[high - 1].end > end:
-            kept.append(after := copy(ranges[high - 1]))
-            after.first = end
+            kept.append(_part(ranges[high - 1], end, ranges[high - 1].end))
         ranges[low:high] = kept
     for one in new:
         ranges.insert(bisect_left(ranges, one.first, key=_FIRST), one)
     return ranges
+
+
+def _part(whole: ShareRange, first: int, end: int) -> ShareRange:
+    part = ShareRange()  # `copy` takes several times as long
+    for field in ShareRange.FIELDS:
+        setattr(part, field.name, getattr(whole, field.name))
+    part.first, part.end = first, end
+    return part
