@@ -482,7 +482,7 @@ class SharePartition:
 
     def serve_soon(self) -> None:
         self.empty_until_ms = 0
-        if not self._will_serve and (self.fetches or self.watchers):
+        if not self._will_serve and (self.fetches or self.watchers or self._waiting):
             self._will_serve = True
             asyncio.get_running_loop().call_soon(self.wake)
 
@@ -496,7 +496,7 @@ class SharePartition:
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
         self.empty_until_ms = 0
-        return bool(self.fetches or self.watchers) or not self.is_led
+        return bool(self.fetches or self.watchers or self._waiting) or not self.is_led
 
     def wake(self) -> None:
         """Give ready records to the fetch that has waited longest. That brings the next one's turn."""
@@ -504,10 +504,10 @@ class SharePartition:
         if not self.is_led:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)
             return
+        if self._waiting and not self.fetches:  # only lingering fetches are left to take the records
+            self._request_store(self)
         for fetch in list(self.fetches):
             if fetch.attempt(self) or not self._is_refusing:
-                if self._waiting and not self.fetches:  # the lingering fetches are next
-                    self._request_store(self)
                 return
         woken = 0
         for watcher in list(self.watchers):

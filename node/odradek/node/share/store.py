@@ -2,7 +2,8 @@
 
 One request is in flight at a time. It carries the changes of all partitions that wait, so that many acknowledgements
 share one entry of the Raft log and one sync. Those of a fetch that would be parked anyway *linger*: they leave with
-the next request, or after `LINGER_MS`. Else a queue whose workers keep up would need a sync for each message.
+the next request, when a record finds no parked fetch, or after `LINGER_MS`. Else a queue whose workers keep up would
+need a sync for each message.
 """
 
 from __future__ import annotations

@@ -1,0 +1,75 @@
+"""When acknowledgements are stored, and what members hear if that fails."""
+
+import asyncio
+
+import pytest
+from tests.support.in_process.share_members import ACCEPT, ShareMember, counts, make_queue, publish
+
+from odradek.node.groups.share.state import ShareStates
+from odradek.node.share import partition, store
+from odradek.node.share.partition import SharePartition
+
+
+@pytest.fixture
+async def member(indexed, monkeypatch):
+    """A member that holds offset 0."""
+    monkeypatch.setattr(partition, "_OWNED_MS", 600_000)
+    await make_queue(indexed)
+    await publish(indexed, {})
+    holder = ShareMember(indexed)
+    assert await holder.offsets() == [0]
+    await counts(indexed, "ready")
+    assert stored_open(indexed) == [0]
+    return holder
+
+
+def stored_open(kafka):
+    (states,) = kafka.node.coordinators.read(ShareStates, "q").groups["q"].values()
+    return [offset for one in states[0].ranges for offset in range(one.first, one.end)]
+
+
+async def test_lingering_ends_when_a_record_finds_no_parked_fetch(member, monkeypatch):
+    monkeypatch.setattr(store, "LINGER_MS", 600_000)
+    kafka, other = member.kafka, ShareMember(member.kafka, "b")
+    assert await other.nothing()
+    parked = asyncio.create_task(other.offsets(1))
+    await kafka.until(lambda: kafka.node.shares.loaded("q", (member.topic_id, 0)).fetches)
+    lingering = asyncio.create_task(member.offsets(1, acks=[(0, 0, ACCEPT)]))
+    await asyncio.sleep(0.01)
+    await publish(kafka, {})
+    assert await parked == [1]
+    await asyncio.sleep(0.02)
+    assert stored_open(kafka) == [0]
+    await publish(kafka, {})
+    assert await asyncio.wait_for(lingering, 5) == [2] and 0 not in stored_open(kafka)
+
+
+async def test_a_stalled_write_fails_its_acknowledgement_and_still_counts_later(indexed, monkeypatch):
+    monkeypatch.setattr(store, "_TIMEOUT_S", 0.2)
+    await make_queue(indexed)
+    await publish(indexed, {}, {})
+    member = ShareMember(indexed)
+    assert await member.offsets() == [0, 1]
+    await counts(indexed, "ready")
+    assert stored_open(indexed) == [0, 1]
+    shard = indexed.node.coordinators.shard("q").log
+    shard.may_apply = False
+    assert await asyncio.wait_for(member.acknowledge((0, 0, ACCEPT)), 5) != "NONE"
+    assert await asyncio.wait_for(member.acknowledge((1, 1, ACCEPT)), 5) != "NONE"
+    shard.load()
+    await indexed.until(lambda: not stored_open(indexed))
+
+
+async def test_a_write_that_the_log_refuses_is_repeated(member, monkeypatch):
+    log = member.kafka.node.coordinators.shard("q").log
+    propose, refused = log.propose, [bytes(log.raft.config.proposal_bytes_max + 1)]
+    monkeypatch.setattr(log, "propose", lambda data: propose(refused.pop() if refused else data))
+    assert await member.acknowledge((0, 0, ACCEPT)) == "NONE"
+    assert not refused and not stored_open(member.kafka)
+
+
+@pytest.mark.parametrize("method", ["next_update", "on_stored"])
+async def test_a_bug_in_storing_leaves_no_member_waiting(member, monkeypatch, caplog, method):
+    monkeypatch.setattr(SharePartition, method, lambda _: 1 / 0)
+    assert await member.acknowledge((0, 0, ACCEPT)) == "UNKNOWN_SERVER_ERROR"
+    assert not member.kafka.node.shares.groups and "could not be stored" in caplog.text
