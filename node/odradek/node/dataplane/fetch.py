@@ -317,18 +317,20 @@ class FetchOperation(FetchParams):
                     unchanged[asked.partition] = read
         # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
         is_all_unknown = unknown == len(watch.session.partitions if watch else self._asked)
-        is_answer = not is_cold and (must_answer or self._is_due or size >= min_bytes or is_all_unknown)
-        if is_answer:
+        if not is_cold and (must_answer or self._is_due or size >= min_bytes or is_all_unknown):
             yield from self._take(reads)
             return True
         self._found_bytes, self._was_cold = size, is_cold
         self.disk_waits_left -= is_cold
+        if size or len(reads) > STEPS_AT_ONCE:
+            yield from self._discard(reads)
+        return False
+
+    def _discard(self, reads: list[PartitionRead]) -> Steps[None]:
         while reads:
-            if (read := reads.pop()).records:
-                reader.discard(self, read)
+            self._fetches.reader.discard(self, reads.pop())
             if len(reads) >= STEPS_AT_ONCE:
                 yield
-        return False
 
     def _take(self, reads: list[PartitionRead]) -> Steps[None]:
         """Move reads to the response, unless an incremental one may omit them. Update metrics and fetch session."""

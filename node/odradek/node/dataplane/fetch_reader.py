@@ -106,19 +106,17 @@ class FetchReader:
         self._internal_topics = internal_topics
         self._replication = replication
         self._replicas = replication.replicas
-        self._opened = replication.replicas.opened()
         self._topic_name = topic_name
 
     def look_up(self, fetch: FetchParams, asked: FetchPartition) -> Steps[None] | None:
         """Resolve the partition before its first read. If it is not open, return a generator that loads its log."""
-        topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
-        if topic is None:
-            return None
-        partition = self._opened.get((topic, asked.wanted.partition))
+        by_id, index, replicas = fetch.version >= FIRST_WITH_TOPIC_IDS, asked.wanted.partition, self._replicas
+        partition = replicas.by_key.get((asked.topic_id if by_id else asked.topic, index))
         if partition is None:
-            return self._replicas.prepare(topic, asked.wanted.partition)
-        if partition.replica.is_leader and not self._replicas.updates:  # spares `read` the same look-up
-            asked.partition = partition
+            topic = self._topic_name(asked.topic_id) if by_id else asked.topic
+            return None if topic is None else replicas.prepare(topic, index)
+        if partition.replica.is_leader and not (replicas.updates or replicas.deletions.pending):
+            asked.partition = partition  # spares `read` the same look-up
         return None
 
     def read(

@@ -208,7 +208,7 @@ class Replicas:
             if was_leader:
                 self._fail_soon(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             elif is_new:
-                self._wake_soon(partition, INVALIDATED)
+                self.note_change(partition, INVALIDATED)
             return is_new
         partition.on_durable = None
         before = replica.high_watermark
@@ -220,15 +220,11 @@ class Replicas:
             replica.epoch_start_offset, is_new=is_new, is_followed=is_followed
         )
         if is_new:
-            self._wake_soon(partition, INVALIDATED)
+            self.note_change(partition, INVALIDATED)
         self.after_isr_change(partition, advanced=replica.high_watermark > before)
         if replica.followers and replica.high_watermark < replica.log_end_offset:
-            self._watch_lag(partition)  # there may be no further append to start the lag check
+            self._on_behind(partition)  # there may be no further append to start the lag check
         return is_new
-
-    def _watch_lag(self, partition: LocalPartition) -> None:
-        if not partition.is_lag_watched:
-            self._on_behind(partition)
 
     def after_isr_change(self, partition: LocalPartition, *, advanced: bool) -> None:
         """Complete the waiting writes that are committed now, and fail the others if the ISR is too small."""
@@ -291,8 +287,9 @@ class Replicas:
             self.advance(partition)
         if replica.followers:
             replica.on_local_append(base_offset, self._ports.monotonic())
-            self._wake_soon(partition, APPENDED)
-            self._watch_lag(partition)
+            self.note_change(partition, APPENDED)
+            if not partition.is_lag_watched:
+                self._on_behind(partition)
 
     def _on_flushed(self, partition: LocalPartition, _: PartitionLog) -> None:
         replica = partition.replica
@@ -315,13 +312,13 @@ class Replicas:
             self.acknowledgements.fail_if_deposed(partition, waiters)
         while waiters and waiters[0][0] <= offsets.high_watermark:
             waiters.pop(0)[1].on_passed(partition)
-        self._wake_soon(partition, HW_ADVANCED)
+        self.note_change(partition, HW_ADVANCED)
 
     def delete_before(self, partition: LocalPartition, offset: int) -> ErrorCode:
         """Advance a leader's log start offset, and answer the followers' parked fetches so that they learn of it."""
         error = partition.log.advance_log_start_offset(offset)
         if error is ErrorCode.NONE:
-            self._wake_soon(partition, START_MOVED)
+            self.note_change(partition, START_MOVED)
         return error
 
     def save_start(self, partition: LocalPartition) -> Steps[None]:
@@ -343,10 +340,7 @@ class Replicas:
 
     def note_change(self, partition: LocalPartition, change: int) -> None:
         """Wake the parked fetches of a partition after a change to its log, given as flags such as START_MOVED."""
-        self._wake_soon(partition, change)
-
-    def _wake_soon(self, partition: LocalPartition, change: int) -> None:
-        if not self.watchers.has(partition):
+        if partition not in self.watchers.by_partition:
             return  # a Fetch that arrives later reads before it waits
         if not self._changed:
             self._ports.call_soon(self._wake_fetches)
@@ -354,18 +348,21 @@ class Replicas:
 
     def _wake_fetches(self) -> None:
         changed, self._changed = self._changed, {}
-        begin(self._wake(changed), _UNPAUSED_WAKE_STEPS)
+        begin(self._wake(changed), 0)
 
     def _wake(self, changed: dict[LocalPartition, int]) -> Steps[None]:
         woken: dict[FetchWaiter, None] = {}
+        steps = 0
         for partition, change in changed.items():
-            for watcher in self.watchers.of(partition):
+            for watcher in list(self.watchers.by_partition.get(partition, ())):
                 if watcher.on_change(partition, change):
                     woken[watcher] = None
-                yield
+                if (steps := steps + 1) > _UNPAUSED_WAKE_STEPS:
+                    yield
         for watcher in woken:
             watcher.wake()
-            yield
+            if (steps := steps + 1) > _UNPAUSED_WAKE_STEPS:
+                yield
 
     # -- image and failures
 
@@ -448,7 +445,7 @@ class Replicas:
         waiting = (partition.produce_waiters, partition.durable_waiters, partition.start_waiters)
         waiters = [waiter for queue in waiting for waiter in queue.take_all()]
         self._fail_waiters_soon(partition, waiters, error)
-        self._wake_soon(partition, INVALIDATED)
+        self.note_change(partition, INVALIDATED)
 
     def _fail_waiters_soon(
         self, partition: LocalPartition, waiters: Sequence[OffsetWaiter], error: ErrorCode

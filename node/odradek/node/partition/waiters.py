@@ -12,6 +12,7 @@ from odradek.common.slices import Steps
 
 W = TypeVar("W")
 P = TypeVar("P")
+_PARTITIONS_PER_STEP: Final = 32
 
 # The changes of a watched partition. They are flags, because several may happen in one turn of the event loop.
 APPENDED: Final = 1
@@ -47,10 +48,10 @@ class OffsetWaiters(list[tuple[int, W]]):
 class PartitionWatchers(Generic[P, W]):
     """A two-way index of which Fetch requests and fetch sessions watch which partitions."""
 
-    __slots__ = ("_by_partition", "_partitions_of")
+    __slots__ = ("_partitions_of", "by_partition")
 
     def __init__(self) -> None:
-        self._by_partition: dict[P, dict[W, None]] = {}
+        self.by_partition: dict[P, dict[W, None]] = {}
         self._partitions_of: dict[W, dict[P, None]] = {}
 
     def __len__(self) -> int:
@@ -58,7 +59,7 @@ class PartitionWatchers(Generic[P, W]):
 
     def add(self, watcher: W, partition: P) -> None:
         self._partitions_of.setdefault(watcher, {})[partition] = None
-        self._by_partition.setdefault(partition, {})[watcher] = None
+        self.by_partition.setdefault(partition, {})[watcher] = None
 
     def remove(self, watcher: W, partition: P) -> None:
         watched = self._partitions_of.get(watcher)
@@ -69,20 +70,14 @@ class PartitionWatchers(Generic[P, W]):
                 del self._partitions_of[watcher]
 
     def discard(self, watcher: W) -> Steps[None]:
-        """Remove a watcher from all its partitions, yielding after each. Until the end it may still be notified."""
-        for partition in self._partitions_of.pop(watcher, ()):
+        """Remove a watcher from all its partitions. Until the end it may still be notified."""
+        for number, partition in enumerate(self._partitions_of.pop(watcher, ()), 1):
             self._forget(partition, watcher)
-            yield
+            if not number % _PARTITIONS_PER_STEP:
+                yield
 
     def _forget(self, partition: P, watcher: W) -> None:
-        watchers = self._by_partition[partition]
+        watchers = self.by_partition[partition]
         del watchers[watcher]
         if not watchers:
-            del self._by_partition[partition]
-
-    def has(self, partition: P) -> bool:
-        return partition in self._by_partition
-
-    def of(self, partition: P) -> list[W]:
-        watchers = self._by_partition.get(partition)
-        return list(watchers) if watchers else []
+            del self.by_partition[partition]

@@ -137,8 +137,12 @@ def skip_tags(data: Buffer, position: int, end: int) -> int:
 
 def read_tag(data: Buffer, position: int, end: int, previous: int) -> tuple[int, int, int]:
     """Reads the tag and size of one tagged field. Returns them and the position of its value."""
-    tag, position = read_uvarint(data, position)
-    size, position = read_uvarint(data, position)
+    tag, size = data[position], data[position + 1]
+    if tag < 128 and size < 128:
+        position += 2
+    else:
+        tag, position = read_uvarint(data, position)
+        size, position = read_uvarint(data, position)
     if tag <= previous:
         raise DecodeError(f"tag {tag} after tag {previous}")
     if size > end - position:

@@ -241,7 +241,7 @@ class PartitionLog:
     @property
     def latest_epoch(self) -> int:
         """The leader epoch of the last batch, -1 if there is none."""
-        return self.epochs.cache.latest_epoch if self._existing() is not None else -1
+        return self.epochs.cache.latest_epoch if self.local or self._existing() else -1
 
     @property
     def purge_point(self) -> PurgePoint:

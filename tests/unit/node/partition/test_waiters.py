@@ -24,12 +24,12 @@ def test_a_watcher_of_many_partitions_is_forgotten_in_all():
     watchers.add(1, "p")
     watchers.add(1, "q")
     watchers.add(2, "q")
-    assert watchers.of("q") == [1, 2]
+    assert [*watchers.by_partition.get("q", ())] == [1, 2]
     list(watchers.discard(1))
-    assert watchers.of("p") == [] and watchers.of("q") == [2]
+    assert [*watchers.by_partition.get("p", ())] == [] and [*watchers.by_partition.get("q", ())] == [2]
     list(watchers.discard(2))
     list(watchers.discard(2))
-    assert len(watchers) == 0 and not watchers._by_partition
+    assert len(watchers) == 0 and not watchers.by_partition
 
 
 def test_one_partition_of_a_watcher_may_be_let_go():
@@ -38,6 +38,6 @@ def test_one_partition_of_a_watcher_may_be_let_go():
     watchers.add(1, "q")
     watchers.remove(1, "p")
     watchers.remove(1, "p")
-    assert watchers.of("p") == [] and watchers.of("q") == [1]
+    assert [*watchers.by_partition.get("p", ())] == [] and [*watchers.by_partition.get("q", ())] == [1]
     watchers.remove(1, "q")
-    assert len(watchers) == 0 and not watchers._by_partition
+    assert len(watchers) == 0 and not watchers.by_partition

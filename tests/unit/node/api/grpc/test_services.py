@@ -365,9 +365,9 @@ async def test_a_fetch_names_where_it_diverges_and_a_nearer_replica(cluster, cli
 async def test_a_cancelled_fetch_leaves_nothing_waiting(cluster, client):
     name, replicas = await cluster.topic([client.node_id]), client.node.replicas
     waiting = asyncio.create_task(client.ask("Fetch", partitions=[at(name)], max_wait_ms=60_000))
-    await until(lambda: replicas.watchers.has(replicas.find(name, 0)))
+    await until(lambda: replicas.watchers.by_partition.get(replicas.find(name, 0)))
     waiting.cancel()
-    await until(lambda: not replicas.watchers.has(replicas.find(name, 0)))
+    await until(lambda: not replicas.watchers.by_partition.get(replicas.find(name, 0)))
 
 
 async def test_metadata_has_grpc_addresses_and_creates_topics_on_request(cluster, client):

@@ -192,12 +192,7 @@ class _FetchReply(FetchOperation, Reply):
     def on_answer(self) -> None:
         self.route.complete(self)
 
-    def encode(self) -> Sequence[Buffer] | None:
-        if len(self.reads) <= _PARTITIONS_PER_STEP and not self.error and (packed := self._pack()):
-            for read in self.reads:
-                if (partition := read.asked.partition) is not None:
-                    partition.traffic.fetches += 1
-            return packed
+    def _encode_message(self) -> Sequence[Buffer] | None:
         self.outcome = FetchResponse()
         return super().encode()
 
@@ -209,12 +204,12 @@ class _FetchReply(FetchOperation, Reply):
                 yield from slices.release(topic.partitions)
         return buffers
 
-    def _pack(self) -> list[Buffer] | None:
-        """Pack a response that has only offsets and records. Returns None for any other.
+    def encode(self) -> Sequence[Buffer] | None:
+        """Pack a short response that has only offsets and records. Any other is encoded as a message.
 
         No array has more than 126 elements, so each element increments the last byte of its array's count."""
-        if self.request.include_outcomes:
-            return None
+        if self.error or self.request.include_outcomes or len(self.reads) > _PARTITIONS_PER_STEP:
+            return self._encode_message()
         version = self.version
         is_flexible = version >= _FIRST_FLEXIBLE
         aborted = 0 if self.request.isolation_level == READ_COMMITTED else -1
@@ -228,7 +223,7 @@ class _FetchReply(FetchOperation, Reply):
         buffers: list[Buffer] = []
         for read in self.reads:
             if read.end_offset < 0 or read.aborted or read.purge_point:
-                return None
+                return self._encode_message()
             asked = read.asked
             records: Any = read.records  # the connection takes a Region among the buffers
             if topic != (key := asked.topic_id if version >= FIRST_WITH_TOPIC_IDS else asked.topic):
@@ -263,6 +258,9 @@ class _FetchReply(FetchOperation, Reply):
         _SIZE.pack_into(head, 0, closed_bytes + len(out) - 4)
         if out:
             buffers.append(out)
+        for read in self.reads:
+            if (partition := read.asked.partition) is not None:
+                partition.traffic.fetches += 1
         return buffers
 
 

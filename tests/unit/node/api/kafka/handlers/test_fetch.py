@@ -219,7 +219,10 @@ def test_a_partition_that_found_no_room_comes_first_next_time(world, session, ro
 def test_what_a_session_forgets_or_ends_is_not_watched(world, session):
     forgotten = [FetchRequest.ForgottenTopic(topic="t", partitions=[1])]
     world.fetch(session=(session, 1), forgotten_topics_data=forgotten)
-    assert [world.replicas.watchers.has(world.partition("t", index)) for index in (0, 1)] == [True, False]
+    assert [world.partition("t", index) in world.replicas.watchers.by_partition for index in (0, 1)] == [
+        True,
+        False,
+    ]
     world.fetch(session=(session, -1))
     assert len(world.replicas.watchers) == 0
 
@@ -317,5 +320,5 @@ async def test_a_long_fetch_that_is_given_up_ends_its_session(world, monkeypatch
     if not is_displaced:
         outcome.deferred.abandon()
     assert world.fetch(session=(1, 1)).response.error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
-    await until(lambda: not world.replicas.watchers._by_partition, pause_s=0)
+    await until(lambda: not world.replicas.watchers.by_partition, pause_s=0)
     assert outcome.done == is_displaced and world.reads.call_count < 10
