@@ -42,7 +42,7 @@ def draw_request(random, world):
         at(ends[topic, index] + choice([-20, -2, -1, -1, 0, 1]), index, topic, last_epoch=choice([-1, 0]))
         for topic, index in places
     ]
-    sessions = [(one.session_id, one.epoch) for one in world.node.fetch._watches][-2:]
+    sessions = [(one.session_id, one.epoch) for one in world.node.fetch.watches][-2:]
     request = fetch_request(asked, choice([(0, -1), (0, 0), *sessions]), isolation_level=choice([0, 1]))
     request.replica_id, request.replica_state = replica_id, FetchRequest.ReplicaState(replica_id=replica_id)
     return request, random.randint(4, 18)
