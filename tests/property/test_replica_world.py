@@ -38,7 +38,7 @@ def _high_watermark_over_the_isr_alone(patch: pytest.MonkeyPatch) -> None:
 
 
 def _acknowledge_before_the_leaders_sync(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(PartitionOffsets, "acknowledgeable_end", property(lambda self: self.log_end))
+    patch.setattr(PartitionOffsets, "waits_for_sync", property(lambda _: False, lambda *_: None))
 
 
 def _join_one_record_early(patch: pytest.MonkeyPatch) -> None:

@@ -126,7 +126,7 @@ class Node:
         self._loop = asyncio.get_running_loop()
         self._effective = EffectiveConfigs(config)
         self.certificates = Certificates(lambda: self.node_config)
-        self.access = Access(config, lambda: self.image, ports.wall_ms)
+        self.access = Access(config, lambda: self.controller.image, ports.wall_ms)
         self.quotas = Quotas(
             lambda: self.node_config, lambda: self.image, self.monotonic_ms, self.access.is_node
         )

@@ -124,15 +124,16 @@ class Replica:
 
     def advance(self) -> bool:
         """On a leader, raise the high watermark to the offset that all in-sync replicas have. True if it moved."""
-        end, before = self.offsets.log_end, self.offsets.high_watermark
+        offsets = self.offsets
+        end = offsets.durable_end if offsets.waits_for_sync else offsets.log_end
         for follower in self._counted:
             if follower.log_end_offset < end:
                 end = follower.log_end_offset
-        if end <= before or not self.is_leader or not self.has_enough_replicas or self._awaits_image:
+        if end <= offsets.high_watermark or not self.is_leader:
             return False
-        if (end := min(end, self.offsets.acknowledgeable_end)) <= before:
+        if not self.has_enough_replicas or self._awaits_image:
             return False
-        self.offsets.high_watermark = end
+        offsets.high_watermark = end
         return True
 
     # -- leadership

@@ -29,7 +29,7 @@ COUNTED_MS_MAX: Final = 1_000
 """The most time that counts between two checks, so that a pause of the process is not taken for a hanging disk."""
 TRIAL_FILE: Final = ".odradek-room"
 _RECENT_MEASURES: Final = 15
-_BLOCK_BYTES: Final = 4096
+BLOCK_BYTES: Final = 4096
 
 logger = logging.getLogger(__name__)
 
@@ -80,7 +80,7 @@ class Writability:
 
     def admit(self, size: int, part: float) -> None:
         """Raise DiskFullError unless `size` more bytes of records leave that `part` of the headroom free."""
-        self.allowance -= size + _BLOCK_BYTES
+        self.allowance -= size + BLOCK_BYTES
         if self.allowance >= 0 and not self._disk.is_short:
             return
         self.allowance = 0

@@ -24,13 +24,14 @@ Invariants:
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Final
 
 from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.disk.flusher import Flusher, OnFailure, PathSync
+from odradek.storage.disk.flusher import FlushedLog, Flusher, OnFailure, PathSync
 from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskSyncError, File, error_of_sync
 from odradek.storage.disk.sync_queue import SyncQueue
 from odradek.storage.disk.worker import Worker
@@ -54,6 +55,8 @@ _ZEROS_MIN: Final = 4096
 _ZEROS_MAX: Final = 256 * 1024
 """A journal file doubles in size when it needs room, by at most this many zeros beyond the new frame."""
 
+Report = tuple[FlushedLog, int, int]
+"""A log, and the end offset and generation to report to it."""
 _Covered = dict[str, dict[int, int]]
 """For each log with entries: the base offsets of their segments, each with the number of its newest frame."""
 
@@ -89,6 +92,8 @@ class Journal:
         """The entries of the next frame, which is written when the flusher begins a round."""
         self._frame = 1
         self._synced_frame = 0
+        self._waiting: deque[tuple[int, Report]] = deque()
+        """The logs that wait for nothing but a frame, with its number. The flusher knows only the journal."""
         self._covered: _Covered = {}
         self._checkpointed: _Covered | None = None
         """What the older file covers, while its checkpoint runs."""
@@ -103,11 +108,16 @@ class Journal:
 
     def on_directory_failed(self) -> None:
         self.is_failed = True
+        self._waiting.clear()
 
     # appending
 
-    def add(self, name: str, topic_id: bytes, base_offset: int, position: int, data: Buffer) -> File | None:
-        """Copy bytes that were written to a segment. Returns the file to sync for them, or None to sync the segment."""
+    def add(
+        self, name: str, topic_id: bytes, base_offset: int, position: int, data: Buffer, report: Report | None
+    ) -> File | None:
+        """Copy bytes that were written to a segment. Returns the file to sync for them, or None to sync the segment.
+
+        If they are copied, the `report` is made when they and all earlier submissions are durable."""
         size = len(data)
         if size > self._write_bytes or (len(self._entries) >= self._room and not self._begin_file()):
             return None
@@ -121,6 +131,8 @@ class Journal:
             self._covered[name] = {base_offset: frame}
         if not position:
             self._covered[name][FOLDER] = frame
+        if report is not None:
+            self._waiting.append((frame, report))
         if is_first and file is not None:
             self._flusher.submit(self, frame, 0, file)
         return file
@@ -129,6 +141,15 @@ class Journal:
         """Called by the flusher when the frames up to the number `end_offset` are synced."""
         if end_offset > self._synced_frame:
             self._synced_frame = end_offset
+        waiting, failure = self._waiting, None
+        while waiting and waiting[0][0] <= end_offset:
+            log, offset, generation = waiting.popleft()[1]
+            try:
+                log.on_flushed(offset, generation)
+            except Exception as error:  # the other logs must not wait for ever
+                failure = failure or error
+        if failure is not None:
+            raise failure
 
     def _begin_file(self) -> bool:
         """Begin a new file, and checkpoint the full one. Returns False if the journal cannot take entries now."""
@@ -299,7 +320,7 @@ class Journal:
     def _sync_files(self) -> Steps[None]:
         frame, files = self._frame - 1, [PathSync(self._disk, path) for path in self._paths]
         yield from self._syncs.sync(*files, self._directory)
-        self.on_flushed(frame, 0)
+        self._synced_frame = max(self._synced_frame, frame)  # no reports: earlier submissions may be unsynced
         self._write_and_submit()  # so that a corrupt revocation is not taken for a torn one
 
     def revoke_deleted(self, name: str) -> None:

@@ -124,7 +124,7 @@ class LocalLog:
         self.prerequisites: list[Callable[[], Steps[None]]] = []
         """The syncs that must end, in this order, before the next append or roll. Each may run more than once."""
         self.room = self.room_until_ms = 0
-        """How many more bytes of plain batches, with timestamps up to `room_until_ms`, need no `make_room`.
+        """How many more bytes and offsets, with timestamps up to `room_until_ms`, the active segment surely takes.
 
         Whatever could make an append wait or roll sets it to 0."""
         self.is_truncating = False
@@ -214,7 +214,7 @@ class LocalLog:
             position = active.append_joined(joined, interval)
         end = offsets.log_end = active.next_offset
         self.ahead = None
-        self.room = 0 if active.is_just_indexed else self.room - size
+        self.room -= size
         if self._is_followed and (joined or len(headers) == 1) and HEADER_SIZE < size <= SMALL_WRITE_BYTES:
             log_dir.recent_writes.add(active, base_offset, records)
         growth = log_dir.growth
@@ -223,12 +223,14 @@ class LocalLog:
         if not offsets.waits_for_sync:
             return
         if is_covered:
-            file = log_dir.journal.add(self.name, self.topic_id, active.base_offset, position, records)
+            report = None if self._unsynced else (self, end, self.segments.generation)
+            file = log_dir.journal.add(
+                self.name, self.topic_id, active.base_offset, position, records, report
+            )
             if file is not None:
                 self._covered = end
-                if not self._unsynced:  # the journal is all that these records need
+                if report is not None:
                     self._submitted = end
-                    log_dir.flusher.submit(self, end, self.segments.generation, file)
                     return
                 self._journal_file = file
         self.submit(bulk)

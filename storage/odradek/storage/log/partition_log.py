@@ -30,7 +30,7 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import DiskError
-from odradek.storage.disk.writability import Headroom
+from odradek.storage.disk.writability import BLOCK_BYTES, Headroom
 from odradek.storage.log.epoch_checkpoint import StoredEpochs
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.local_log import LocalLog
@@ -63,8 +63,8 @@ QUICK_BYTES: Final = 128 * 1024
 """Recovery scans this many bytes so quickly that no file is written to spare it the work."""
 _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
 _NEWEST_PRODUCE: Final = 13
-_ROOM_BYTES: Final = 4096
-"""The most bytes that follow an append without another `make_room`. `Writability.admit` counts them in advance."""
+_ROOM_BYTES: Final = 64 * 1024
+"""The most bytes that a log takes between two full checks, and so before it notices that the disk's reserve is used."""
 _new_tuple: Final = tuple.__new__  # skips a named tuple's constructor, which is in Python
 
 
@@ -87,6 +87,8 @@ class AppendResult(NamedTuple):
 
 Produced = bytearray | memoryview | list[bytearray | memoryview] | None
 """What a leader appends: one batch in a writable buffer, or a list of batches, of which it appends all or none."""
+_NO_FAULT: Final = False, (), None
+"""The last fields of the result of an append."""
 _NOT_PLAIN: Final = AppendResult(ErrorCode.INVALID_RECORD)
 """The result for a list in which a batch needs more than `plain_batches` does. The caller appends each alone."""
 _UNAVAILABLE: Final = AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
@@ -423,9 +425,9 @@ class PartitionLog:
         batches = records if isinstance(records, list) else [records or bytearray()]
 
         # One call checks all batches of the usual kind (see `plain_batches`). Any other gets the full validation.
-        joined = (
-            None if checked else join_plain(batches, base_offset, leader_epoch, now_ms, self._plain_limits)
-        )
+        joined = None
+        if checked is None:
+            joined = join_plain(batches, base_offset, leader_epoch, now_ms, self._plain_limits)
         if joined is not None:
             data, headers, end_offset, newest_ms, _, later_offsets, _ = joined
             append_ms, attributes = NO_TIMESTAMP, 0
@@ -443,17 +445,21 @@ class PartitionLog:
             end_offset, newest_ms, attributes = header.last_offset + 1, header.written_ms, header.attributes
             headers, later_offsets = [header], b""
 
-        size, last_offset = len(data), end_offset - 1
+        size, last_offset, writability = len(data), end_offset - 1, self.log_dir.writability
+        allowance = writability.allowance - size - BLOCK_BYTES
         try:
-            has_room = joined is not None and size <= local.room and newest_ms <= local.room_until_ms
-            if not has_room or self.log_dir.writability.allowance < _ROOM_BYTES:
-                if later_offsets and size > config.segment_bytes:
-                    return _NOT_PLAIN
+            if (
+                joined is not None
+                and size <= local.room
+                and newest_ms <= local.room_until_ms
+                and allowance >= 0
+            ):
+                writability.allowance = allowance
+            elif later_offsets and size > config.segment_bytes:
+                return _NOT_PLAIN
+            else:
                 headroom = Headroom.REPLICATION if attributes & CONTROL else Headroom.PRODUCE
                 self.make_room(local, size, last_offset, newest_ms, now_ms, headroom)
-                if joined is not None and size < _ROOM_BYTES and self.is_ready:
-                    room, local.room_until_ms = room_of(local.active, config, self._jitter_ms)
-                    local.room = min(room, size + _ROOM_BYTES)
             if leader_epoch != self.epochs.cache.latest_epoch:
                 self.epochs.assign(local, leader_epoch, base_offset)
             local.append(data, headers, joined, config.index_interval_bytes, bulk)
@@ -467,21 +473,8 @@ class PartitionLog:
             self.update_first_unstable()
         if self.queue is not None or not offsets.waits_for_sync:
             self._schedule_upkeep(local, now_ms)
-        return _new_tuple(
-            AppendResult,
-            (
-                _NONE,
-                base_offset,
-                last_offset,
-                append_ms,
-                offsets.log_start,
-                size,
-                later_offsets,
-                False,
-                (),
-                None,
-            ),
-        )
+        fields = _NONE, base_offset, last_offset, append_ms, offsets.log_start, size, later_offsets
+        return _new_tuple(AppendResult, fields + _NO_FAULT)
 
     def _check(
         self,
@@ -563,7 +556,7 @@ class PartitionLog:
         newest_ms, attributes, last_offset = NO_TIMESTAMP, 0, headers[-1].last_offset
         for header in headers:
             attributes |= header.attributes
-            newest_ms = max(newest_ms, header.written_ms)
+            newest_ms = max(newest_ms, header.written_ms if header.attributes else header.max_timestamp)
         try:
             self.make_room(local, size, last_offset, newest_ms, now_ms, Headroom.REPLICATION)
             for header in headers:
@@ -577,8 +570,9 @@ class PartitionLog:
         self.producers.unsaved_bytes += size
         if attributes & (TRANSACTIONAL | CONTROL) or offsets.first_unstable is not None:
             self.update_first_unstable()
-        self._schedule_upkeep(local, now_ms)
-        return AppendResult(_NONE, base_offset, last_offset, log_start_offset=offsets.log_start)
+        if self.queue is not None or not offsets.waits_for_sync:
+            self._schedule_upkeep(local, now_ms)
+        return AppendResult(_NONE, base_offset, last_offset, NO_TIMESTAMP, offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> Steps[ErrorCode]:
         """Durably adopt the leader's purge point, the offset up to which compaction removed tombstones."""
@@ -598,8 +592,11 @@ class PartitionLog:
         self, local: LocalLog, size: int, last_offset: int, newest_ms: int, now_ms: int, headroom: float
     ) -> None:
         """Check the free space, roll if necessary, and open the active file. A DiskError changes nothing."""
-        local.room = 0
         self.log_dir.writability.admit(size, headroom)
+        is_dense = last_offset - self.offsets.log_end < size  # then `room` counts its offsets too
+        if is_dense and size <= local.room and 0 <= newest_ms <= local.room_until_ms:
+            return
+        local.room = 0
         if local.prerequisites:
             finish(local.settle())
         if local.is_sealed or must_roll(
@@ -611,6 +608,9 @@ class PartitionLog:
             local.open_active()
         if local.needs_purge_file:
             local.write_purge_point(local.purge_point)
+        if is_dense and 3 * size < _ROOM_BYTES and self.is_ready:
+            room, local.room_until_ms = room_of(local.active, self.config, self._jitter_ms)
+            local.room = min(room, _ROOM_BYTES)
 
     def roll(self, local: LocalLog, now_ms: int, bulk: Hashable = None) -> None:
         """Begin a new segment at the log end, unless the active one is empty. A DiskFullError changes nothing."""

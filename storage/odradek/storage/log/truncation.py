@@ -162,4 +162,5 @@ class _Truncation:
         if local.offsets.durable_end < end:
             local.submit()
         local.is_sealed |= end < log.high_watermark and not fully
+        local.room = 0
         self._on_cut()

@@ -327,7 +327,7 @@ class Segment:
         if position <= 0 or self._since_entry > index_interval_bytes or len(tail.offsets) >= MAX_BATCHES:
             first = parse_header(data)
             self.append_all(data, (first,), index_interval_bytes)
-            self._since_entry += len(data) - first.size
+            self._since_entry += len(data) - first.batch_length - LOG_OVERHEAD
         else:  # nothing needs the first header
             self._size = (self.file or self.open()).append((data,))
             self._since_entry += len(data)

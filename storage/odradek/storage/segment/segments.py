@@ -55,12 +55,19 @@ def must_roll(
 
 
 def room_of(segment: Segment, config: LogConfig, jitter_ms: int) -> tuple[int, int]:
-    """Return how many bytes of plain batches, and up to which timestamp, need no roll until the next index entry."""
+    """Return how many bytes and offsets, and up to which timestamp, can be appended before `must_roll` may hold."""
     first = segment.first_timestamp
     if first is None or first < 0:
         return 0, 0
-    offsets_left = MAX_RELATIVE_OFFSET - segment.next_offset + segment.base_offset  # each takes several bytes
-    return min(config.segment_bytes - segment.size, offsets_left), first + config.max_segment_ms - jitter_ms
+    entries_left = config.segment_index_bytes // TIME_ENTRY_SIZE - max(
+        len(segment.offsets), len(segment.times)
+    )
+    room = min(
+        config.segment_bytes - segment.size,
+        MAX_RELATIVE_OFFSET - segment.next_offset + segment.base_offset,
+        (entries_left - 2) * config.index_interval_bytes,
+    )
+    return room, first + config.max_segment_ms - jitter_ms
 
 
 def roll_jitter_ms(topic: str, partition: int, config: LogConfig) -> int:
