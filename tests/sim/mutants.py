@@ -198,6 +198,11 @@ MUTANTS = [
         journal.journal_keeps_deleted_segments,
         scenario=f"{_JOURNAL}::test_a_compacted_segment_is_not_overwritten",
     ),
+    Mutant(
+        journal.journal_reports_the_next_frame_too,
+        scenario=f"{_JOURNAL}::test_a_round_reports_only_the_appends_of_its_own_frames",
+    ),
+    Mutant(journal.room_outlasts_a_prerequisite, scenario="tests/unit/storage/log/test_room.py"),
     Mutant(journal.journal_keeps_deleted_logs, scenario=f"{_JOURNAL}::test_a_deleted_log_stays_deleted"),
     Mutant(
         journal.journal_used_before_a_deletion_is_synced,

@@ -62,3 +62,15 @@ def journal_trusts_the_page_cache_after_a_failed_sync(patch: Patches) -> None:
 
 def journal_checksums_not_compared(patch: Patches) -> None:
     patch.setattr(journal_format, "crc32c", lambda data: 0)
+
+
+def journal_reports_the_next_frame_too(patch: Patches) -> None:
+    original = Journal.on_flushed
+    patch.setattr(
+        Journal, "on_flushed", lambda self, frame, generation: original(self, frame + 1, generation)
+    )
+
+
+def room_outlasts_a_prerequisite(patch: Patches) -> None:
+    """So that an append does not wait for the sync of a truncation."""
+    patch.setattr(LocalLog, "require", lambda self, prerequisite: self.prerequisites.append(prerequisite))

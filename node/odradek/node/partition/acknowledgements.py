@@ -1,4 +1,4 @@
-"""Acknowledges the writes that wait in a partition, as soon as they cannot be lost.
+"""Decides when the writes that wait in a partition cannot be lost. `Replicas.advance` acknowledges acks=all.
 
 `acks=1` waits until the broker holds its lease, the period in which the controller cannot have fenced it: a record on
 this disk alone is safe only while no other broker leads. An error instead would make the producer send a duplicate. A

@@ -629,3 +629,24 @@ def test_no_truncation_if_the_flusher_has_taken_the_error_of_another_file_that_i
     failing = {*journals(storage)} if part == "journal" else {f"{log.path}/{part}"}
     log.log_dir.flusher.has_failed_after = lambda paths: any(path in paths for path in failing)
     assert truncate(log, 1) is ErrorCode.KAFKA_STORAGE_ERROR
+
+
+def test_a_round_reports_only_the_appends_of_its_own_frames(storage):
+    log = storage.open()
+    write(storage, log, b"first")
+    log.flush_listener = lambda _: log.log_end_offset == 2 and append(log)
+    append(log)
+    storage.flush()
+    assert (log.flushed_offset, log.log_end_offset) == (2, 3)
+
+
+def test_a_listener_that_raises_keeps_no_other_log_of_the_frame_waiting(storage):
+    logs = [storage.open(partition=index) for index in range(2)]
+    for log in logs:
+        write(storage, log, b"first")
+    logs[0].flush_listener = lambda _: 1 / 0
+    for log in logs:
+        append(log)
+    with pytest.raises(ZeroDivisionError):
+        storage.flush()
+    assert logs[1].flushed_offset == 2
