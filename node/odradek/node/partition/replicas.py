@@ -184,7 +184,7 @@ class Replicas:
             topic, topic_image.topic_id, index, log, replica, SequenceGaps(self._ports.monotonic)
         )
         partition.traffic = self.traffic.of(topic)
-        log.flush_listener = partial(self._on_flushed, partition)
+        log.flush_listener = partial(self.advance, partition, False)
         self._partitions[topic, index] = partition
         self.by_key[topic, index] = self.by_key[partition.topic_id, index] = partition
         self.apply(partition, partition_image)
@@ -291,28 +291,26 @@ class Replicas:
             if not partition.is_lag_watched:
                 self._on_behind(partition)
 
-    def _on_flushed(self, partition: LocalPartition, _: PartitionLog) -> None:
-        replica = partition.replica
-        if not replica.is_leader:
-            if partition.on_durable is not None:
-                partition.on_durable(partition)
-            return
-        if replica.advance():
-            self.advance(partition)
-        if partition.durable_waiters:
-            self.acknowledgements.on_durable(partition)
+    def advance(self, partition: LocalPartition, has_moved: bool = True, _log: object = None) -> None:
+        """Acknowledge the writes and wake the fetches that waited for the high watermark, which `has_moved`.
 
-    def advance(self, partition: LocalPartition) -> None:
-        """After the high watermark has moved, acknowledge the writes and wake the fetches that waited for it."""
-        offsets, waiters = partition.replica.offsets, partition.produce_waiters
-        if offsets.first_unstable is not None:
-            partition.log.update_first_unstable()
-        partition.visible_bytes = partition.appended_bytes
-        if self.updates:
-            self.acknowledgements.fail_if_deposed(partition, waiters)
-        while waiters and waiters[0][0] <= offsets.high_watermark:
-            waiters.pop(0)[1].on_passed(partition)
-        self.note_change(partition, HW_ADVANCED)
+        Without that, it is the log's flush listener: more records are durable, which may move the high watermark."""
+        replica = partition.replica
+        if has_moved or (replica.is_leader and replica.advance()):
+            offsets, waiters = replica.offsets, partition.produce_waiters
+            if offsets.first_unstable is not None:
+                partition.log.update_first_unstable()
+            partition.visible_bytes = partition.appended_bytes
+            if self.updates:
+                self.acknowledgements.fail_if_deposed(partition, waiters)
+            while waiters and waiters[0][0] <= offsets.high_watermark:
+                waiters.pop(0)[1].on_passed(partition)
+            if partition in self.watchers.by_partition:
+                self.note_change(partition, HW_ADVANCED)
+        elif not replica.is_leader and partition.on_durable is not None:
+            partition.on_durable(partition)
+        if partition.durable_waiters and not has_moved:
+            self.acknowledgements.on_durable(partition)
 
     def delete_before(self, partition: LocalPartition, offset: int) -> ErrorCode:
         """Advance a leader's log start offset, and answer the followers' parked fetches so that they learn of it."""
@@ -428,8 +426,8 @@ class Replicas:
                 partition.replica.use_offsets(log.offsets, partition.replica.high_watermark)
             if is_loaded:
                 log.update_first_unstable()
-            log.flush_listener = partial(self._on_flushed, partition)
-            self._on_flushed(partition, log)  # the moved log is completely on disk
+            log.flush_listener = partial(self.advance, partition, False)
+            self.advance(partition, False)  # the moved log is completely on disk
 
     def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> list[LocalPartition]:
         """Fail the requests that wait for these logs, whose directory went offline. Return their partitions."""

@@ -537,8 +537,8 @@ class PartitionLog:
         Batches that are here already, or that would leave a hole, are refused with INVALID_RECORD. If `records` has no
         whole batch, the result's `base_offset` is -1.
         """
-        local = self.load(now_ms)
-        if local is None:
+        local = self.local
+        if (local is None or self.log_dir.error is not None) and (local := self.load(now_ms)) is None:
             return _UNAVAILABLE
         if crc is None:
             records = from_offset(records, self.offsets.log_end)
@@ -553,7 +553,8 @@ class PartitionLog:
         if base_offset != offsets.log_end:
             message = f"offset {base_offset} comes after {local.end_offset - 1}"
             return AppendResult(ErrorCode.INVALID_RECORD, error_message=message)
-        newest_ms, attributes, last_offset = NO_TIMESTAMP, 0, headers[-1].last_offset
+        newest_ms, attributes = NO_TIMESTAMP, 0
+        last_offset = headers[-1].base_offset + headers[-1].last_offset_delta
         for header in headers:
             attributes |= header.attributes
             newest_ms = max(newest_ms, header.written_ms if header.attributes else header.max_timestamp)
@@ -572,7 +573,8 @@ class PartitionLog:
             self.update_first_unstable()
         if self.queue is not None or not offsets.waits_for_sync:
             self._schedule_upkeep(local, now_ms)
-        return AppendResult(_NONE, base_offset, last_offset, NO_TIMESTAMP, offsets.log_start)
+        fields = _NONE, base_offset, last_offset, NO_TIMESTAMP, offsets.log_start, 0, b""
+        return _new_tuple(AppendResult, fields + _NO_FAULT)
 
     def set_purge_point(self, point: PurgePoint) -> Steps[ErrorCode]:
         """Durably adopt the leader's purge point, the offset up to which compaction removed tombstones."""

@@ -335,7 +335,9 @@ class Segment:
             tail.offsets.append(self.next_offset)
             tail.positions.append(position)
         if later_offsets:
-            tail.extend(later_offsets, later_positions, position)
+            tail.offsets.frombytes(later_offsets)
+            for later in memoryview(later_positions).cast("I"):
+                tail.positions.append(position + later)
         if newest_ms > self._max_timestamp:
             self._max_timestamp = newest_ms
             self.max_timestamp_offset = newest_offset

@@ -11,7 +11,7 @@ from bisect import bisect_right
 from typing import Final
 
 MAX_BATCHES: Final = 128
-"""The most batches in the dense index of a segment's end, at 12 bytes each. When full, it drops the older half."""
+"""From so many batches on, at 12 bytes each, the next write leaves only half as many in the index."""
 
 
 class Tail:
@@ -26,16 +26,9 @@ class Tail:
     def add(self, base_offset: int, position: int) -> None:
         offsets = self.offsets
         if len(offsets) >= MAX_BATCHES:
-            del offsets[: MAX_BATCHES // 2], self.positions[: MAX_BATCHES // 2]
+            del offsets[: -MAX_BATCHES // 2], self.positions[: -MAX_BATCHES // 2]
         offsets.append(base_offset)
         self.positions.append(position)
-
-    def extend(self, base_offsets: bytes, positions: bytes, start: int) -> None:
-        """Add several batches, given as the bytes of two arrays. The positions count from `start`."""
-        self.offsets.frombytes(base_offsets)
-        for position in memoryview(positions).cast("I"):
-            self.positions.append(start + position)
-        del self.offsets[:-MAX_BATCHES], self.positions[:-MAX_BATCHES]
 
     def covers(self, offset: int) -> bool:
         """Whether `offset` is at or after the oldest batch in this index."""

@@ -206,7 +206,7 @@ def validate_follower(records: Buffer, crc: int | None = None) -> ValidatedRepli
             last_offset, end = header.base_offset + header.last_offset_delta, pos + size
     except InvalidBatchError as error:
         return Rejected(ErrorCode.CORRUPT_MESSAGE, str(error))
-    return ValidatedReplica(tuple(headers), end)
+    return tuple.__new__(ValidatedReplica, (tuple(headers), end))
 
 
 def _unsupported_codec(codec: int, produce_version: int) -> Rejected:

@@ -303,8 +303,16 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
     if route.version < FIRST_VERSION:
         return None
 
+    allowed_topic, allowed_by = "", cast("object", None)  # the last verdict holds until the ACLs change
+
     def may_write(run: Run) -> bool:
-        return node.access.fast_path_allows(route.api, context, run.partition.topic)
+        nonlocal allowed_topic, allowed_by
+        topic, acls = run.partition.topic, node.access.image().acls
+        if topic != allowed_topic or acls is not allowed_by:
+            if not node.access.fast_path_allows(route.api, context, topic):
+                return False
+            allowed_topic, allowed_by = topic, acls
+        return True
 
     pipeline = Pipeline(
         pack(">hhi", ApiKey.PRODUCE, route.version, 0) + route.header_rest,
