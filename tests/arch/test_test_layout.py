@@ -9,8 +9,8 @@ from tests.support.places import ROOT
 TESTS = ROOT / "tests"
 FILES = sorted(TESTS.rglob("*.py"))
 #: The simulation is also a library: the fuzzer runs nodes on its machines, and jepsen plants its faults in real nodes.
-#: `arch` counts the settings that it tests.
-USES_OF_THE_SIMULATION = {("arch", "sim"), ("fuzz", "sim"), ("jepsen", "sim")}
+#: `arch` counts the settings that it tests. `bench` counts the instructions of the loads in `calls`.
+ALLOWED_CROSSINGS = {("arch", "sim"), ("fuzz", "sim"), ("jepsen", "sim"), ("bench", "calls")}
 
 # A pattern and not the syntax tree, so that it also finds the imports in the text of a child program.
 _IMPORT = re.compile(r"\bfrom (tests[\w.]*) import (\([^)]*\)|.*)|\bimport (tests\.[\w.]+)")
@@ -47,9 +47,9 @@ def test_no_test_file_and_no_conftest_is_imported() -> None:
 
 def test_a_suite_imports_only_itself_and_support() -> None:
     crossing = [(user, used) for user, used in _imports() if used[1] not in (user[1], "support")]
-    wrong = [(user, used) for user, used in crossing if (user[1], used[1]) not in USES_OF_THE_SIMULATION]
+    wrong = [(user, used) for user, used in crossing if (user[1], used[1]) not in ALLOWED_CROSSINGS]
     assert not wrong, "move what is shared to tests/support:" + _listed(wrong)
-    assert {(user[1], used[1]) for user, used in crossing} == USES_OF_THE_SIMULATION
+    assert {(user[1], used[1]) for user, used in crossing} == ALLOWED_CROSSINGS
 
 
 def test_each_support_module_is_used_and_says_what_it_is() -> None:

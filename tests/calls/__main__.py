@@ -6,8 +6,10 @@ import sys
 import tempfile
 
 from tests.calls.cluster import Cluster
-from tests.calls.loads import LOADS
+from tests.calls.loads import LOADS, load_name
 from tests.calls.meter import CallMeter
+
+from odradek.storage.disk import io_uring
 
 
 def _report(name, folder, options):
@@ -25,7 +27,9 @@ def _report(name, folder, options):
 
 def main():
     parser = argparse.ArgumentParser(prog="python -m tests.calls", description=__doc__)
-    parser.add_argument("names", nargs="*", metavar="NAME", help=f"default: all of {', '.join(LOADS)}")
+    parser.add_argument(
+        "names", nargs="*", type=load_name, metavar="NAME", help=f"default: all of {', '.join(LOADS)}"
+    )
     parser.add_argument("--functions", action="store_true", help="list the calls of each function")
     parser.add_argument(
         "--trace",
@@ -35,9 +39,10 @@ def main():
         metavar="ROUNDS",
         help="print the call tree of one round, or of more",
     )
+    parser.add_argument("--threads", action="store_true", help="sync as on a system without io_uring")
     options = parser.parse_args()
-    if unknown := [name for name in options.names if name not in LOADS]:
-        parser.error(f"no load is named {unknown[0]}. There are: {', '.join(LOADS)}")
+    if options.threads:
+        io_uring.is_supported = lambda: False
     for name in options.names or LOADS:
         with tempfile.TemporaryDirectory() as folder:
             process = multiprocessing.get_context("fork").Process(

@@ -1,5 +1,6 @@
 """The loads. Each prepares a cluster, and returns a generator function for one round. Rounds are 1 ms apart."""
 
+import argparse
 import itertools
 from collections.abc import Callable
 from functools import partial
@@ -126,3 +127,9 @@ _OPEN = {
     "heartbeat": Load("A heartbeat in a classic group", _heartbeat),
 }
 LOADS = _OPEN | {f"{name}-acls": load._replace(is_secured=True) for name, load in _OPEN.items()}
+
+
+def load_name(text):
+    if text not in LOADS:
+        raise argparse.ArgumentTypeError(f"no load is named {text}. There are: {', '.join(LOADS)}")
+    return text

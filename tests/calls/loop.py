@@ -59,6 +59,9 @@ class HeldQueue:
         else:
             self._held[self] = None
 
+    def qsize(self):
+        return len(self._items)
+
     def empty(self):
         return not self._items
 
