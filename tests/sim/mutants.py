@@ -88,6 +88,10 @@ MUTANTS = [
     Mutant(consensus.requests_to_the_controller_go_to_its_listener_for_brokers, 10),
     Mutant(service.acknowledged_before_fsync, 10),
     Mutant(service.follower_fetches_on_before_fsync, 10),
+    Mutant(
+        service.connection_reused_with_a_fetch_in_flight,
+        scenario="tests/unit/node/net/test_peer.py::test_a_channel_closes_the_connection_of_a_request_that_it_gives_up",
+    ),
     Mutant(service.follower_truncates_below_the_high_watermark, 150),
     Mutant(service.truncation_skipped, 150),
     Mutant(service.isr_expands_one_record_early, 80),

@@ -16,6 +16,7 @@ from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata import partition_changes
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.metadata.records import ControllerResult
+from odradek.node.net.peer import Peers
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replica import Replica
 from odradek.node.replication.follower import truncation
@@ -44,6 +45,16 @@ def follower_fetches_on_before_fsync(patch: Patches) -> None:
         self._report(partition, followed)
 
     patch.setattr(ReplicaFetcher, "_report_when_durable", hasty)
+
+
+def connection_reused_with_a_fetch_in_flight(patch: Patches) -> None:
+    original = Peers.give_back
+
+    def careless(self: Peers, node_id: int, connection: Any) -> None:
+        connection.on_answer = None
+        original(self, node_id, connection)
+
+    patch.setattr(Peers, "give_back", careless)
 
 
 def follower_truncates_below_the_high_watermark(patch: Patches) -> None:

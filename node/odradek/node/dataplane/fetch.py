@@ -183,7 +183,7 @@ class FetchOperation(FetchParams):
         self._unchanged: dict[LocalPartition | None, PartitionRead] = {}  # at the end, without a session
         self._is_due = request.max_wait_ms <= 0
         self._is_open = self._is_working = True
-        self._work = begin(self._serve(is_new=True), 0) or self._work
+        self._work = begin(self._serve(is_new=True), 0)
         self._is_late = self._is_open
         return not self._is_open
 
@@ -205,7 +205,7 @@ class FetchOperation(FetchParams):
         try:
             if is_new:
                 yield from self._update_session()
-            self._has_news, is_answer = True, False
+            self._has_news, is_answer = True, False  # news during a pause of the reading repeats it
             while self._has_news and not is_answer:
                 self._has_news = False
                 if self._pending_reads and not self.skips_cold:
@@ -380,7 +380,7 @@ class FetchOperation(FetchParams):
         if self._is_open and not self._is_working:
             self._is_working = True
             if (work := begin(self._serve(is_new=False), 0)) and self._is_open:
-                self._work = work
+                self._work = work  # otherwise `on_answer` may have begun work of its own
 
     def _may_have_enough(self) -> Steps[bool]:
         """Whether rereading could complete the request. This avoids useless reads while `min_bytes` is far off."""

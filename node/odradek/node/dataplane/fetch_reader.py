@@ -169,9 +169,8 @@ class FetchReader:
             end, asked.seen_bytes = high, partition.visible_bytes
         offset = wanted.fetch_offset if behind_gap < 0 else behind_gap
         read = PartitionRead(asked, _NONE, (high, stable, offsets.log_start), end, b"", offset >= end)
-        if (
-            read.is_at_end or fetch.omits_records
-        ):  # the fetch quota counts what is sent, so nothing else may be read
+        # The fetch quota counts what is sent, so nothing else may be read.
+        if read.is_at_end or fetch.omits_records:
             return read
         return self._records(fetch, read, partition, room, is_first, offset)
 
@@ -277,7 +276,7 @@ class FetchReader:
         records = local.read(*limits) if is_follower else read_for_consumer(partition.log, *limits)
         if records is None:
             return read if fetch.skips_cold else None
-        if isinstance(records, int):
+        if isinstance(records, ErrorCode):
             return PartitionRead(asked, records)
         if (
             len(records) == HEADER_SIZE

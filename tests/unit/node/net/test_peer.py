@@ -177,14 +177,14 @@ async def test_a_channel_leaves_a_connection_whose_login_expires(monkeypatch):
         assert node.connections == 2
 
 
-async def test_a_request_that_a_channel_gives_up_leaves_no_answer_in_the_pool():
+async def test_a_channel_closes_the_connection_of_a_request_that_it_gives_up():
     async with running() as (node, peers):
         channel, node.silent = channel_of(peers), True
         answer = send(channel)
         await until(lambda: peers._busy)
         channel.reset()
         node.silent = False
-        assert await ask(peers) == 0 and not answer.done()
+        assert await ask(peers) == 0 and node.connections == 2 and not answer.done()
 
 
 async def test_a_large_response_is_read_over_several_turns_and_counted_without_waiting_for_memory():
