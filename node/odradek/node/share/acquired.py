@@ -101,7 +101,7 @@ class AcquiredBatches:
             if at < end:
                 queue.put_back(at, end)
             if self.count > count:
-                queue.end_turn(span.lane)
+                queue.turns[span.lane] = queue.turn = queue.turn + 1
                 if span.suspicion:
                     self.risk = max(self.risk, queue.risk(span))
         reader.forget(reached)  # the next fetch probably goes on there

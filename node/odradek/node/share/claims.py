@@ -95,7 +95,7 @@ def _take_again(queue: ShareQueue, claims: Sequence[Acknowledgement], log: LogMo
                 if index is not None and index.is_taken(offset, queue.cursors):
                     break
                 lane = DEFAULT_LANE if index is None else index.lane_at(offset)
-                end = min(log.end_offset, max(queue.cursor(lane).offset, claims[-1].end))
+                end = min(log.end_offset, max(queue.cursors[lane].offset, claims[-1].end))
                 if not queue.take(lane, queue.settings.max_locks, log._replace(end_offset=end)):
                     break
                 takes += 1

@@ -308,7 +308,7 @@ def _spans_to_peek(queue: ShareQueue, view: LogMoment, state: int, most: int) ->
         spans += [Span(first, end, 0)] if is_ready else []
         return spans
     for lane in list(index.lanes):
-        cursor, now_ms, left, next_ms = queue.cursor(lane), view.wall_ms, most, 0
+        cursor, now_ms, left, next_ms = queue.cursors[lane], view.wall_ms, most, 0
         if not is_ready:  # a cursor that has taken all that is due, at the end of time
             cursor, now_ms = Cursor(end, max(now_ms, cursor.due_ms), NEVER), MAX_TIME_MS
         while left > 0 and next_ms == 0:

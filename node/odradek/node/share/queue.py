@@ -80,6 +80,17 @@ class LogMoment(NamedTuple):
     monotonic_ms: int
 
 
+class _LaneCursors(dict[int, Cursor]):
+    """The cursors of the lanes that have moved. Any other lane's is at the first offset."""
+
+    def __init__(self, progress: ShareProgress) -> None:
+        flat, self._progress = progress.cursors, progress
+        super().__init__({flat[at]: Cursor(*flat[at + 1 : at + 4]) for at in range(0, len(flat), 4)})
+
+    def __missing__(self, lane: int) -> Cursor:
+        return Cursor(self._progress.first_offset)
+
+
 class ShareQueue:
     """The records of one partition in one share group: its cursors, and the states of the open records."""
 
@@ -88,8 +99,7 @@ class ShareQueue:
         self.progress = progress
         self.settings = settings
         self.open = OpenRecords()
-        flat = progress.cursors
-        self.cursors = {flat[at]: Cursor(*flat[at + 1 : at + 4]) for at in range(0, len(flat), 4)}
+        self.cursors = _LaneCursors(progress)
         self.skipped = Skipped(sweeps=list(zip(progress.sweeps[::2], progress.sweeps[1::2], strict=True)))
         self.has_progressed = False
         """Whether `progress` or a cursor has changed since `take_update`."""
@@ -104,17 +114,15 @@ class ShareQueue:
         self._risk_max = FURTHER_RETRIAL  # that of the last `acquire`
         self._random = random
         self._lane_due_ms: dict[int, int] = {}
-        self._turns: dict[int, int] = {}
-        self._turn = self._fruitless_us = 0
+        self._fruitless_us = self.turn = 0
+        self.turns: dict[int, int] = {}
+        """The `turn` in which each lane's records were last sent. The other lanes of its priority then come first."""
 
     @property
     def start_offset(self) -> int:
         """No record below it is unfinished. Without a queue index it is Kafka's share-partition start offset."""
         spans, first_offset = self.open.spans, self.progress.first_offset
         return min(spans[0].first, first_offset) if spans else first_offset
-
-    def cursor(self, lane: int) -> Cursor:
-        return self.cursors.get(lane) or Cursor(self.progress.first_offset)
 
     # -- storing
 
@@ -181,7 +189,7 @@ class ShareQueue:
         if index is None:
             return self.progress.first_offset >= end_offset
         for lane, end in index.lanes.items():
-            if self._lane_due_ms.get(lane) != NEVER or self.cursor(lane).offset < end:
+            if self._lane_due_ms.get(lane) != NEVER or self.cursors[lane].offset < end:
                 return False
         return index.end_offset >= end_offset
 
@@ -206,7 +214,7 @@ class ShareQueue:
                 lane for lane in of_priority if lane in ready or lane in redriven or self._may_take(lane, log)
             ]
             if len(lanes) > 1:
-                lanes.sort(key=lambda lane: (self.open.acquired_in_lane[lane], self._turns.get(lane, 0)))
+                lanes.sort(key=lambda lane: (self.open.acquired_in_lane[lane], self.turns.get(lane, 0)))
             while lanes and room > 0:
                 share, busy = max(1, room // len(lanes)), []
                 for lane in lanes:
@@ -233,6 +241,8 @@ class ShareQueue:
             span = self.lock(span, member_id, log.monotonic_ms, end)
             found.append(span)
             count += span.end - span.first
+            if span.end == log.end_offset and self._lane_due_ms.get(lane) == NEVER and not self.open.redriven:
+                break  # only a delayed or redriven record can follow the newest
         return count
 
     def _comes_alone(self, span: Span) -> bool:
@@ -303,7 +313,7 @@ class ShareQueue:
         """Whether a lane may have records to take. If not, note when its next delayed one is due."""
         assert log.queue_index is not None
         due_ms, lane_end = self._lane_due_ms.get(lane, 0), log.queue_index.lanes.get(lane, 0)
-        if log.wall_ms >= due_ms or self.cursor(lane).offset < min(lane_end, log.end_offset):
+        if log.wall_ms >= due_ms or self.cursors[lane].offset < min(lane_end, log.end_offset):
             return True
         self.next_ms = min(self.next_ms, due_ms)
         return False
@@ -332,7 +342,7 @@ class ShareQueue:
         bindings = self.settings.bindings.get(self.topic)
         # Without lanes and bindings the records are consecutive, and many cost no more than few.
         ahead = min(8 * wanted, limit // 8) if len(index.lanes) == 1 and bindings is None else 0
-        cursor, most = self.cursor(lane), min(room, max(wanted, ahead, _TAKEN_AT_ONCE_MIN))
+        cursor, most = self.cursors[lane], min(room, max(wanted, ahead, _TAKEN_AT_ONCE_MIN))
         taken = index.take(lane, cursor, progress.first_offset, log.end_offset, log.wall_ms, most, bindings)
         if taken.cursor == cursor:
             is_behind = min(log.end_offset, index.end_offset) < cursor.offset
@@ -357,10 +367,6 @@ class ShareQueue:
                 break
             reached = self.lock(span, like.member_id, log.monotonic_ms, end).end
         return reached
-
-    def end_turn(self, lane: int) -> None:
-        """Note that records of a lane were sent, so that the other lanes of its priority come first next time."""
-        self._turn = self._turns[lane] = self._turn + 1
 
     def put_back(self, first: int, end: int) -> None:
         """Undo the acquisition of records that were not sent."""

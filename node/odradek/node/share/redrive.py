@@ -243,7 +243,7 @@ def _reopen(share: SharePartition, queue: ShareQueue, offset: int) -> bool:
     is_swept = index is not None and any(
         offset < end and index.expired(offset, offset + 1, time_ms) for end, time_ms in queue.skipped.sweeps
     )
-    if (is_swept or offset < queue.cursor(lane).offset) and not queue.open.overlapping(offset, offset + 1):
+    if (is_swept or offset < queue.cursors[lane].offset) and not queue.open.overlapping(offset, offset + 1):
         queue.reopen(offset, lane)
     return True
 
