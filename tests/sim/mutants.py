@@ -133,6 +133,11 @@ MUTANTS = [
     Mutant(share.share_record_that_was_not_sent_counts_as_delivered, 30, conditions=_SHARE),
     Mutant(share.share_record_early_after_a_clock_went_back, 60, conditions=_SHARE),
     Mutant(share.share_expiry_checked_only_at_the_first_delivery, 30, conditions=_SHARE),
+    Mutant(share.share_cut_batch_hides_damage, scenario="tests/unit/node/share/test_stored_batch.py"),
+    Mutant(
+        share.truncated_batches_read_from_memory,
+        scenario="tests/unit/storage/log/test_recent_writes.py::test_reads_equal_those_of_the_file",
+    ),
     Mutant(share.share_retention_ignores_due_times, 30, conditions=_SHARE),
     Mutant(share.share_groups_get_aborted_records, 30, conditions=_SHARE),
     Mutant(share.share_bindings_pass_the_empty_route, 30, conditions=_SHARE),

@@ -15,9 +15,10 @@ from odradek.node.share.open_records import OpenRecords
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.queue import ShareQueue
 from odradek.node.share.queue_upkeep import QueueUpkeep
-from odradek.node.share.reader import BatchReader
+from odradek.node.share.reader import BatchReader, StoredBatch
 from odradek.node.share.sweeping import Sweeper
 from odradek.proto.routes import Bindings
+from odradek.storage.log.recent_writes import RecentWrites
 from odradek.storage.log_config import LogConfig
 from odradek.storage.queue import entries, marks
 from odradek.storage.queue.index import QueueIndex
@@ -144,6 +145,14 @@ def share_expiry_checked_only_at_the_first_delivery(patch: Patches) -> None:
         return original(self, lane, wanted, log)
 
     patch.setattr(ShareQueue, "_next_ready", unchecked)
+
+
+def share_cut_batch_hides_damage(patch: Patches) -> None:
+    patch.setattr(StoredBatch, "is_intact", lambda _: True)
+
+
+def truncated_batches_read_from_memory(patch: Patches) -> None:
+    patch.setattr(RecentWrites, "clear", lambda _: None)
 
 
 def share_retention_ignores_due_times(patch: Patches) -> None:

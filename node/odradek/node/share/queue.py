@@ -322,7 +322,8 @@ class ShareQueue:
         """Move a lane's cursor, and open the records that it passes. Returns whether to look at the lane again."""
         progress, index, limit = self.progress, log.queue_index, self.settings.max_open
         room = limit - sum(self.open.counts[:REDRIVEN])
-        if index is not None and len(index.lanes) > 1:  # one tenant's failures leave room for the others
+        has_lanes = index is not None and len(index.lanes) > 1
+        if has_lanes:  # so that one tenant's failures leave room for the others
             room = min(room, limit // 2 - self.open.in_lane[lane])
         if room > 0 and (redriven := self.open.redriven.get(lane)) and redriven[0].first < log.end_offset:
             span = redriven[0]
@@ -330,8 +331,12 @@ class ShareQueue:
                 self.open.isolate(span.first, min(span.end, span.first + min(room, wanted)))[0], READY
             )
             return True
+        bindings = self.settings.bindings.get(self.topic)
+        # Without lanes and bindings the records are consecutive, and many cost no more than few.
+        ahead = 0 if has_lanes or bindings is not None else min(8 * wanted, limit // 8)
+        most = min(room, max(wanted, ahead, _TAKEN_AT_ONCE_MIN))
         if index is None:
-            end = min(progress.first_offset + min(max(wanted, _TAKEN_AT_ONCE_MIN), room), log.end_offset)
+            end = min(progress.first_offset + most, log.end_offset)
             if end <= progress.first_offset or self.cursors:
                 return False
             self.open.add(Span(progress.first_offset, end, DEFAULT_LANE))
@@ -339,10 +344,7 @@ class ShareQueue:
             return True
         if room <= 0 or not self._may_take(lane, log):
             return False
-        bindings = self.settings.bindings.get(self.topic)
-        # Without lanes and bindings the records are consecutive, and many cost no more than few.
-        ahead = min(8 * wanted, limit // 8) if len(index.lanes) == 1 and bindings is None else 0
-        cursor, most = self.cursors[lane], min(room, max(wanted, ahead, _TAKEN_AT_ONCE_MIN))
+        cursor = self.cursors[lane]
         taken = index.take(lane, cursor, progress.first_offset, log.end_offset, log.wall_ms, most, bindings)
         if taken.cursor == cursor:
             is_behind = min(log.end_offset, index.end_offset) < cursor.offset
