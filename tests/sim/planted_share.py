@@ -11,6 +11,7 @@ from odradek.node.gateway.admin import queue_start
 from odradek.node.gateway.queue.settler import Settler
 from odradek.node.share import claims, dead_letters, management, redrive
 from odradek.node.share.acknowledgements import RENEW, ShareError
+from odradek.node.share.fetch import ShareRequest
 from odradek.node.share.open_records import OpenRecords
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.queue import ShareQueue
@@ -83,6 +84,16 @@ def share_replaced_leader_delivers_on(patch: Patches) -> None:
         self.owned_until_ms = 1 << 62
 
     patch.setattr(SharePartition, "on_stored", for_good)
+
+
+def share_permissions_of_a_connection_outlast_their_acls(patch: Patches) -> None:
+    original, known = ShareRequest.__init__, set[bytes]()
+    patch.setattr(ShareRequest, "__init__", lambda self, *given: original(self, *given[:-1], known))
+
+
+def share_partition_stays_empty_after_a_release(patch: Patches) -> None:
+    original = SharePartition.serve_soon
+    patch.setattr(SharePartition, "serve_soon", lambda self: self.fetches and original(self))
 
 
 def share_renewal_does_not_extend_the_lock(patch: Patches) -> None:

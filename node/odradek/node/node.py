@@ -322,7 +322,10 @@ class Node:
                 ports.wall_ms,
                 ports.random,
                 new_timer,
-            )
+            ),
+            self.access,
+            self.memory,
+            self.fetch.bytes_max,
         )
         self.queue_upkeep = QueueUpkeep(
             self.shares, self.log_dirs.schedule, lambda: self.coordinators.shard_count

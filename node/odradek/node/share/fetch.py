@@ -15,7 +15,8 @@ from odradek.common.slices import Steps, begin
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.requests.api import Operation
 from odradek.node.requests.context import RequestContext
-from odradek.node.security.authorization.access import Access, Denial
+from odradek.node.runtime.memory_limit import SMALL_BYTES
+from odradek.node.security.authorization.access import Denial
 from odradek.node.share.acknowledgements import ShareError, invalid
 from odradek.node.share.acquired import AcquiredBatches
 from odradek.node.share.partition import SharePartition
@@ -53,10 +54,8 @@ class ShareRequest:
     def __init__(
         self,
         shares: ShareService,
-        access: Access,
         context: RequestContext,
         request: ShareFetchRequest | ShareAcknowledgeRequest,
-        bytes_max: int,
         readable: set[bytes],
     ) -> None:
         self.context = context
@@ -74,11 +73,9 @@ class ShareRequest:
         self.batch_size: int | None = None
         """That of a fetch which acquires whole batches."""
         self._shares = shares
-        self._access = access
-        self._acls = shares.acls if access.is_enabled else None
+        self._acls = shares.acls if shares.access.is_enabled else None
         self._readable = readable
         self._refusals: dict[bytes, Denial] = {}
-        self._bytes_max = bytes_max
         self._started_ms = shares.timer.monotonic_ms()
         self._session: ShareSession | None = None  # while this is its fetch
         self._sources: list[SharePartition] = []
@@ -91,7 +88,7 @@ class ShareRequest:
         try:
             _check(request, self.is_fetch)
             # With ACLs, a request that another node forwards has the context of its gRPC call.
-            if request.stream_number and self._access.is_enabled and self.context.connected_ms is not None:
+            if request.stream_number and shares.access.is_enabled and self.context.connected_ms is not None:
                 raise invalid("Only a node speaks for a Receive stream.")
             session = shares.sessions.use(request, self.context.liveness, self._started_ms)
             if request.stream_number != session.stream_number:
@@ -125,7 +122,7 @@ class ShareRequest:
     def _authorize(self, topic_id: bytes) -> None:
         """Raise ShareError unless the client may read the topic. A session has topics that no request names."""
         api = "SHARE_FETCH" if self.is_fetch else "SHARE_ACKNOWLEDGE"
-        if refusal := self._refusals.get(topic_id) or self._access.topic_refusal(
+        if refusal := self._refusals.get(topic_id) or self._shares.access.topic_refusal(
             self.context, api, Operation.READ, None, topic_id
         ):
             self._refusals[topic_id] = refusal
@@ -234,7 +231,8 @@ class ShareRequest:
 
     def _displace(self) -> None:
         """Give up fetching. The acknowledgements are still answered when they are stored."""
-        self._leave()
+        assert self._session is not None
+        self._session.end_fetch, self._session = None, None
         if not self._awaited:
             self._finish()
 
@@ -283,7 +281,8 @@ class ShareRequest:
         assert session is not None
         if self._acls is not None and self._shares.acls is not self._acls:
             return True  # the next request is authorized anew
-        most, room = request.max_records, min(request.max_bytes, self._bytes_max)
+        bytes_max = SMALL_BYTES if self._shares.memory.is_tight else self._shares.response_bytes_max
+        most, room = request.max_records, min(request.max_bytes, bytes_max)
         is_answer, is_first = False, True
         risk_max = SUSPECT if session.trial_in and session.has_trial() else RISK_MAX[request.caution]
         for partition in sources:
@@ -324,7 +323,7 @@ class ShareRequest:
                     break
         return is_answer
 
-    def _leave(self) -> None:
+    def _finish(self) -> None:
         if self._session is not None:
             self._session.end_fetch, self._session = None, None
         if self._is_parked:
@@ -333,9 +332,6 @@ class ShareRequest:
             for partition in self._sources:
                 partition.fetches.pop(self, None)
                 partition.watchers.pop(self, None)
-
-    def _finish(self) -> None:
-        self._leave()
         if (group := self._shares.groups.get(self.request.group_id)) is not None:
             self.lock_ms = group.settings.lock_ms
         self.is_over, on_answer, self.on_answer = True, self.on_answer, None

@@ -141,6 +141,7 @@ class SharePartition:
         self._unconfirmed: SharePartitionUpdate | None = None  # a WRITE whose outcome is not known
         self._waiting: list[Callable[[ErrorCode], None]] = []  # for the next update
         self._sent: list[Callable[[ErrorCode], None]] = []  # for the update in flight
+        self._is_requested = False  # `confirm` has asked for the next update, without lingering
         self._must_write = self._is_indexing = self._will_serve = False
         ports.replicas.watchers.add(self, partition)
         self._timer.schedule(self._used_ms + _IDLE_MS)
@@ -155,7 +156,7 @@ class SharePartition:
         is_same = replica.is_leader and replica.leader_epoch == self._leader_epoch
         # A restore replaces the stored state, so the one that was loaded meanwhile ends with it.
         is_same = is_same and partition.log.config.restore_id == self._restore_id
-        return is_same and not (self.error or partition.is_closed or partition.log.is_offline)
+        return is_same and not (self.error or partition.is_closed or partition.log.log_dir.error)
 
     def configure(self, settings: ShareSettings) -> None:
         self.settings = settings
@@ -226,7 +227,9 @@ class SharePartition:
             return
         self._used_ms = now_ms
         self._waiting.append(on_done)
-        (self._linger if may_linger else self._request_store)(self)
+        if not self._is_requested:
+            self._is_requested = not may_linger
+            (self._linger if may_linger else self._request_store)(self)
 
     def _write_soon(self) -> None:
         self._must_write = True
@@ -243,6 +246,7 @@ class SharePartition:
 
     def next_update(self) -> SharePartitionUpdate:
         """Return what the coordinator is to be sent now. A WRITE is repeated until its outcome is known."""
+        self._is_requested = False
         if self._unconfirmed is not None:
             return self._unconfirmed
         self._sent, self._waiting = self._sent + self._waiting, []

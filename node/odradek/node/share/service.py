@@ -9,6 +9,8 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.runtime.deadlines import Deadlines
 from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.security.authorization.access import Access
 from odradek.node.share.acknowledgements import ShareError
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.ports import SharePorts
@@ -17,13 +19,18 @@ from odradek.node.share.store import GroupStore
 from odradek.proto.kafka.errors import ErrorCode
 
 _UNPAUSED_STEPS = 24
+_RESPONSE_BYTES_MAX = 4 * 1024 * 1024
+"""The records of a response are copied into memory, without a pause."""
 
 
 class ShareService:
     """Finds and loads the share partitions that this broker leads, like Kafka's `SharePartitionManager`."""
 
-    def __init__(self, ports: SharePorts) -> None:
+    def __init__(self, ports: SharePorts, access: Access, memory: MemoryLimit, fetch_bytes_max: int) -> None:
         self.ports = ports
+        self.access = access
+        self.memory = memory
+        self.response_bytes_max = min(fetch_bytes_max, _RESPONSE_BYTES_MAX)
         self.groups: dict[str, GroupStore] = {}
         self.acls = ports.image().acls
         sessions_max = int(str(ports.config().value("group.share.max.share.sessions")))

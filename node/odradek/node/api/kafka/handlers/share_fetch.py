@@ -39,8 +39,6 @@ from odradek.proto.kafka.messages.share import (
 )
 from odradek.proto.kafka.primitives import LENGTHS, uvarint
 
-_RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
-"""The records of a response are copied into memory, without a pause."""
 _KNOWN_TO_CLIENTS: Final = frozenset(
     (
         *LED_ELSEWHERE,
@@ -67,7 +65,7 @@ def share_request(
 ) -> Any:
     if not node.image.features.get(SHARE_VERSION):
         return error_response(request, ErrorCode.UNSUPPORTED_VERSION, f"The feature {SHARE_VERSION} is 0.")
-    served = ShareRequest(node.shares, node.access, context, request, _bytes_max(node), set())
+    served = ShareRequest(node.shares, context, request, set())
     if served.is_over:
         return _response(node, served)
     response: Deferred[Any] = Deferred(served.abandon)
@@ -90,7 +88,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
             if not (is_valid and node.access.fast_path_allows(route.api, route.context, request.group_id)):
                 return None
             allowed_group, allowed_at, readable = request.group_id, image.applied_index, set()
-        reply = _ShareReply(node.shares, node.access, route.context, request, _bytes_max(node), readable)
+        reply = _ShareReply(node.shares, route.context, request, readable)
         reply.node, reply.route, reply.correlation_id = node, route, correlation_id
         if reply.is_over:
             reply.buffers = reply.encode()
@@ -99,10 +97,6 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
         return reply
 
     return take
-
-
-def _bytes_max(node: Node) -> int:
-    return SMALL_BYTES if node.memory.is_tight else min(node.fetch.bytes_max, _RESPONSE_BYTES_MAX)
 
 
 class _ShareReply(ShareRequest, Reply):
