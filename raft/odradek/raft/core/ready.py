@@ -61,7 +61,7 @@ class Ready(NamedTuple):
     """The commit index, which is stored together with `entries`."""
     first_index: int
     prev_term: int
-    """Term of the entry before `first_index`."""
+    """Term of the entry before `first_index`. Both are 0 if there is nothing to write."""
     entries: Sequence[Entry]
     messages_now: Sequence[Message]
     messages_after_durable: Sequence[Message]
