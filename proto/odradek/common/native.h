@@ -29,6 +29,16 @@ PyObject *new_tuple(int size, PyObject *items[]);
 PyObject *named_tuple(PyObject *type, PyObject *fields);
 bool append_new(PyObject *list, PyObject *item);
 
+/* -1 with an exception. PyLong_AsLongLong takes five times as long for a timestamp. */
+static inline long long number(PyObject *object) {
+    return !object ? -1 : sizeof(Py_ssize_t) == 8 ? PyLong_AsSsize_t(object) : PyLong_AsLongLong(object);
+}
+
+/* For METH_FASTCALL, where parsing a tuple would cost as much as the work. False with a TypeError. */
+static inline bool has_arguments(bool are_right) {
+    return are_right || PyErr_Format(PyExc_TypeError, "wrong arguments");
+}
+
 /* ---- Reading: false means that the bytes are malformed, and sets no exception. */
 
 typedef struct {

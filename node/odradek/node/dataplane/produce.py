@@ -12,6 +12,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Hashable
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
@@ -293,7 +294,7 @@ def _failed(write: PartitionWrite, result: AppendResult) -> AppendResult:
     return (
         result
         if partition.log.is_offline
-        else result._replace(log_start_offset=partition.log.log_start_offset)
+        else replace(result, log_start_offset=partition.log.log_start_offset)
     )
 
 

@@ -51,9 +51,6 @@ static PyObject *get(PyObject *owner, Attribute *attribute) {
     return found && *found ? Py_NewRef(*found) : PyObject_GetAttr(owner, attribute->text);
 }
 
-/* -1 with an exception. */
-static long long number(PyObject *object) { return object ? PyLong_AsLongLong(object) : -1; }
-
 static long long get_number(PyObject *owner, Attribute *attribute) {
     PyObject *object = get(owner, attribute);
     long long value = number(object);
@@ -166,11 +163,12 @@ static PyObject *collect_produce(PyObject *module, PyObject *args) {
     return request || PyErr_Occurred() ? request : Py_NewRef(Py_None);
 }
 
-static PyObject *receive_produces(PyObject *module, PyObject *args) {
-    PyObject *pipeline, *now_ns;
+static PyObject *receive_produces(PyObject *module, PyObject *const *args, Py_ssize_t count) {
+    if (!has_arguments(count == 4)) return NULL;
+    PyObject *pipeline = args[0], *now_ns = args[3];
     Py_buffer received;
-    Py_ssize_t size, taken = 0;
-    if (!PyArg_ParseTuple(args, "Oy*nO", &pipeline, &received, &size, &now_ns)) return NULL;
+    Py_ssize_t size = PyLong_AsSsize_t(args[2]), taken = 0;
+    if (PyErr_Occurred() || PyObject_GetBuffer(args[1], &received, PyBUF_SIMPLE) < 0) return NULL;
     Cursor whole = {received.buf, (uint8_t *)received.buf + received.len};
     Bytes bytes, frame;
     PyObject *replies = field(pipeline, REPLIES), *quotas = replies ? field(pipeline, QUOTAS) : NULL;
@@ -248,13 +246,12 @@ static bool send_ready(PyObject *pipeline) {
     return ok;
 }
 
-static PyObject *answer_run(PyObject *module, PyObject *args) {
-    PyObject *requests;
+static PyObject *answer_run(PyObject *module, PyObject *const *args, Py_ssize_t count) {
+    if (!has_arguments(count == 6 && PyList_Check(args[0]))) return NULL;
+    PyObject *requests = args[0];
     Py_buffer later;
-    long long offsets[3], now_ns;
-    if (!PyArg_ParseTuple(args, "O!Ly*LLL", &PyList_Type, &requests, &offsets[0], &later, &offsets[1], &offsets[2],
-                          &now_ns))
-        return NULL;
+    long long offsets[3] = {number(args[1]), number(args[3]), number(args[4])}, now_ns = number(args[5]);
+    if (PyErr_Occurred() || PyObject_GetBuffer(args[2], &later, PyBUF_SIMPLE) < 0) return NULL;
     PyObject *ready = PyList_New(0);
     bool ok = ready != NULL;
     for (Py_ssize_t i = 0; ok && i < PyList_Size(requests); i++) {
@@ -278,8 +275,8 @@ static PyObject *answer_run(PyObject *module, PyObject *args) {
 int add_produce_pipeline(PyObject *module) {
     static PyMethodDef functions[] = {
         {"collect_produce", collect_produce, METH_VARARGS},
-        {"receive_produces", receive_produces, METH_VARARGS},
-        {"answer_run", answer_run, METH_VARARGS},
+        {"receive_produces", (PyCFunction)(void (*)(void))receive_produces, METH_FASTCALL},
+        {"answer_run", (PyCFunction)(void (*)(void))answer_run, METH_FASTCALL},
         {NULL},
     };
 #define INTERN(one) if (!(name.one->text = PyUnicode_InternFromString(#one))) return -1;

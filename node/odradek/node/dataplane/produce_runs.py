@@ -14,6 +14,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from copy import copy
+from dataclasses import replace
 from functools import partial
 from time import perf_counter_ns
 from typing import Final
@@ -48,14 +49,16 @@ class Run(PartitionWrite):
         produce.deadlines_ms.pop(self, None)
         if produce.drained is not None:
             produce.drained.set()
-        error, base_offset, _, append_ms, log_start, _, later_offsets, _, _, _ = self.result
-        if error:
+        if (result := self.result).error:
             for request, _ in requests:
-                request.errors = {**(request.errors or {}), self.key: self.result}
-        answer_run(requests, base_offset, later_offsets, append_ms, log_start, perf_counter_ns())
+                request.errors = {**(request.errors or {}), self.key: result}
+        append_ms, log_start = result.log_append_time_ms, result.log_start_offset
+        answer_run(
+            requests, result.base_offset, result.later_offsets, append_ms, log_start, perf_counter_ns()
+        )
 
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
-        self.result = self.result._replace(error=error)
+        self.result = replace(self.result, error=error)
         self.on_passed(partition)
 
     def expire(self) -> None:

@@ -54,6 +54,7 @@ MANY_SYNCS: Final = 64
 _ZEROS_MIN: Final = 4096
 _ZEROS_MAX: Final = 256 * 1024
 """A journal file doubles in size when it needs room, by at most this many zeros beyond the new frame."""
+_pack_entry: Final = ENTRY.pack
 
 Report = tuple[FlushedLog, int, int]
 """A log, and the end offset and generation to report to it."""
@@ -123,7 +124,7 @@ class Journal:
             return None
         key, entries, frame, file = name.encode(), self._entries, self._frame, self._file
         is_first = not entries
-        entries += ENTRY.pack(topic_id, base_offset, position, size, len(key)) + key
+        entries += _pack_entry(topic_id, base_offset, position, size, len(key)) + key
         entries += data
         try:
             self._covered[name][base_offset] = frame

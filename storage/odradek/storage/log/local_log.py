@@ -64,8 +64,10 @@ class LocalLog:
 
     __slots__ = (
         "_covered",
+        "_growth",
         "_is_folder_new",
         "_is_followed",
+        "_journal",
         "_journal_file",
         "_submitted",
         "_unsynced",
@@ -102,7 +104,7 @@ class LocalLog:
         offsets: PartitionOffsets,
         is_compacted: bool,
     ) -> None:
-        self.log_dir = log_dir
+        self.log_dir, self._journal, self._growth = log_dir, log_dir.journal, log_dir.growth
         self.offsets = offsets
         self.segments = segments = found.segments
         self.path = segments.directory
@@ -202,7 +204,7 @@ class LocalLog:
         """Write batches into the active segment, which has a file, and submit them if the topic waits for syncs.
 
         They are described by `joined`, or else by their `headers`."""
-        offsets, active, log_dir = self.offsets, self.active, self.log_dir
+        offsets, active, growth = self.offsets, self.active, self._growth
         size, base_offset = len(records), offsets.log_end
         is_covered = self._covered == base_offset
         rest = records
@@ -216,17 +218,14 @@ class LocalLog:
         self.ahead = None
         self.room -= size
         if self._is_followed and (joined or len(headers) == 1) and HEADER_SIZE < size <= SMALL_WRITE_BYTES:
-            log_dir.recent_writes.add(active, base_offset, records)
-        growth = log_dir.growth
+            self.log_dir.recent_writes.add(active, base_offset, records)
         growth.names[self.name] = None
         growth.appended_bytes += size
         if not offsets.waits_for_sync:
             return
         if is_covered:
             report = None if self._unsynced else (self, end, self.segments.generation)
-            file = log_dir.journal.add(
-                self.name, self.topic_id, active.base_offset, position, records, report
-            )
+            file = self._journal.add(self.name, self.topic_id, active.base_offset, position, records, report)
             if file is not None:
                 self._covered = end
                 if report is not None:
@@ -396,7 +395,7 @@ class LocalLog:
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
         """Advance the flushed offset to what the flusher reports, unless the log was truncated since the submission."""
-        if self.log_dir.journal.is_failed:
+        if self._journal.is_failed:
             return  # a checkpoint may have taken the error that this sync should have got
         if generation == self.segments.generation and end_offset > self.offsets.durable_end:
             self.offsets.durable_end = end_offset

@@ -15,8 +15,9 @@ Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.common.slices import SharedSteps, Steps, Wait, collect, finish
 from odradek.proto.kafka.errors import ErrorCode
@@ -65,11 +66,13 @@ _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
 _NEWEST_PRODUCE: Final = 13
 _ROOM_BYTES: Final = 64 * 1024
 """The most bytes that a log takes between two full checks, and so before it notices that the disk's reserve is used."""
-_new_tuple: Final = tuple.__new__  # skips a named tuple's constructor, which is in Python
 
 
-class AppendResult(NamedTuple):
-    """The result of an append by a leader or a follower: its offsets, or an error and offsets of -1."""
+@dataclass
+class AppendResult:
+    """The result of an append by a leader or a follower: its offsets, or an error and offsets of -1.
+
+    It is never changed once it is returned. It has no slots, so that a field which is not set has its default."""
 
     error: ErrorCode
     base_offset: int = -1
@@ -87,8 +90,6 @@ class AppendResult(NamedTuple):
 
 Produced = bytearray | memoryview | list[bytearray | memoryview] | None
 """What a leader appends: one batch in a writable buffer, or a list of batches, of which it appends all or none."""
-_NO_FAULT: Final = False, (), None
-"""The last fields of the result of an append."""
 _NOT_PLAIN: Final = AppendResult(ErrorCode.INVALID_RECORD)
 """The result for a list in which a batch needs more than `plain_batches` does. The caller appends each alone."""
 _UNAVAILABLE: Final = AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
@@ -431,9 +432,8 @@ class PartitionLog:
         if joined is not None:
             data, headers, end_offset, newest_ms, _, later_offsets, _ = joined
             append_ms, attributes = NO_TIMESTAMP, 0
-            if (config.queue_enable and may_have_queue_headers(data)) or (
-                headers and not producers.state.are_next(headers)
-            ):
+            is_next = not headers or producers.state.are_next(headers)
+            if not is_next or (config.queue_enable and may_have_queue_headers(data)):
                 joined = None
         if joined is None:
             if len(batches) > 1:
@@ -448,12 +448,8 @@ class PartitionLog:
         size, last_offset, writability = len(data), end_offset - 1, self.log_dir.writability
         allowance = writability.allowance - size - BLOCK_BYTES
         try:
-            if (
-                joined is not None
-                and size <= local.room
-                and newest_ms <= local.room_until_ms
-                and allowance >= 0
-            ):
+            fits = joined is not None and size <= local.room and newest_ms <= local.room_until_ms
+            if fits and allowance >= 0:
                 writability.allowance = allowance
             elif later_offsets and size > config.segment_bytes:
                 return _NOT_PLAIN
@@ -473,8 +469,11 @@ class PartitionLog:
             self.update_first_unstable()
         if self.queue is not None or not offsets.waits_for_sync:
             self._schedule_upkeep(local, now_ms)
-        fields = _NONE, base_offset, last_offset, append_ms, offsets.log_start, size, later_offsets
-        return _new_tuple(AppendResult, fields + _NO_FAULT)
+        result = object.__new__(AppendResult)  # at half the cost of the constructor
+        result.error, result.base_offset, result.last_offset = _NONE, base_offset, last_offset
+        result.log_append_time_ms, result.log_start_offset = append_ms, offsets.log_start
+        result.size, result.later_offsets = size, later_offsets
+        return result
 
     def _check(
         self,
@@ -573,8 +572,7 @@ class PartitionLog:
             self.update_first_unstable()
         if self.queue is not None or not offsets.waits_for_sync:
             self._schedule_upkeep(local, now_ms)
-        fields = _NONE, base_offset, last_offset, NO_TIMESTAMP, offsets.log_start, 0, b""
-        return _new_tuple(AppendResult, fields + _NO_FAULT)
+        return AppendResult(_NONE, base_offset, last_offset, NO_TIMESTAMP, offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> Steps[ErrorCode]:
         """Durably adopt the leader's purge point, the offset up to which compaction removed tombstones."""

@@ -174,21 +174,20 @@ class ProducerState:
             return ErrorCode.INVALID_TXN_STATE
         return None
 
-    def are_next(self, headers: Sequence[BatchHeader]) -> bool:
-        """Whether each batch has no producer id, or continues its producer's sequence outside a transaction.
+    def are_next(self, headers: Sequence[tuple[int, ...]]) -> bool:
+        """Whether each batch continues its producer's sequence outside a transaction.
 
         That is nearly every batch, and `check` accepts them one after the other. It decides on all others.
         """
         expected: dict[int, int] = {}
-        for header in headers:
-            if (producer_id := header.producer_id) >= 0:
-                entry = self._entries.get(producer_id)
-                if entry is None or entry.epoch != header.producer_epoch or not entry.batches:
-                    return False
-                first = expected.get(producer_id) or entry.batches[-1].last_sequence + 1
-                if header.base_sequence != first or entry.txn_first_offset != NO_OFFSET:
-                    return False
-                expected[producer_id] = first + header.record_count
+        for _, _, _, _, _, _, _, _, _, producer_id, epoch, sequence, count in headers:
+            entry = self._entries.get(producer_id)
+            if entry is None or entry.epoch != epoch or not entry.batches:
+                return False
+            first = expected.get(producer_id) or entry.batches[-1].last_sequence + 1
+            if sequence != first or entry.txn_first_offset != NO_OFFSET:
+                return False
+            expected[producer_id] = first + count
         return True
 
     def check_marker(
@@ -212,7 +211,7 @@ class ProducerState:
     # ---- what has been appended
 
     def update(
-        self, header: BatchHeader, marker: EndTxnMarker | None = None, now_ms: int = -1
+        self, header: tuple[int, ...], marker: EndTxnMarker | None = None, now_ms: int = -1
     ) -> CompletedTxn | None:
         """Apply a batch that is in the log, with its final offsets in `header`, whoever wrote it.
 
@@ -220,7 +219,7 @@ class ProducerState:
         Returns the transaction that a marker has ended, if it has records here. An aborted one belongs in the
         transaction index.
         """
-        offset, _, _, _, _, attributes, delta, _, newest, producer_id, epoch, sequence, _ = header
+        offset, _, _, _, _, attributes, delta, base_ms, newest, producer_id, epoch, sequence, _ = header
         if producer_id < 0 or (attributes & CONTROL and marker is None):
             return None
         entry = self._entries.pop(producer_id, None)
@@ -232,29 +231,27 @@ class ProducerState:
         if entry.epoch != epoch:
             entry.set_epoch(epoch)
         if attributes & ARRIVAL_TIME:
-            newest = header.base_timestamp
+            newest = base_ms
         entry.last_timestamp = newest
         entry.last_offset = last_offset = offset + delta
         entry.seen_ms = seen_ms = newest if newest > now_ms else now_ms
         if self._oldest_seen_ms is None or seen_ms < self._oldest_seen_ms:
             self._oldest_seen_ms = seen_ms
         if marker is not None:
-            return self._end_txn(entry, header, marker)
+            return self._end_txn(entry, last_offset, marker)
         batches = entry.batches
         if len(batches) >= BATCHES_RETAINED:
             del batches[0]
-        last_sequence = header.last_sequence if delta else sequence
+        last_sequence = (sequence + delta) & MAX_SEQUENCE if sequence >= 0 else sequence
         batches.append(tuple.__new__(RetainedBatch, (last_sequence, last_offset, delta, newest)))
         if attributes & TRANSACTIONAL and entry.txn_first_offset == NO_OFFSET:
             entry.txn_first_offset = offset
             self._open[offset] = producer_id
         return None
 
-    def _end_txn(
-        self, entry: ProducerEntry, header: BatchHeader, marker: EndTxnMarker
-    ) -> CompletedTxn | None:
+    def _end_txn(self, entry: ProducerEntry, offset: int, marker: EndTxnMarker) -> CompletedTxn | None:
         entry.coordinator_epoch = marker.coordinator_epoch
-        offset = entry.marker_offset = self._last_marker_offset = header.last_offset
+        entry.marker_offset = self._last_marker_offset = offset
         first_offset = entry.txn_first_offset
         if first_offset == NO_OFFSET:
             return None

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
@@ -54,11 +54,11 @@ _EMPTY: Final = b""
 _UNKNOWN: Final = -2
 """Stands for a largest timestamp that was not looked up yet; -1 is Kafka's "no timestamp"."""
 
-Joined = tuple[Buffer, Sequence[BatchHeader], int, int, int, bytes, bytes]
+Joined = tuple[Buffer, Sequence[Any], int, int, int, bytes, bytes]
 """A leader's batches for one write. It is a plain tuple, because C builds one for each Produce. Its fields:
 
 * `data`: the bytes of all batches
-* `headers`: those of the batches with a producer id
+* `headers`: those of the batches with a producer id, as plain tuples with the fields of `BatchHeader`
 * `end_offset`: the offset after the last batch
 * `newest_ms`, `newest_offset`: the greatest timestamp, and the last offset of the first batch that has it
 * `later_offsets`, `later_positions`: where all batches but the first begin in the log and in `data`, for `Tail`

@@ -36,7 +36,7 @@ static bool has_crc(const uint8_t *data, Py_ssize_t size, int64_t expected) {
     if (!imported(&crc32c, "google_crc32c", "value")) return false;
     PyObject *copy = PyBytes_FromStringAndSize((const char *)data, size); /* the library takes only bytes */
     PyObject *crc = copy ? PyObject_CallFunctionObjArgs(crc32c, copy, NULL) : NULL;
-    bool is_equal = crc && PyLong_AsLongLong(crc) == expected;
+    bool is_equal = crc && number(crc) == expected;
     Py_XDECREF(copy);
     Py_XDECREF(crc);
     return is_equal;
@@ -57,21 +57,18 @@ static bool is_plain(const uint8_t *batch, Py_ssize_t size, int64_t header[FIELD
 }
 
 static bool append_header(PyObject *headers, const int64_t header[FIELDS]) {
-    static PyObject *type;
-    if (!imported(&type, "odradek.proto.kafka.record_batch", "BatchHeader")) return false;
     PyObject *fields[FIELDS];
     for (int field = 0; field < FIELDS; field++) fields[field] = PyLong_FromLongLong(header[field]);
-    return append_new(headers, named_tuple(type, new_tuple(FIELDS, fields)));
+    return append_new(headers, new_tuple(FIELDS, fields));
 }
 
-static PyObject *join_plain(PyObject *module, PyObject *args) {
-    PyObject *batches;
-    Limits limits;
-    long long offset, newest_ms = -1, newest_offset = -1;
-    int leader_epoch;
-    if (!PyArg_ParseTuple(args, "O!LiL(LLLp)", &PyList_Type, &batches, &offset, &leader_epoch,
-                          &limits.now_ms, &limits.bytes_max, &limits.before_ms, &limits.after_ms, &limits.needs_key))
-        return NULL;
+static PyObject *join_plain(PyObject *module, PyObject *const *args, Py_ssize_t count) {
+    if (!has_arguments(count == 5 && PyList_Check(args[0]) && PyTuple_Size(args[4]) == 4)) return NULL;
+    PyObject *batches = args[0];
+    long long offset = number(args[1]), leader_epoch = number(args[2]), newest_ms = -1, newest_offset = -1, given[4];
+    for (int i = 0; i < 4; i++) given[i] = number(PyTuple_GetItem(args[4], i));
+    Limits limits = {given[0], given[1], given[2], number(args[3]), given[3] != 0};
+    if (PyErr_Occurred()) return NULL;
     PyObject *headers = PyList_New(0);
     Output out = {0}, offsets = {0}, positions = {0};
     bool ok = headers != NULL;
@@ -104,6 +101,6 @@ static PyObject *join_plain(PyObject *module, PyObject *args) {
 }
 
 int add_plain_batches(PyObject *module) {
-    static PyMethodDef functions[] = {{"join_plain", join_plain, METH_VARARGS}, {NULL}};
+    static PyMethodDef functions[] = {{"join_plain", (PyCFunction)(void (*)(void))join_plain, METH_FASTCALL}, {NULL}};
     return PyModule_AddFunctions(module, functions);
 }

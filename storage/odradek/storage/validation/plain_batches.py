@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from odradek.common.native import twin
 from odradek.proto.kafka.config_types import INT64_MAX
-from odradek.proto.kafka.record_batch import HEADER_SIZE, MAGIC, BatchHeader, compute_crc, parse_header, stamp
+from odradek.proto.kafka.record_batch import HEADER_SIZE, MAGIC, compute_crc, parse_header, stamp
 from odradek.proto.kafka.records import RecordError, scan_run
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log_config import LogConfig
@@ -46,7 +46,7 @@ def join_plain(
 ) -> Joined | None:
     """Check every field of the batches, and copy them with offsets from `offset` on. None unless all are plain."""
     joined, newest_ms, newest_offset = bytearray(), -1, -1
-    headers: list[BatchHeader] = []
+    headers: list[tuple[int, ...]] = []
     offsets, positions = array("q"), array("I")
     for batch in batches:
         if not _is_plain(batch, limits, now_ms):
@@ -59,7 +59,7 @@ def join_plain(
             offsets.append(offset)
             positions.append(start)
         if header.producer_id >= 0:
-            headers.append(header)
+            headers.append(tuple(header))
         if header.max_timestamp > newest_ms:
             newest_ms, newest_offset = header.max_timestamp, header.last_offset
         offset += header.record_count

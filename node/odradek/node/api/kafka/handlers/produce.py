@@ -14,6 +14,7 @@ import asyncio
 import logging
 from collections import deque
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from struct import pack
 from typing import cast
@@ -223,7 +224,7 @@ class _PendingProduce(Deferred[Outcome]):
     def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         at = self._waiting.get(partition)
         if at is not None:
-            self._results[at] = self._results[at]._replace(error=error)
+            self._results[at] = replace(self._results[at], error=error)
             self.on_passed(partition)
 
     def expire(self) -> None:
@@ -239,7 +240,7 @@ class _PendingProduce(Deferred[Outcome]):
     def _respond(self) -> Steps[None]:
         results = self._results
         for at in self._timed_out:
-            results[at] = results[at]._replace(error=ErrorCode.REQUEST_TIMED_OUT)
+            results[at] = replace(results[at], error=ErrorCode.REQUEST_TIMED_OUT)
             yield
         self.resolve(
             (yield from _outcome(self._node, self.context, self._version, self._acks, self._topics, results))
