@@ -416,8 +416,7 @@ class PartitionLog:
         """Validate a produced batch, assign its offsets, and append it. A list of batches takes one write.
 
         `gaps` decides whether skipped sequence numbers get a retriable error. `bulk` identifies a write to many
-        partitions, whose syncs are queued (`backlog`). `checked` is the result of a validation done in advance.
-        """
+        partitions, whose syncs are queued (`backlog`). `checked` is the result of a validation done in advance."""
         local = self.local
         if (local is None or self.log_dir.error is not None) and (local := self.load(now_ms)) is None:
             return _UNAVAILABLE

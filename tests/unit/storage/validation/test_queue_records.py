@@ -68,7 +68,7 @@ def test_a_topic_that_sets_timestamps_needs_none_for_a_delay(storage):
 
 
 def test_a_name_is_found_across_the_pieces_of_a_search(storage, monkeypatch):
-    monkeypatch.setattr(queue_records, "_SEARCHED_BYTES", 16)
+    monkeypatch.setattr(queue_records, "SEARCHED_BYTES", 16)
     log = storage.open(QUEUE)
     for size in range(16):
         assert log.append_as_leader(queued({"priority": 9}, value=bytes(size)), 0, NOW_MS).error

@@ -349,6 +349,21 @@ async def test_a_fast_path_follows_the_acls(start, row, monkeypatch):
         assert await denials()
 
 
+async def test_the_fast_path_of_produce_decides_on_each_topic(start, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)
+    kafka = await start(AUTHORIZER | {"super.users": ""})
+    row, version = next(row for row in ROWS if row.api == "PRODUCE"), APIS["PRODUCE"].max_version
+    allowed, denied = [
+        in_version(request_class(ApiKey.PRODUCE), row.fields, version, await kafka.create(name))
+        for name in "tu"
+    ]
+    kafka.node.replicas.find("u", 0)
+    await grant(kafka.node, "ANONYMOUS", "WRITE TOPIC t")
+    with closing(await KafkaStream.open(kafka.broker.bootstrap_servers)) as stream:
+        responses = [await stream.ask(one, version) for one in [allowed] * 3 + [denied]]
+    assert [bool(denials_in(one)) for one in responses] == [False, False, False, True]
+
+
 # -- fetch sessions
 
 
