@@ -208,7 +208,9 @@ class _DecoderWriter:
                 return
             values = f"a{depth}"
             self.source.emit(f"{target} = {values} = []")
-            with self.source.block("for _ in range(k):"):
+            self.source.emit(f"r{depth} = k")  # most arrays are too short to pay for a `range`
+            with self.source.block(f"while r{depth}:"):
+                self.source.emit(f"r{depth} -= 1")
                 self.source.count_element()
                 if isinstance(item.element, str):
                     self._text(item.element, item.compact, False, "x", label)
