@@ -328,7 +328,7 @@ class QueueConsumer(Generic[V, K]):
         stream.wake()
         return result
 
-    def _decoded(self, message: QueueMessage) -> QueueMessage[V, K] | None:
+    def _decoded(self, message: QueueMessage[Any, Any]) -> QueueMessage[V, K] | None:
         try:
             decoded = self._decode(record := ConsumerRecord(*message[:7]))
             return message if decoded is record else QueueMessage(*decoded, *message[7:])

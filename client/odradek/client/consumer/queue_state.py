@@ -196,9 +196,8 @@ class QueueConsumerState:
             records = decode_consumed(delivery, ConsumerRecord, delivery.topic, delivery.partition)
             receipt, count, now_ms = delivery.receipt, delivery.delivery_count, steady_ms()
             for number, record in enumerate(records, delivery.first_id):
-                lock = self._locks[number] = _Lock(
-                    number, receipt, *record[:3], len(record.value or b""), now_ms
-                )
+                size = len(record.value or b"")
+                lock = self._locks[number] = _Lock(number, receipt, *record[:3], size, now_ms)
                 self._last_id += 1
                 self._arrived.append((QueueMessage(*record, count, self._last_id), lock))
         if response.HasField("credit"):

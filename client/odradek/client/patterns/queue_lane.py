@@ -207,10 +207,7 @@ class QueueLane:
         return all(max(done.get(tp, 0), start) >= end for tp, (start, end) in bounds.items())
 
     async def _work(self, consumer: QueueConsumer, message: QueueMessage) -> None:
-        attempts, headers = (
-            message.delivery_count - 1,
-            without(message.headers, (ATTEMPTS,)) if message.headers else (),
-        )
+        attempts, headers = message.delivery_count - 1, without(message.headers, (ATTEMPTS,))
         record = ConsumerRecord(*message[:6], (*headers, field(ATTEMPTS, attempts)) if attempts else headers)
         if (failure := await self._attempt(record, attempts, self._retry)) is None:
             consumer._accept_nowait(message)

@@ -104,7 +104,8 @@ class ShareFetcher:
         self._home = next((self._sessions[node_id] for node_id in by_leader), None)
         for session in self._sessions.values():
             if (partitions := by_leader.get(session.node_id, [])) != session.partitions:
-                session.partitions, session.topics, session.is_ready = partitions, _topics(partitions), False
+                session.partitions, session.is_ready = partitions, False
+                session.topics = _topics(partitions)
                 self._ask_anew(session)
 
     def set_caution(self, caution: int) -> None:
@@ -260,12 +261,10 @@ class ShareFetcher:
 
 
 def _topics(partitions: list[PartitionId]) -> list[ShareFetchRequest.FetchTopic]:
-    topics: list[ShareFetchRequest.FetchTopic] = []
+    topics = {topic_id: ShareFetchRequest.FetchTopic(topic_id=topic_id) for topic_id in dict(partitions)}
     for topic_id, index in partitions:
-        if not topics or topics[-1].topic_id != topic_id:
-            topics.append(ShareFetchRequest.FetchTopic(topic_id=topic_id))
-        topics[-1].partitions.append(ShareFetchRequest.FetchPartition(partition_index=index))
-    return topics
+        topics[topic_id].partitions.append(ShareFetchRequest.FetchPartition(partition_index=index))
+    return list(topics.values())
 
 
 def _parts(response: ShareFetchResponse) -> list[ShareFetchResponse.PartitionData]:

@@ -281,14 +281,10 @@ class Settler:
                 pause = self._pauses[leader] = asyncio.Event()
                 # Renewals go first and apart, because the same message may also be settled.
                 renewals = [one for one in waiting if one.verdict.answer in _KEEPING]
-                again = (
-                    await self._send(leader, await run_if_long(self._current(renewals), FEW))
-                    if renewals
-                    else []
-                )
-                again += await self._send(
-                    leader, [one for one in waiting if one.verdict.answer not in _KEEPING]
-                )
+                others = [one for one in waiting if one.verdict.answer not in _KEEPING]
+                if renewals:
+                    renewals = await run_if_long(self._current(renewals), FEW)
+                again = await self._send(leader, renewals) + await self._send(leader, others)
                 if again:
                     self._waiting[leader] += again
                     await asyncio.sleep(RETRY_PAUSE_S)
