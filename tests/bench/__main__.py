@@ -3,7 +3,7 @@
 import sys
 from importlib import import_module
 
-BESIDE_RIVALS = ("node", "cluster", "groups", "queues")
+BESIDE_RIVALS = ("node", "cluster", "pauses", "groups", "queues")
 OTHERS = {"growth": "growth", "console": "console", "instructions": "instructions", "page": "report"}
 
 suite = sys.argv.pop(1)

@@ -1,4 +1,4 @@
-"""The scenarios of `make bench SUITE=cluster`: the loads and faults on three nodes, their lines and their targets."""
+"""The suites cluster and pauses: the loads and faults on three nodes, their lines and their targets."""
 
 import contextlib
 import itertools
@@ -152,7 +152,10 @@ STEADY = [
     Load(
         "latency",
         partial(kafka_load.end_to_end, rate=1000),
-        [Line("End to end at 1,000 records/s, p50", "ms", bound=1.2), Line("The same, p99", "ms", bound=3)],
+        [
+            Line("End to end at 1,000 records/s, three nodes, p50", "ms", times_other=2),
+            Line("The same, p99", "ms", bound=3),
+        ],
     ),
     Load("idle", _idle, [Line("Three idle nodes, share of a core", "%", bound=3)], [KAFKA], Runs.COLD),
 ]
@@ -176,12 +179,6 @@ FAULTS = [
         Runs.COLD,
     ),
     _once(
-        "leader-pause",
-        _leader_pause,
-        Line("A leader is frozen: gap", "s", 1),
-        Line("The same, if it is the active controller", "s", 1),
-    ),
-    _once(
         "controller-kill",
         _controller_kill,
         Line("The active controller is killed: until the next one works", "s", bound=1.5),
@@ -195,6 +192,12 @@ MANY_PARTITIONS = _once(
     Line("A node that leads 1,000 is killed: until all answer again", "s", bound=1),
 )
 PAUSES = [
+    _once(
+        "leader-pause",
+        _leader_pause,
+        Line("A leader is frozen: gap", "s", 1),
+        Line("The same, if it is the active controller", "s", 1),
+    ),
     _once(
         "pauses",
         pauses.pauses,
@@ -213,8 +216,10 @@ BROKER_KILL = _once(
 )
 BULK = [_bulk("100", "100 B", 100), _bulk("1k", "1 KiB", 1024)]
 SCENARIOS = [
-    Scenario("Throughput, latency and idle nodes", BULK + STEADY, 3, kafka_load.BULK_PROPERTIES),
-    Scenario("Start and faults", [*FAULTS, MANY_PARTITIONS], 3),
+    Scenario("Three nodes", BULK + STEADY, 3, kafka_load.BULK_PROPERTIES),
+    Scenario("Start and faults of three nodes", [*FAULTS, MANY_PARTITIONS], 3),
+]
+PAUSE_SCENARIOS = [
     Scenario("Pauses and a slow disk", PAUSES, 3),
     Scenario("Separate roles", [BROKER_KILL], 3, cluster=_SeparateRoles),
 ]

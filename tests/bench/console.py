@@ -157,6 +157,8 @@ def main():
     parser.add_argument("--scale", type=float, default=1, help="a factor for the sizes")
     parser.add_argument("--rounds", type=int, default=3, help="rounds of a scenario; the median is shown")
     options = parser.parse_args()
+    if is_for_page := not options.only and options.scale == 1:
+        machine.refuse_without_pgo()
     raise_limit()
     machine.touch_memory()
     rows = defaultdict(lambda: defaultdict(list))
@@ -175,5 +177,5 @@ def main():
     ]
     table = report.table(["What", *growth.COLUMNS.values()], lines, aligned=False)
     say(f"\n{table}")
-    if not options.only and options.scale == 1:
-        report.write_tables("console", {"rounds": options.rounds, "facts": facts}, table)
+    if is_for_page:
+        report.write_tables("console", facts, options.rounds, table)

@@ -13,13 +13,18 @@ NATS, RABBITMQ = "NATS", "RabbitMQ"
 
 
 class Line(NamedTuple):
-    """A row of a table. Odradek's target is a `bound`, or `times` better than Kafka's defaults and than RabbitMQ."""
+    """A row of a table, with Odradek's targets: a `bound`, and how many times better it is than others.
+
+    `times` is for Kafka's defaults, and `times_other` for release 0.3.0 as the other checkout.
+    """
 
     words: str
     unit: str
     times: float | None = None
     bound: float | None = None
     summary: Callable[[Sequence[float]], float] = median
+    times_rabbitmq: float | None = None
+    times_other: float | None = None
 
     @property
     def more_is_better(self):
@@ -46,6 +51,7 @@ class Load(NamedTuple):
     lines: Sequence[Line]
     rivals: Sequence[str] = (KAFKA, FLUSHING)
     runs: Runs = Runs.WARM
+    can_log_in: bool = False
 
 
 class Scenario(NamedTuple):

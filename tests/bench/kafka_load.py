@@ -84,27 +84,33 @@ def end_to_end(stage, rate):
 
 
 @cache
-def _warm_tools():
-    """The JVM of Kafka's tools. It ends with this process, which closes its input."""
-    command = java([str(Path(__file__).with_name("WarmTools.java"))], TOOL_HEAP)
+def _warm_jvm(source):
+    """The JVM of a program that serves all turns. It ends with this process, which closes its input."""
+    command = java([str(Path(__file__).with_name(source))], TOOL_HEAP)
     return subprocess.Popen(
         command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     )
 
 
-def _tool(stage, name, topic, records, *options):
-    """Runs one of Kafka's tools. Returns its last line, and the CPU seconds that the nodes used meanwhile."""
-    common = ["--bootstrap-server", stage.cluster.bootstrap, "--topic", topic, "--num-records", records]
-    jvm, before, lines = _warm_tools(), stage.cpu_seconds(), []
-    jvm.stdin.write("\t".join(map(str, [name, *common, *options])) + "\n")
+def in_warm_jvm(source, name, *arguments):
+    """Has a Java program run the load of that name. Returns its last line."""
+    jvm, lines = _warm_jvm(source), []
+    jvm.stdin.write("\t".join(map(str, [name, *arguments])) + "\n")
     jvm.stdin.flush()
     while (line := jvm.stdout.readline()) != "done\n":
         if not line or "Exception" in line:  # the producer would go on with its next record
             jvm.kill()
-            _warm_tools.cache_clear()
+            _warm_jvm.cache_clear()
             raise AssertionError(f"{name} failed: {''.join(lines)}{line}")
         lines.append(line)
-    return lines[-1], stage.cpu_seconds() - before
+    return lines[-1]
+
+
+def _tool(stage, name, topic, records, *options):
+    """Runs one of Kafka's tools. Returns its last line, and the CPU seconds that the nodes used meanwhile."""
+    common = ["--bootstrap-server", stage.cluster.bootstrap, "--topic", topic, "--num-records", records]
+    before = stage.cpu_seconds()
+    return in_warm_jvm("WarmTools.java", name, *common, *options), stage.cpu_seconds() - before
 
 
 def _produce_in_bulk(stage, size, records, consume):

@@ -3,6 +3,8 @@
 import mmap
 import os
 import platform
+import sys
+import sysconfig
 from importlib.metadata import version
 from pathlib import Path
 
@@ -14,7 +16,18 @@ from odradek.common.native import COMPILED, WHY_NOT_COMPILED
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 
 CORE = "with the compiled core" if COMPILED else f"without the compiled core: {WHY_NOT_COMPILED}"
+HAS_PGO = "--enable-optimizations" in (sysconfig.get_config_var("CONFIG_ARGS") or "")
+_BUILD = *sys.version.split(" | ")[1:-1], platform.python_compiler(), "with PGO" if HAS_PGO else "without PGO"
+PYTHON = f"Python {platform.python_version()} ({', '.join(_BUILD)})"
 _CHUNK = 64 << 20
+
+
+def refuse_without_pgo():
+    if not HAS_PGO:
+        sys.exit(
+            f"A run for the page needs a Python built with --enable-optimizations, such as conda-forge's, not {PYTHON}."
+            " With --only, loads run on any Python, and the page stays as it is."
+        )
 
 
 def own_facts():
@@ -24,7 +37,7 @@ def own_facts():
     return {
         "Machine": f"{os.cpu_count()} cores ({_first_value('/proc/cpuinfo', 'model name')}), {memory}",
         "System": f"{platform.system()} {platform.release()}, {file_system}",
-        "Odradek": f"{version('odradek')} on Python {platform.python_version()}, {CORE}",
+        "Odradek": f"{version('odradek')} on {PYTHON}, {CORE}",
     }
 
 

@@ -4,7 +4,10 @@ import math
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 
+from confluent_kafka import Producer
+from tests.bench import grpc_load, login
 from tests.bench.definitions import FLUSHING, KAFKA, NATS, RABBITMQ, Line, Load, Runs, Scenario
 from tests.bench.kafka_load import BULK_PROPERTIES
 from tests.bench.queue_rivals import load_generator
@@ -26,7 +29,7 @@ _LARGEST_BACKLOG = 1_500_000
 _RATE, _LATENCY_S = 1000, 3
 _SPREAD_MS = 1000
 _QUEUE_TOPIC = {"odradek.queue.enable": "true"}
-_PROPERTIES = BULK_PROPERTIES | {
+PROPERTIES = BULK_PROPERTIES | {
     # With the default of 2,000, four consumers of 500 would use up a partition.
     "group.share.partition.max.record.locks": "10000",
     "group.share.max.partition.max.record.locks": "10000",
@@ -38,12 +41,19 @@ _PROPERTIES = BULK_PROPERTIES | {
 _last_rates = {}
 
 
-def _generate(stage, load, queue, **flags):
-    flags = {"patience": f"{_PATIENCE_S}s"} | flags
-    flags |= {"protocol": _PROTOCOLS.get(stage.cluster.flavour.name, "share"), "queue": queue}
+def generate(stage, load, queue, **flags):
+    """Runs the Go program, and returns its figures."""
+    protocol = _PROTOCOLS.get(stage.cluster.flavour.name, "share")
+    flags = {"patience": f"{_PATIENCE_S}s", "protocol": protocol, "queue": queue} | flags
+    flags |= {"nodes": len(stage.cluster.nodes), **login.generator_flags(stage)}
     words = [f"-{name}={value}" for name, value in flags.items()]
-    output = output_of(load_generator(), f"-address={stage.server.bootstrap}", *words, load)
+    output = output_of(load_generator(), *words, load)
     return [float(word) for word in output.split()]
+
+
+def _coordinator(stage, group_id):
+    with stage.server.connect(_PATIENCE_S) as connection:
+        return stage.cluster.nodes.get(wire.coordinator(connection, group_id), stage.server)
 
 
 def _new_group(stage, group_id, topic):
@@ -52,10 +62,13 @@ def _new_group(stage, group_id, topic):
     topics, errors = [{"topic_name": topic, "partitions": starts}], []
 
     def is_made():
-        with stage.server.connect(_PATIENCE_S) as connection:
-            connection.call(wire.FIND_COORDINATOR, 0, wire.string(group_id))
         key = ApiKey.ALTER_SHARE_GROUP_OFFSETS
-        response = kafka_messages.ask(stage.server, key, 0, group_id=group_id, topics=topics)
+        try:
+            response = kafka_messages.ask(
+                _coordinator(stage, group_id), key, 0, group_id=group_id, topics=topics
+            )
+        except TimeoutError:  # Kafka is still creating the topic of its share coordinator
+            return False
         parts = [part for one in response.responses for part in one.partitions]
         errors[:] = [one for one in (response, *parts) if one.error_code != ErrorCode.NONE]
         return not errors
@@ -73,7 +86,7 @@ def _described(stage, group_id, **fields):
     """The partitions of a share group, or None while one of them has an error."""
     groups = [{"group_id": group_id, "topics": None}]
     response = kafka_messages.ask(
-        stage.server, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, 1, groups=groups, **fields
+        _coordinator(stage, group_id), ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, 1, groups=groups, **fields
     )
     parts = [part for topic in response.groups[0].topics for part in topic.partitions if not part.error_code]
     return parts if len(parts) == _PARTITIONS else None
@@ -88,13 +101,47 @@ def _await_no_lag(stage, group_id):
 
 def _on_new_queue(stage, load, **flags):
     if stage.cluster.flavour.name in _PROTOCOLS:  # the generator makes, checks and deletes these queues
-        return _generate(stage, load, "bench", **flags)
+        return generate(stage, load, "bench", **flags)
     queue = _new_queue(stage)
-    values = _generate(stage, load, queue, **flags)
-    stage.expect_records(queue, flags["messages"])
+    values = generate(stage, load, queue, **flags)
+    _check_and_delete(stage, queue, flags["messages"])
+    return values
+
+
+def _check_and_delete(stage, queue, messages):
+    stage.expect_records(queue, messages)
     _await_no_lag(stage, queue)
     stage.delete(queue)
-    return values
+
+
+def drain_with(stage, client, backlog, in_a_batch):
+    """Messages a second, without the first and the last tenth. `client` returns the time of each delivery."""
+    queue, messages = _new_queue(stage), max(100, stage.scaled(backlog))
+    producer = Producer({"bootstrap.servers": stage.server.bootstrap, "batch.num.messages": in_a_batch})
+    producer.list_topics(queue, _PATIENCE_S)
+    for number in range(messages):
+        producer.produce(queue, bytes(100), partition=number % _PARTITIONS)
+    assert producer.flush(_PATIENCE_S) == 0
+    times = client(stage, queue, messages)
+    assert len(times) == messages, f"{len(times)} deliveries of {messages} messages"
+    _check_and_delete(stage, queue, messages)
+    timed = times[messages // 10 : -messages // 10]
+    return [(len(timed) - 1) / (timed[-1] - timed[0])]
+
+
+def _worker_load(concurrency, backlog, times_other):
+    def client(stage, queue, messages):
+        program = (
+            stage.cluster.flavour.program.with_name("python"),
+            "-I",
+            Path(__file__).with_name("worker.py"),
+        )
+        output = output_of(*program, grpc_load.address_of(stage), queue, messages, concurrency)
+        return [float(word) for word in output.split()]
+
+    line = Line(f"`WorkQueue`, concurrency {concurrency}", "messages/s", times_other=times_other)
+    turn = partial(drain_with, client=client, backlog=backlog, in_a_batch=150)
+    return Load(f"worker-{concurrency}", turn, [line], ())
 
 
 def _drain(stage, consumers, poll):
@@ -155,7 +202,7 @@ def _delayed(stage, millions):
         assert set(found.values()) == {(0, messages)}, f"of {messages}, ready and delayed are: {found}"
         return (stage.server.resident_bytes() - before) / 1e6
 
-    _generate(stage, "delay", queue, messages=messages, due=due_ms, spread=_SPREAD_MS, patience=f"{lead_s}s")
+    generate(stage, "delay", queue, messages=messages, due=due_ms, spread=_SPREAD_MS, patience=f"{lead_s}s")
     written_mb = added_mb()
     stage.cluster.kill_all()
     began = time.monotonic()
@@ -164,17 +211,27 @@ def _delayed(stage, millions):
     restart_s, restarted_mb = time.monotonic() - began, added_mb()
     with ThreadPoolExecutor() as pool:
         patience = f"{2 * lead_s + _PATIENCE_S}s"
-        consumer = pool.submit(_generate, stage, "await", queue, messages=messages, patience=patience)
+        consumer = pool.submit(generate, stage, "await", queue, messages=messages, patience=patience)
         ready_s = _until_all_ready(stage, "counted", messages, due_ms)
         first_s, rate = consumer.result()
     _await_no_lag(stage, queue)
     return written_mb, restart_s, restarted_mb, ready_s, first_s, rate
 
 
-def _drain_load(poll, consumers):
+def _drain_load(poll, consumers, **targets):
     words = f"Acknowledged, {poll} a poll, {consumers} consumer{'s' * (consumers > 1)}"
     turn = partial(_drain, consumers=consumers, poll=poll)
-    return Load(f"poll{poll}-{consumers}", turn, [Line(words, "messages/s", 1)], _RIVALS)
+    return Load(
+        f"poll{poll}-{consumers}", turn, [Line(words, "messages/s", **targets)], _RIVALS, can_log_in=True
+    )
+
+
+def _delivery_load(**targets):
+    lines = (
+        Line(f"From send to delivery at {_RATE:,} messages/s, p50", "ms", **targets),
+        Line("The same, p99", "ms"),
+    )
+    return Load("delivery", _latency, lines, _RIVALS, can_log_in=True)
 
 
 def _delayed_scenario(title, millions):
@@ -190,19 +247,29 @@ def _delayed_scenario(title, millions):
     return Scenario(title, [load])
 
 
-_LATENCY_LINES = [
-    Line(f"From send to delivery at {_RATE:,} messages/s, p50", "ms"),
-    Line("The same, p99", "ms", 1),
-]
+_AHEAD = {"times": 1, "times_rabbitmq": 1}
 SCENARIOS = [
     Scenario(
-        "Throughput and latency of a queue",
+        "Queues on one node",
         [
-            *(_drain_load(poll, consumers) for poll in (1, 500) for consumers in (1, 10, 100)),
-            Load("delivery", _latency, _LATENCY_LINES, _RIVALS),
+            _drain_load(1, 1, times_other=1.6),
+            _drain_load(1, 10, **_AHEAD),
+            _drain_load(1, 100, times_other=2, times=1),
+            *(_drain_load(500, consumers, **_AHEAD) for consumers in (1, 10, 100)),
+            _delivery_load(times_rabbitmq=1),
         ],
-        properties=_PROPERTIES,
+        properties=PROPERTIES,
     ),
+    Scenario(
+        "Queues on three nodes",
+        [
+            load._replace(name=f"three-{load.name}", rivals=(FLUSHING, KAFKA))
+            for load in (_drain_load(1, 1), _drain_load(1, 100), _delivery_load())
+        ],
+        3,
+        PROPERTIES,
+    ),
+    Scenario("The Python worker", [_worker_load(1, 1500, 1.8), _worker_load(10, 10_000, 1.4)], 1, PROPERTIES),
     _delayed_scenario("Delayed messages", 1),
 ]
 TEN_MILLION = _delayed_scenario("Ten million delayed messages", 10)

@@ -1,8 +1,9 @@
-"""Turns samples into tables, and the saved results of both commands into docs/benchmarks.md and its chart.
+"""Turns samples into tables, and saved results into docs/benchmarks.md and its chart.
 
-`python -m tests.bench.report` writes the page, and keeps its sections on groups and queues, which have their own runs.
+`make bench SUITE=page` writes the page from the suites in `MAIN_SUITES`. The others write their own sections.
 """
 
+import itertools
 import json
 import sys
 
@@ -11,37 +12,64 @@ from tests.bench.definitions import FLUSHING, KAFKA, NATS, ODRADEK, OTHER, RABBI
 from tests.support.places import CACHE, ROOT
 
 PAGE = ROOT / "docs" / "benchmarks.md"
-SECTIONS = {
-    "node": ("One node", "`make bench`.", scenarios.SCENARIOS),
-    "cluster": (
-        "Three nodes",
-        "`make bench SUITE=cluster`. Each partition has three replicas.",
-        cluster_scenarios.SCENARIOS,
-    ),
+MAIN_SUITES = {
+    "node": scenarios.SCENARIOS,
+    "cluster": cluster_scenarios.SCENARIOS,
+    "queues": queues.SCENARIOS,
 }
 _COLUMNS = NATS, RABBITMQ, FLUSHING, KAFKA, OTHER, ODRADEK
-_HEADER = "What", "unit", *_COLUMNS, "times better", "than RabbitMQ", "target", "reached"
-_ONE_RUN_S = 3 * 3600
-_INTRODUCTION = """\
+_RATIOS = {OTHER: "× other", RABBITMQ: "× RabbitMQ", FLUSHING: "× syncing Kafka", KAFKA: "× Kafka"}
+FEWEST_ROUNDS = 3
+_DAY_S = 24 * 3600
+_MAIN = """\
 # Benchmarks
 
 <!-- `make bench SUITE=page` writes this page and its chart: edit tests/bench/report.py. -->
 
-Odradek beside Apache Kafka, in one run on one machine, which the brokers share with their load. **Odradek syncs each
-record to disk before it acknowledges it. Kafka does that only with `flush.messages=1`.** The
-[method](benchmark-method.md) explains each line, and how to repeat the run.
+{result}
 
-![How many times better Odradek is than Kafka with its defaults](benchmarks.svg)
+![How many times better Odradek is than Kafka, when Kafka syncs and with its defaults](benchmarks.svg)
+
+A column with × says how many times better Odradek is: below 1, the rival is ahead. Figures are medians of {rounds}
+alternating rounds, except those marked †, which are from one round. Each system has one node unless a heading says
+three, and shares [one machine](#machine-and-versions) with its load. The [method](benchmark-method.md) explains each
+line, and how to repeat it.
+
+## At equal durability
+
+These systems sync a message to disk before they confirm it: Odradek, Kafka with `flush.messages=1`, and RabbitMQ with
+a quorum queue. Odradek and Kafka also sync a consumer's acknowledgement, which counts here when it is confirmed.
+RabbitMQ confirms no acknowledgement, so there it counts when it is sent.
+
+{durable}## With the rivals' defaults
+
+Odradek still syncs before it confirms. Kafka leaves the sync to the operating system, and NATS JetStream syncs within
+2 minutes, so both rely on replicas to survive a power cut. RabbitMQ's figures above are those of its defaults.
+
+{defaults}## Odradek alone
+
+{alone}## Machine and versions
+
+{facts}"""
+_RESULT = """\
+When both sync each record, Odradek writes {syncing} times as fast as Apache Kafka on one node, depending on the load.
+Beside Kafka's defaults, which do not sync, it writes {defaults} times as fast, and a record reaches its consumer in
+{ours} ms, against Kafka's {theirs} ms. As a queue, it has {single} times RabbitMQ's rate with one message a poll, and
+{many} times with 500."""
+_CHARTED = {
+    "node": ("requests-1", "requests-100", "latency-1000", "produce-100", "produce-1k"),
+    "cluster": ("produce-1k", "latency"),
+    "queues": ("poll1-1", "poll1-100", "poll500-10", "delivery"),
+}
+_PAUSES = """
+`make bench SUITE=pauses` writes this section. Each cluster has three brokers and its defaults.
 
 {facts}
-Figures are medians of {rounds} alternating rounds, except those marked †, which are from one round. *Times better*
-compares Odradek with Kafka's defaults, and a target such as *2 ×* is for that column. Odradek reaches {reached} of its
-{targets} targets.
+{tables}
 """
 _GROUPS = f"""
-`make bench SUITE=groups` writes this section. It is a run of its own on one node, and not in the chart or the count of
-targets above. Both brokers have a heartbeat interval of {groups.HEARTBEAT_S} s in place of 5 s,
-and a session timeout of {groups.SESSION_S} s in place of 45 s. The time after a kill includes that timeout.
+`make bench SUITE=groups` writes this section. Both brokers have a heartbeat interval of {groups.HEARTBEAT_S} s in place
+of 5 s, and a session timeout of {groups.SESSION_S} s in place of 45 s. The time after a kill includes that timeout.
 Figures are medians of {{rounds}} alternating rounds.
 
 A group is settled when every member has its new epoch. After a single change, both brokers therefore wait for the
@@ -50,38 +78,18 @@ assignment and then for one round of heartbeats. Odradek's assignor is slower, a
 {{facts}}
 {{tables}}
 """
-_QUEUES = """
-`make bench SUITE=queues` writes this section. It is a run of its own on one node of each system, and not in the
-chart or the
-count of targets above. The systems promise different things:
-
-| System | A message is synced to disk | An acknowledgement is synced | An acknowledgement counts here |
-| --- | --- | --- | --- |
-| Odradek's share groups | before it is confirmed | before it is confirmed | when it is confirmed |
-| Kafka's share groups | when the operating system chooses | when the operating system chooses | when it is confirmed |
-| The same with `flush.messages=1` | before it is confirmed | before it is confirmed | when it is confirmed |
-| NATS JetStream work queue | within `sync_interval`, 2 minutes | not before it is confirmed | when it is confirmed |
-| RabbitMQ quorum queue | before it is confirmed | after it arrives | when it is sent: AMQP 0-9-1 has no confirmation |
-
-{facts}
-Figures are medians of {rounds} alternating rounds, except those marked †, which are from one round. *Times better*
-compares Odradek with Kafka's defaults, and the next column with RabbitMQ. A target of *1 ×* is for both.
-
-{tables}
-"""
 _CONSOLE = """
 `make bench SUITE=console` writes this section. Kafka has no console, so there is nothing to compare. The loads are
-pages in
-Chromium, which shares the cores with one node. Meanwhile another process sends small requests: *others wait* is its
-longest ApiVersions, with a target of 50 ms. A list of 10,000 rows should open within a second. Figures are medians of
-{rounds} rounds. The [method](benchmark-method.md#large-requests-and-large-nodes) explains the columns.
+pages in Chromium, which shares the cores with one node. Meanwhile another process sends small requests: *others wait*
+is its longest ApiVersions. Figures are medians of {rounds} rounds. The
+[method](benchmark-method.md#large-requests-and-large-nodes) explains the columns.
 
 {facts}
 {tables}
 """
 OWN_SECTIONS = {
+    "pauses": ("\n## Pauses and other faults\n", _PAUSES, cluster_scenarios.PAUSE_SCENARIOS),
     "groups": ("\n## Consumer groups\n", _GROUPS, groups.SCENARIOS),
-    "queues": ("\n## Queues\n", _QUEUES, queues.SCENARIOS),
     "console": ("\n## The console\n", _CONSOLE, ()),
 }
 """By suite, in the order of the page: the heading, the text and the scenarios."""
@@ -115,37 +123,42 @@ class Row:
             for column, turns in rounds.items()
             if (found := [turn[index] for turn in turns if index < len(turn) and turn[index] is not None])
         }
-        self.times = self._times_better(KAFKA if KAFKA in self.values else OTHER)
-        self.times_rabbitmq = self._times_better(RABBITMQ)
+        self.rivals = self.values.keys() - {ODRADEK, OTHER}
 
-    def _times_better(self, column):
+    def times_better(self, column):
         ours, theirs = self.values.get(ODRADEK, 0), self.values.get(column, 0)
         if ours > 0 and theirs > 0:
             return ours / theirs if self.line.more_is_better else theirs / ours
         return None
 
-    @property
-    def is_reached(self):
-        """None without a target, or without the figures to judge it."""
-        line, ours = self.line, self.values.get(ODRADEK)
-        if line.times and self.times and KAFKA in self.values:
-            return min(self.times, self.times_rabbitmq or self.times) >= line.times
-        if line.times and ours is not None and KAFKA in self.values:  # one of them is 0
-            return ours >= self.values[KAFKA] if line.more_is_better else ours <= self.values[KAFKA]
-        if line.bound and ours is not None:
-            return ours >= line.bound if line.more_is_better else ours <= line.bound
-        return None
-
-    def cells(self):
-        line, target = self.line, ""
-        if line.times and KAFKA in self.values:
-            target = f"{line.times:g} ×"
+    def verdicts(self):
+        """Whether each target is reached, by its words. Those without the figures to judge them are left out."""
+        line, ours, found = self.line, self.values.get(ODRADEK), {}
+        if ours is None:
+            return found
+        for column, times in (OTHER, line.times_other), (RABBITMQ, line.times_rabbitmq), (KAFKA, line.times):
+            if times and (theirs := self.values.get(column)) is not None:
+                is_reached = ours >= times * theirs if line.more_is_better else ours * times <= theirs
+                found[f"{times:g} {_RATIOS[column]}"] = is_reached
+        if line.bound and line.more_is_better:
+            found[f"≥ {figure(line.bound)}"] = ours >= line.bound
         elif line.bound:
-            target = f"{'≥' if line.more_is_better else '≤'} {figure(line.bound)}"
-        values = [figure(self.values.get(column)) for column in _COLUMNS]
-        verdict = {True: "yes", False: "**no**", None: ""}[self.is_reached]
-        ratios = figure(self.times), figure(self.times_rabbitmq)
-        return [line.words + " †" * self.is_single, line.unit, *values, *ratios, target, verdict]
+            found[f"≤ {figure(line.bound)}"] = ours <= line.bound
+        return found
+
+    def cells(self, columns):
+        """By heading: the figures of these columns, and how many times better Odradek is."""
+        return (
+            {"What": self.line.words + " †" * self.is_single, "unit": self.line.unit}
+            | {column: figure(self.values.get(column)) for column in columns}
+            | {_RATIOS[column]: figure(self.times_better(column)) for column in columns if column in _RATIOS}
+        )
+
+    def judged_cells(self):
+        verdicts = (
+            f"{target}: {'yes' if is_reached else 'NO'}" for target, is_reached in self.verdicts().items()
+        )
+        return self.cells(_COLUMNS) | {"targets reached": "; ".join(verdicts)}
 
 
 def rows_of(loads, samples):
@@ -158,47 +171,72 @@ def table(header, rows, aligned=True):
     columns = []
     for name, *cells in zip(header, *rows):
         if any(cells):
-            is_text = name in ("What", "unit", "reached")
+            is_text = name in ("What", "unit", "targets reached")
             width = max(4, *map(len, (name, *cells))) if aligned else 0
             rule = "-" * max(width, 3) if is_text else "-" * max(width - 1, 3) + ":"
             columns.append([(cell.ljust if is_text else cell.rjust)(width) for cell in (name, rule, *cells)])
     return "".join(f"| {' | '.join(row)} |\n" for row in zip(*columns))
 
 
-def tables(chosen, samples, aligned=False):
+def _titled(title, cells, aligned=False):
+    return f"### {title}\n\n{table(cells[0], [one.values() for one in cells], aligned)}\n" if cells else ""
+
+
+def judged_tables(chosen, samples):
+    """What the command prints: all columns, and the targets."""
     return "".join(
-        f"### {scenario.title}\n\n{table(_HEADER, [row.cells() for row in rows], aligned)}\n"
-        for scenario in chosen
-        if (rows := rows_of(scenario.loads, samples))
+        _titled(one.title, [row.judged_cells() for row in rows_of(one.loads, samples)], True)
+        for one in chosen
     )
 
 
-def refuse_unless_one_run(results):
-    first, second = results
-    if first["facts"] != second["facts"]:
-        sys.exit(f"The results are from different machines or versions: {first['facts']}, {second['facts']}")
-    if abs(first["began"] - second["began"]) > _ONE_RUN_S:
-        sys.exit(f"The results are more than {_ONE_RUN_S // 3600} hours apart, so they are not from one run.")
+def refuse_unless_comparable(results):
+    advice = f"Delete the older ones in {results_file('node').parent}."
+    for first, second in itertools.combinations(results, 2):
+        for name, value in first["facts"].items():
+            if (other := second["facts"].get(name, value)) != value:
+                sys.exit(f"The results are from different machines or versions: {value}; {other}. {advice}")
+        if abs(first["began"] - second["began"]) > _DAY_S:
+            sys.exit(f"The results are more than a day apart. {advice}")
 
 
-def _refuse_unless_whole(suite, results, loads):
-    missing = [
-        load.name
-        for load in loads
-        for wanted in [1 if load.runs is Runs.ONCE else results["rounds"]]
-        if any(
-            len(results["samples"].get(load.name, {}).get(one, ())) != wanted
-            for one in (ODRADEK, *load.rivals)
-        )
-    ]
-    if missing:
-        sys.exit(
-            f'Figures are missing. Run: make bench SUITE={suite} ARGS="--amend --only {",".join(missing)}"'
-        )
+def _rounds(chosen, results):
+    """How many rounds the loads had, in words. Both arguments are by suite. Exits if a load has not run in full."""
+    counts = []
+    for suite, own in chosen.items():
+        missing = []
+        for load in (load for one in own for load in one.loads):
+            turns = results[suite]["samples"].get(load.name, {})
+            count = min(len(turns.get(column, ())) for column in (ODRADEK, *load.rivals))
+            if count < (1 if load.runs is Runs.ONCE else FEWEST_ROUNDS):
+                missing.append(load.name)
+            elif load.runs is not Runs.ONCE:
+                counts.append(count)
+        if missing:
+            sys.exit(
+                f'Figures are missing. Run: make bench SUITE={suite} ARGS="--amend --only {",".join(missing)}"'
+            )
+    return _span(counts or [1])
 
 
-def _facts(results):
-    return "".join(f"* {name}: {value}\n" for name, value in results["facts"].items())
+def _span(values):
+    low, high = (figure(float(f"{value:.2g}")) for value in (min(values), max(values)))
+    return low if low == high else f"{low} to {high}"
+
+
+def _facts(facts):
+    return "".join(f"* {name}: {value}\n" for name, value in facts.items())
+
+
+def _beside(chosen, results, *rivals):
+    """The tables of the lines that have one of these rivals, or without any, of those that have no rival."""
+    text = ""
+    for suite, own in chosen.items():
+        for scenario in own:
+            rows = rows_of(scenario.loads, results[suite]["samples"])
+            shown = [row for row in rows if (row.rivals & {*rivals} if rivals else not row.rivals)]
+            text += _titled(scenario.title, [row.cells((*rivals, ODRADEK)) for row in shown])
+    return text
 
 
 def _replace_part(heading, text):
@@ -212,39 +250,56 @@ def _replace_part(heading, text):
 
 def write_section(suite, results):
     """Replaces the section of a suite, and leaves the rest of the page. Exits if a load has not run in full."""
-    _, _, chosen = OWN_SECTIONS[suite]
-    _refuse_unless_whole(suite, results, [load for one in chosen for load in one.loads])
-    write_tables(suite, results, tables(chosen, results["samples"]))
+    run = {suite: OWN_SECTIONS[suite][2]}, {suite: results}
+    write_tables(suite, results["facts"], _rounds(*run), _beside(*run, KAFKA))
 
 
-def write_tables(suite, results, body):
+def write_tables(suite, facts, rounds, body):
     heading, text, _ = OWN_SECTIONS[suite]
-    _replace_part(heading, text.format(rounds=results["rounds"], facts=_facts(results), tables=body.rstrip()))
+    _replace_part(heading, text.format(rounds=rounds, facts=_facts(facts), tables=body.rstrip()))
+
+
+def _first_rows(suite, results):
+    """The first line of each load, by the load's name."""
+    loads = (load for one in MAIN_SUITES[suite] for load in one.loads)
+    return {load.name: Row(load, 0, results[suite]["samples"].get(load.name, {})) for load in loads}
+
+
+def _result(node, queue):
+    def span(rows, rival, *prefixes):
+        return _span([row.times_better(rival) for name, row in rows.items() if name.startswith(prefixes)])
+
+    return _RESULT.format(
+        syncing=span(node, FLUSHING, "requests-", "produce-"),
+        defaults=span(node, KAFKA, "requests-", "produce-"),
+        ours=figure(node["latency-1000"].values[ODRADEK]),
+        theirs=figure(node["latency-1000"].values[KAFKA]),
+        single=span(queue, RABBITMQ, "poll1-"),
+        many=span(queue, RABBITMQ, "poll500-"),
+    )
 
 
 def page(results):
     """The text of the page and of its chart, from the results by suite. Exits if a load has not run in full."""
-    refuse_unless_one_run(results.values())
-    body, rows = "", []
-    for suite, (title, words, chosen) in SECTIONS.items():
-        samples, loads = results[suite]["samples"], [load for one in chosen for load in one.loads]
-        _refuse_unless_whole(suite, results[suite], loads)
-        body += f"## {title}\n\n{words}\n\n{tables(chosen, samples)}"
-        rows += rows_of(loads, samples)
-    verdicts = [row.is_reached for row in rows if row.is_reached is not None]
-    facts = _facts(results["node"])
-    counts = {"rounds": results["node"]["rounds"], "reached": sum(verdicts), "targets": len(verdicts)}
-    bars = [
-        (row.line.words, row.times, row.line.times)
-        for row in rows
-        if row.line.times and not row.is_single and row.line.unit != "s/GB"
-    ]
-    return f"{_INTRODUCTION.format(facts=facts, **counts)}\n{body.rstrip()}\n", chart.svg(bars)
+    refuse_unless_comparable(results.values())
+    rows = {suite: _first_rows(suite, results) for suite in MAIN_SUITES}
+    text = _MAIN.format(
+        rounds=_rounds(MAIN_SUITES, results),
+        result=_result(rows["node"], rows["queues"]),
+        durable=_beside(MAIN_SUITES, results, RABBITMQ, FLUSHING),
+        defaults=_beside(MAIN_SUITES, results, NATS, KAFKA),
+        alone=_beside(MAIN_SUITES, results),
+        facts=_facts({name: value for one in results.values() for name, value in one["facts"].items()}),
+    )
+    charted = [rows[suite][name] for suite, names in _CHARTED.items() for name in names]
+    return text, chart.svg(
+        [(row.line.words, row.times_better(FLUSHING), row.times_better(KAFKA)) for row in charted]
+    )
 
 
 def main():
-    if absent := [f"make bench SUITE={suite}" for suite in SECTIONS if not results_file(suite).exists()]:
+    if absent := [f"make bench SUITE={suite}" for suite in MAIN_SUITES if not results_file(suite).exists()]:
         sys.exit(f"There are no results of a whole run. Run: {'; '.join(absent)}")
-    text, picture = page({suite: json.loads(results_file(suite).read_text()) for suite in SECTIONS})
+    text, picture = page({suite: json.loads(results_file(suite).read_text()) for suite in MAIN_SUITES})
     _replace_part("", text)
     PAGE.with_suffix(".svg").write_text(picture, encoding="utf-8")

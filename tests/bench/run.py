@@ -1,4 +1,4 @@
-"""The suites node, cluster, groups and queues of `make bench`: Odradek and its rivals take turns under a load.
+"""The suites of `make bench` in which Odradek and its rivals take turns under a load.
 
 The nodes of all run for a whole scenario, so Kafka is warmed up once and a round takes seconds. Only one of them has
 load at a time, and a turn begins when the disk is synced and the nodes are quiet.
@@ -21,15 +21,17 @@ from tests.bench import (
     machine,
     queues,
     quotas,
+    real_clients,
     report,
     scenarios,
     tls,
     transactions,
 )
 from tests.bench.definitions import FLUSHING, KAFKA, NATS, ODRADEK, OTHER, RABBITMQ, Runs
+from tests.bench.login import LoginCluster
 from tests.bench.queue_rivals import Nats, RabbitMq, Rival, ToolMissing, load_generator
 from tests.bench.report import say
-from tests.bench.stage import Stage
+from tests.bench.stage import Stage, output_of
 from tests.support.places import CACHE, ROOT
 from tests.support.processes.clusters import OdradekFromFile
 from tests.support.processes.servers import HOST, ApacheKafka, free_port
@@ -37,12 +39,13 @@ from tests.support.processes.servers import HOST, ApacheKafka, free_port
 from odradek.jepsen.db.kafka_jars import JarsMissing
 from odradek.storage.disk.descriptors import raise_limit
 
-ROUNDS = {"node": 5, "cluster": 5, "groups": 5, "queues": 3}
+ROUNDS = 5
 SUITES = {
     "node": (scenarios.SCENARIOS, [transactions.SCENARIO, tls.SCENARIO, quotas.SCENARIO]),
-    "cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3)]),
+    "cluster": (cluster_scenarios.SCENARIOS, [transactions.SCENARIO._replace(nodes=3), real_clients.LATENCY]),
+    "pauses": (cluster_scenarios.PAUSE_SCENARIOS, []),
     "groups": (groups.SCENARIOS, []),
-    "queues": (queues.SCENARIOS, [queues.TEN_MILLION]),
+    "queues": (queues.SCENARIOS, [queues.TEN_MILLION, real_clients.SHARE]),
 }
 """By suite: the scenarios of a whole run, and those that run only when `--only` names them."""
 _SYSTEMS = {"odradek": ODRADEK, "kafka": KAFKA, "flushing": FLUSHING, "nats": NATS, "rabbitmq": RABBITMQ}
@@ -83,17 +86,13 @@ def arguments(suite, argv):
     )
     add = parser.add_argument
     add("--only", metavar="LOAD,...", help="a name also stands for those that begin with it and a hyphen")
-    add("--rounds", type=int, default=ROUNDS[suite], help="the median is shown; default: %(default)s")
+    add("--rounds", type=int, default=ROUNDS, help="the median is shown; default: %(default)s")
     add("--scale", type=float, default=1, help="a factor for all durations and sizes")
-    add("--systems", type=_systems, default=",".join(_SYSTEMS), help="default: %(default)s")
+    add("--systems", type=_systems, help=f"of {','.join(_SYSTEMS)}; default: all, but no rival with --beside")
     add("--no-kafka", action="store_true", help="leave Apache Kafka out")
-    add(
-        "--beside",
-        type=Path,
-        metavar="CHECKOUT",
-        help="another checkout with a .venv, in place of the rivals",
-    )
-    add("--amend", action="store_true", help="measure the chosen loads again for the saved results")
+    add("--beside", type=Path, metavar="CHECKOUT", help="another checkout with a .venv of the same Python")
+    add("--login", action="store_true", help="the clients log in with SASL/PLAIN, and the nodes check ACLs")
+    add("--amend", action="store_true", help="put the chosen loads into the saved results for the page")
     for name in "odradek", "kafka":
         add(f"--{name}-set", type=_property, action="append", default=[], metavar="NAME=VALUE")
     options = parser.parse_args(argv)
@@ -113,28 +112,45 @@ def arguments(suite, argv):
         ]
     if options.rounds < 1 or options.scale <= 0:
         parser.error("--rounds and --scale must be above 0")
-    if options.beside and not (options.beside / ".venv/bin/odradek").exists():
-        parser.error(f"{options.beside} has no .venv/bin/odradek: install that checkout first")
+    loads = [load for scenario in options.scenarios for load in scenario.loads]
+    rivals = {rival for load in loads for rival in load.rivals}
+    options.systems = (options.systems or {ODRADEK, *(() if options.beside else rivals)}) & {ODRADEK, *rivals}
     if options.no_kafka:
         options.systems -= {KAFKA, FLUSHING}
     if options.beside:
-        options.systems = {ODRADEK, OTHER}
-    is_changed = options.odradek_set or options.kafka_set or options.systems != {*_SYSTEMS.values()}
-    is_changed = is_changed or options.scale != 1 or options.rounds != ROUNDS[suite]
-    options.is_for_page = not is_changed and (options.amend or not options.only)
-    options.systems &= {
-        ODRADEK,
-        OTHER,
-        *(rival for one in whole for load in one.loads for rival in load.rivals),
-    }
-    if options.amend and not (options.is_for_page and report.results_file(suite).exists()):
-        parser.error("--amend needs the results of a whole run, and goes with no other option than --only")
+        _check_checkout(parser, options.beside)
+        options.systems |= {ODRADEK, OTHER}
+    if options.login:
+        if unable := [load.name for load in loads if not load.can_log_in]:
+            parser.error(f"these loads cannot log in: {', '.join(unable)}. Choose others with --only")
+        options.scenarios = [scenario._replace(cluster=LoginCluster) for scenario in options.scenarios]
+        options.systems -= _QUEUE_RIVALS.keys()
+    is_changed = options.odradek_set or options.kafka_set or options.login or options.scale != 1
+    is_whole = options.systems >= {ODRADEK, *rivals} and options.rounds >= report.FEWEST_ROUNDS
+    options.is_for_page = is_whole and not is_changed and (options.amend or not options.only)
+    if options.amend and not options.is_for_page:
+        parser.error(
+            f"--amend needs all rivals of its loads and {report.FEWEST_ROUNDS} rounds or more,"
+            " and goes with no --scale, --login or property"
+        )
+    if options.is_for_page:
+        machine.refuse_without_pgo()
     return options
+
+
+def _check_checkout(parser, root):
+    if not (root / ".venv/bin/odradek").exists():
+        parser.error(f"{root} has no .venv/bin/odradek: install that checkout first")
+    theirs = output_of(root / ".venv/bin/python", "-c", "import sys; print(sys.version)").strip()
+    if theirs != sys.version.strip():
+        parser.error(
+            f"both checkouts need the same Python, but {root} has {theirs}, and this one {sys.version}"
+        )
 
 
 def _find_tools(suite, options):
     """Returns the facts of the run, and the reason for each rival that is missing. It takes those out of `options`."""
-    facts, missing = {}, {}
+    facts, missing = machine.own_facts(), {}
     if options.systems & {KAFKA, FLUSHING}:
         try:
             facts = machine.facts()
@@ -270,17 +286,17 @@ class Turns:
 
 def main(suite, *argv):
     options, failures = arguments(suite, argv), []
-    results = {"began": time.time(), "rounds": options.rounds, "samples": {}}
+    results = {"began": time.time(), "samples": {}}
     raise_limit()
-    say(f"Load average {os.getloadavg()[0]:.2f}, Odradek {machine.CORE}\n")
+    say(f"Load average {os.getloadavg()[0]:.2f}, Odradek on {machine.PYTHON}, {machine.CORE}\n")
     results["facts"], missing = _find_tools(suite, options)
     say(missing)
     if options.systems - {ODRADEK, OTHER}:
         machine.touch_memory(0.6 * min(options.scale, 1))
-    if options.amend:
+    if options.amend and report.results_file(suite).exists():
         saved = json.loads(report.results_file(suite).read_text())
-        report.refuse_unless_one_run([saved, results])
-        results = saved
+        report.refuse_unless_comparable([saved, results])
+        results = saved | {"facts": saved["facts"] | results["facts"]}
     file = report.results_file(suite if options.is_for_page else "last")
     for scenario in options.scenarios:
         with started(scenario, options) as stages:
@@ -289,7 +305,7 @@ def main(suite, *argv):
         failures += turns.failures
         results["samples"] |= {load.name: turns.samples.get(load.name, {}) for load in scenario.loads}
         file.write_text(json.dumps(results) + "\n")
-    say(f"\n{report.tables(options.scenarios, results['samples'], aligned=True)}")
+    say(f"\n{report.judged_tables(options.scenarios, results['samples'])}")
     say(f"Every round is in {file.relative_to(ROOT)}.\n" + "".join(f"FAILED: {one}\n" for one in failures))
     say(missing)
     if suite in report.OWN_SECTIONS and options.is_for_page:

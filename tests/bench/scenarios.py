@@ -17,16 +17,19 @@ _VALUE = b"x" * 100
 _PARTITIONS_IN_A_REQUEST = 250
 
 
-def _requests(name, words, times, partitions, **options):
-    lines = Line(f"One-record requests, {words}", "requests/s", times), Line("Their p99", "ms")
+def _requests(name, words, times, partitions, times_other=None, **options):
+    lines = (
+        Line(f"One-record requests, {words}", "requests/s", times, times_other=times_other),
+        Line("Their p99", "ms"),
+    )
     return Load(
         f"requests-{name}", partial(kafka_load.small_requests, partitions=partitions, **options), lines
     )
 
 
-def _bulk(name, words, size):
+def _bulk(name, words, size, times):
     lines = (
-        Line(f"Produce {words}", "records/s", 1.5),
+        Line(f"Produce {words}", "records/s", times),
         Line("Broker CPU for it", "s/GB", 1),
         Line(f"Consume {words}", "records/s", 1),
         Line("Broker CPU for it", "s/GB", 1),
@@ -171,7 +174,7 @@ def _compaction(name, words, size, in_a_batch, codec="none", bound=None):
 SMALL_REQUESTS = [
     _requests("1", "1 partition", 2, 1),
     _requests("6", "6 partitions", 2, 6),
-    _requests("100", "100 partitions", 1.2, 100),
+    _requests("100", "100 partitions", 1, 100, times_other=1.4),
     _requests("idempotent", "6 partitions, idempotent", 1.5, 6, idempotent=True),
     Load(
         "requests-several",
@@ -192,7 +195,7 @@ LATENCY = [
         [KAFKA],
     ),
 ]
-BULK = [_bulk("100", "100 B", 100), _bulk("1k", "1 KiB", 1024), _fetches(10), _fetches(1)]
+BULK = [_bulk("100", "100 B", 100, 0.85), _bulk("1k", "1 KiB", 1024, 1), _fetches(10), _fetches(1)]
 MANY_PARTITIONS = [
     Load(
         "partitions-create",

@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	protocol  = flag.String("protocol", "share", "share, nats or amqp")
+	protocol  = flag.String("protocol", "share", "share, log, nats or amqp")
 	address   = flag.String("address", "", "host:port")
 	name      = flag.String("queue", "", "the name of the queue; for share, of a topic and a group that exist")
 	consumers = flag.Int("consumers", 1, "each has its own connection")
@@ -32,6 +32,9 @@ var (
 	due       = flag.Int64("due", 0, "delay: when the first message is due, in ms since 1970")
 	spread    = flag.Int64("spread", 1000, "delay: the others follow evenly over this many ms")
 	patience  = flag.Duration("patience", time.Minute, "the longest time for everything")
+	user      = flag.String("user", "", "share, log: the name and password of a SASL/PLAIN login")
+	nodes     = flag.Int("nodes", 1, "share: how many brokers there are")
+	noLinger  = flag.Bool("nolinger", false, "log: send each record at once")
 	load      string
 )
 
@@ -194,7 +197,7 @@ func main() {
 		log.Fatalf("after %v, %d of %d messages are delivered and %d acknowledged",
 			*patience, t.deliveries.Load(), *messages, t.settlements.Load())
 	})
-	q := map[string]func() queue{"share": openShare, "nats": openNats, "amqp": openAmqp}[*protocol]()
+	q := map[string]func() queue{"share": openShare, "log": openLog, "nats": openNats, "amqp": openAmqp}[*protocol]()
 	finish := func() {
 		<-t.done
 		q.close()

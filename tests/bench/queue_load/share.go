@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 )
 
 const (
@@ -22,16 +23,22 @@ type shareQueue struct {
 	closes   []func()
 }
 
+func newClient(options ...kgo.Opt) *kgo.Client {
+	if *user != "" {
+		options = append(options, kgo.SASL(plain.Auth{User: *user, Pass: *user}.AsMechanism()))
+	}
+	return must(kgo.NewClient(append(options, kgo.SeedBrokers(*address))...))
+}
+
 func openShare() queue {
-	producer := must(kgo.NewClient(
-		kgo.SeedBrokers(*address),
+	producer := newClient(
 		kgo.DefaultProduceTopic(*name),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerBatchMaxBytes(batchBytes),
 		kgo.ProducerLinger(linger()),
 		kgo.DisableClientMetrics(),
-	))
+	)
 	return &shareQueue{producer: producer}
 }
 
@@ -127,7 +134,6 @@ func (q *shareQueue) newConsumer(t *tally) (start func()) {
 		unconfirmed[partition] = make(chan int, 1000)
 	}
 	options := []kgo.Opt{
-		kgo.SeedBrokers(*address),
 		kgo.Dialer(func(ctx context.Context, network, host string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, host)
 			return countingConn{conn, &unconfirmed}, err
@@ -147,10 +153,13 @@ func (q *shareQueue) newConsumer(t *tally) (start func()) {
 			}
 		}),
 	}
+	if *nodes > 1 { // else a fetch that waits at one broker would hold up those to the others
+		options = append(options, kgo.MaxConcurrentFetches(*nodes))
+	}
 	if *poll == 1 {
 		options = append(options, kgo.ShareMaxRecordsStrict())
 	}
-	client := must(kgo.NewClient(options...))
+	client := newClient(options...)
 	q.closes = append(q.closes, client.Close)
 	consume := func() {
 		for {
