@@ -343,6 +343,7 @@ class LocalLog:
         else:
             self._unsynced[file] = None
             self.log_dir.backlog.add(bulk, self.submit_pending)
+        self.log_dir.recent_writes.clear()
         self.active = self.segments.roll(self.offsets.log_end, now_ms)
         self.open_active()
 
@@ -617,6 +618,7 @@ class LocalLog:
 
     def abandon(self) -> None:
         """Close the files of a log that is deleted or unloaded, and ignore the flusher's further reports."""
+        self.log_dir.recent_writes.clear()
         self.segments.generation += 1
         self.ahead = None
         self.on_flush = None  # breaks the reference cycle with the `PartitionLog`

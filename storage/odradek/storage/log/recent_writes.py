@@ -17,7 +17,7 @@ _JOINED_WRITES_MAX: Final = 8
 class RecentWrites:
     """Copies of writes, by segment and base offset. All are dropped when they take more than `bytes_max`.
 
-    Only a truncation changes the bytes of a `Segment`, and must call `clear`."""
+    A log calls `clear` when it is truncated, and when it lets go of its active segment."""
 
     __slots__ = ("_bytes", "_bytes_max", "_writes")
 

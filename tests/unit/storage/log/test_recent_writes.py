@@ -33,6 +33,15 @@ def test_the_copies_of_all_logs_share_one_limit():
         assert 0 < len(storage.dirs.dirs[0].recent_writes._writes) < 8
 
 
+def test_no_copy_outlives_its_active_segment(log):
+    followed(log)
+    for let_go in (lambda: log.roll(log.local, NOW_MS), log.release):
+        append(log)
+        assert log.log_dir.recent_writes._writes
+        let_go()
+        assert not log.log_dir.recent_writes._writes
+
+
 @pytest.mark.parametrize("seed", range(3))
 def test_reads_equal_those_of_the_file(seed):
     random, logs = Random(seed), [followed(Storage().open()), followed(Storage().open())]
@@ -46,5 +55,5 @@ def test_reads_equal_those_of_the_file(seed):
                 log.append_as_follower(gap_batch(end, end + count, 0), NOW_MS)
             else:
                 append(log, count, value=b"%d" % step)
-        logs[1].log_dir.recent_writes.clear()
+        logs[1].log_dir.recent_writes._writes.clear()
         assert read_for_consumer(logs[0], *read) == read_for_consumer(logs[1], *read)
