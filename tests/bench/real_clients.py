@@ -79,6 +79,7 @@ def _end_to_end(stage, client):
     values, records = [], max(100, stage.scaled(_RATE * _LATENCY_S))
     for linger in {}, {"linger.ms": 0}:
         topic = stage.new_topic()
+        time.sleep(stage.scale)  # Kafka's followers take up to a second to fetch a new partition
         values += client(stage, topic, records, linger)
         stage.expect_records(topic, records)
         stage.delete(topic)
