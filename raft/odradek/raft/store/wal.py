@@ -237,10 +237,11 @@ class Wal:
         data = encode_batch(parts, self._batch + 1, self._durable_batch)
         room = file.size - segment.size
         if len(data) > room:
-            file.append((data[room:],))  # first, because a full disk refuses this part
+            # Space is taken first, as a full disk refuses it. No payload is written before its header.
+            file.append((bytes(len(data) - room) if room else data,))
             self._fill_ahead(file)
         if room:
-            file.pwrite(segment.size, data[:room])
+            file.pwrite(segment.size, data)
         segment.size += len(data)
         self._batch += 1
         for group_id, kind, last_index, _ in parts:

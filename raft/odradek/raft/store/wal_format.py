@@ -195,6 +195,9 @@ def decode_frame(data: bytes, position: int) -> Frame | None:
 
 def find_frame(data: bytes, position: int) -> int | None:
     """Return the position of the first intact frame header after `position`, to resume reading after garbage."""
+    checksum = _HEADER_CRC.pack(crc32c(data[position : position + HEADER.size]))
+    if data.startswith(checksum, position + HEADER.size):
+        return None  # the rest is a payload that is cut off, and a client's bytes in it may look like a frame
     magic = MAGIC.to_bytes(4, "little")
     while (position := data.find(magic, position + 1)) >= 0:
         if position % ALIGNMENT == 0 and decode_frame(data, position) is not None:

@@ -8,10 +8,10 @@ import pytest
 
 from odradek.raft.core.types import NORMAL, Entry, HardState
 from odradek.raft.store.wal import Wal
-from odradek.raft.store.wal_format import decode_frame, is_blank
+from odradek.raft.store.wal_format import decode_frame, encode_batch, hard_state_part, is_blank
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
-from odradek.storage.disk.port import DiskFullError
+from odradek.storage.disk.port import DiskError, DiskFullError
 
 FIRST = "w/00000000000000000001.wal"
 
@@ -427,3 +427,27 @@ def test_a_sync_confirms_no_later_write():
     bench.append(0, [b"b"])
     bench.run()
     assert bench.durable == [1]
+
+
+def entry_that_holds_a_frame():
+    """Clients choose some bytes of entries. These say that all writes are synced, and that the term is 99."""
+    return bytes(8004) + encode_batch([hard_state_part(0, HardState(99), 0)], 1000, 999) + bytes(800)
+
+
+def test_a_frame_inside_an_entry_that_is_cut_off_is_not_read():
+    bench = with_zeros_ahead()
+    bench.append(0, [entry_that_holds_a_frame()])
+    bench.wal.flush()
+    found = Bench(disk_with(image(bench.disk)[:-400])).take(0).groups[0]
+    assert (found.last_index, found.hard_state.term, found.is_damaged(0)) == (2, 0, False)
+
+
+@pytest.mark.parametrize("call", [1, 2, 3])
+def test_a_process_that_dies_in_a_write_leaves_no_entry_without_its_header(call):
+    bench = with_zeros_ahead()
+    bench.append(0, [entry_that_holds_a_frame()])
+    bench.disk.fail_call(call)
+    with pytest.raises(DiskError):
+        bench.wal.flush()
+    found = Bench(bench.disk).take(0).groups[0]
+    assert (found.hard_state.term, found.is_damaged(0)) == (0, False)
