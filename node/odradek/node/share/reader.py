@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_right, insort
+from bisect import bisect_right, insort_left
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -108,7 +108,8 @@ class BatchReader:
     def forget(self, below: int = NEVER) -> None:
         """Drop the remembered batches, except those of the last read that have offsets from `below` on."""
         kept = self._last_read
-        del kept[: bisect_right(kept, below, key=_END)]
+        if kept and kept[0].end <= below:
+            del kept[: bisect_right(kept, below, key=_END)]
         if kept and not (kept[0].can_be_cut or kept[0].is_void) and kept[0].first < below:
             kept[0].fetches += 1
             if kept[0].fetches == _FETCHES_BEFORE_UNPACKING:
@@ -122,8 +123,9 @@ class BatchReader:
         at = bisect_right(self._batches, offset, key=_FIRST)
         if at and offset < self._batches[at - 1].end:
             return self._batches[at - 1]
-        if self._is_waiting:
-            return None
+        return None if self._is_waiting else self._read(offset, end, on_ready)
+
+    def _read(self, offset: int, end: int, on_ready: Callable[[], None]) -> StoredBatch | None:
         committed = self._partition.log.offsets.high_watermark
         if offset >= committed:  # a new leader's is behind at first
             message = f"The high watermark has not reached offset {offset} yet."
@@ -133,27 +135,27 @@ class BatchReader:
             self._is_waiting = False
             on_ready()
 
-        if offset == self._read_end:
-            end = max(end, min(self.ahead_end, offset + max(8 * (end - offset), _AHEAD_OFFSETS_MIN)))
+        if offset == self._read_end and end < self.ahead_end:
+            end = min(self.ahead_end, offset + max(8 * (end - offset), _AHEAD_OFFSETS_MIN))
         log, waits = self._partition.log, on_cached if self._waits < _DISK_WAITS_MAX else None
         # A single record of a backlog is rarely a whole batch, but a new one often is, and is still in memory.
         may_be_whole = end > offset + 1 or committed - offset < _AHEAD_OFFSETS_MIN
         data = log.read(offset, _READ_BYTES_MAX, end, False, waits) if may_be_whole else b""
-        if data is not None and not isinstance(data, ErrorCode) and not len(data):
+        if data == b"":
             data = log.read(offset, 1, committed, True, waits)
         if isinstance(data, ErrorCode):
             raise ShareError(data, f"Offset {offset} cannot be read.")
         assert not isinstance(data, Region)
         self._is_waiting, self._waits = data is None, self._waits + 1 if data is None else 0
-        batches = None if data is None else self._split(data, on_ready)
-        if batches is None:
+        if data is None or (batches := self._split(data, on_ready)) is None:
             return None
         if not batches or batches[0].end <= offset:
             raise ShareError(ErrorCode.CORRUPT_MESSAGE, f"The log has no batch with offset {offset}.")
         if batches[0].first > offset:  # a hole that compaction has left
             batches.insert(0, StoredBatch(offset, batches[0].first, b"", True))
         for batch in batches:
-            insort(self._batches, batch, key=_FIRST)
+            # A known copy stays in use: a response cannot mix its pieces with the compressed batch.
+            insort_left(self._batches, batch, key=_FIRST)
         self._last_read, self._read_end = batches, batches[-1].end
         return batches[0]
 

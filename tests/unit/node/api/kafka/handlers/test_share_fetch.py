@@ -20,10 +20,12 @@ from tests.support.in_process.truncating import truncate
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
 from tests.unit.node.api.kafka.handlers.responses import error
 
+from odradek.common.slices import finish
 from odradek.node.cluster.lease import Lease
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.share import partition as share_partition
 from odradek.node.share import sessions, store
+from odradek.node.share.reader import decode_batches
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, compute_crc, iter_records, parse_header
 from odradek.storage.log.partition_log import PartitionLog
@@ -130,6 +132,20 @@ async def test_a_compressed_batch_that_many_polls_share_is_cut_unless_it_is_larg
     batch = member.response.responses[0].partitions[0].records
     assert [record.value for record in iter_records(batch)] == [bytes(size)] * sent
     assert parse_header(batch).crc == compute_crc(batch, 0, len(batch))
+
+
+async def test_a_decompressed_batch_that_is_read_again_loses_no_record(indexed, monkeypatch):
+    monkeypatch.setattr("odradek.node.share.partition._BUSY_MS", 60_000)  # so that it reads ahead
+    await make_queue(indexed)
+    for priority in (6, 5):
+        await publish(indexed, {"priority": priority})
+    await publish(indexed, {}, *[{"priority": 7}] * 4, codec=1)
+    member = ShareMember(indexed)
+    for offset in (3, 4, 5):
+        assert await member.offsets(1) == [offset]
+    assert await member.offsets() == [0, 1, 2, 6]
+    batches = member.response.responses[0].partitions[0].records
+    assert [record.offset for record in finish(decode_batches(batches))] == [0, 1, 2, 6]
 
 
 async def test_tenants_take_turns_also_if_a_response_has_room_for_only_one(indexed):
