@@ -128,7 +128,7 @@ class World:
         self.now_ms += self.random.choice([1, 20, 300, 300, 2500, -40, -2000])
 
     def index_a_little(self):
-        self.log.queue.add_recent()
+        self.log.queue.add_recent(self.random.choice([0, len(self.entries)]))
         callers = [self.log.queue.catch_up() for _ in range(2)]
         for _ in range(self.random.randrange(8)):
             next(self.random.choice(callers), None)

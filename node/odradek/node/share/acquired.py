@@ -25,18 +25,6 @@ _READ_BYTES_MAX: Final = 8 * 1024 * 1024
 class AcquiredBatches:
     """Up to `most` records of one partition in `room` bytes. With `is_first`, the first batch may be larger."""
 
-    __slots__ = (
-        "_is_first",
-        "_most",
-        "_parts",
-        "_ranges",
-        "_read_bytes",
-        "count",
-        "is_complete",
-        "risk",
-        "room",
-    )
-
     def __init__(self, most: int, room: int, is_first: bool) -> None:
         self.room = room
         self.count = 0
@@ -46,8 +34,10 @@ class AcquiredBatches:
         self._most = most
         self._is_first = is_first
         self._read_bytes = 0
-        self._ranges: list[list[int]] = []
-        self._parts: dict[int, tuple[StoredBatch, list[tuple[int, int, Buffer]]]] = {}
+        self._parts: list[tuple[int, int, int, StoredBatch, Buffer | None]] = []
+        """First offset, end offset, delivery count, their batch, and their piece of it unless it goes whole."""
+        self._counts: dict[int, int] = {}
+        """How many records are from each batch, by its first offset."""
 
     @property
     def has_read_enough(self) -> bool:
@@ -87,9 +77,9 @@ class AcquiredBatches:
                     and (whole_batches or batch.is_void)
                 ):
                     end = queue.acquire_following(span, end, batch.end, log)
-                stop = min(end, batch.end)
-                if not (batch.is_void or whole_batches):
-                    stop = min(stop, at + self._most - self.count)
+                stop = end if end < batch.end else batch.end
+                if stop - at > self._most - self.count and not (batch.is_void or whole_batches):
+                    stop = at + self._most - self.count
                 if batch.is_void:
                     self._read_bytes += len(batch.data) * (batch.first != void_first)
                     void_first = batch.first
@@ -104,25 +94,24 @@ class AcquiredBatches:
                 queue.turns[span.lane] = queue.turn = queue.turn + 1
                 if span.suspicion:
                     self.risk = max(self.risk, queue.risk(span))
+        self._parts.sort()
         reader.forget(reached)  # the next fetch probably goes on there
         if failure is not None and not self.count:
             raise failure
 
     def _add(self, batch: StoredBatch, first: int, end: int, deliveries: int) -> bool:
         """Add some records of a batch, unless they do not fit."""
-        known, piece = self._parts.get(batch.first), batch.records_between(first, end)
+        known, piece = self._counts.get(batch.first, 0), batch.records_between(first, end)
         if piece is None:
             size = 0 if known else len(batch.data)
         else:
             size = len(piece) + (0 if known else HEADER_SIZE)
         if size and size > self.room and (self.count or not self._is_first):
             return False
-        if known is None:
+        if not known:
             self._read_bytes += len(batch.data)
-            known = self._parts[batch.first] = batch, []
-        if piece is not None:
-            known[1].append((first, end, piece))
-        self._ranges.append([first, end, deliveries])
+        self._counts[batch.first] = known + end - first
+        self._parts.append((first, end, deliveries, batch, piece))
         self.room -= size
         self.count += end - first
         return True
@@ -132,22 +121,21 @@ class AcquiredBatches:
 
         A range that has reached `batch_size` records ends with its stored batch."""
         merged: list[list[int]] = []
-        for first, end, deliveries in sorted(self._ranges):
+        for first, end, deliveries, batch, _ in self._parts:
             follows = merged and merged[-1][1] == first and merged[-1][2] == deliveries
-            if follows and (
-                batch_size is None or first - merged[-1][0] < batch_size or first not in self._parts
-            ):
+            if follows and (batch_size is None or first - merged[-1][0] < batch_size or first > batch.first):
                 merged[-1][1] = end
             else:
                 merged.append([first, end, deliveries])
         return merged
 
     def records(self) -> Buffer:
-        batches = []
-        for _, (batch, pieces) in sorted(self._parts.items()):
-            count, records = 0, []
-            for first, end, piece in sorted(pieces):
-                count += end - first
-                records.append(piece)
-            batches.append(cut_batch(batch.data, count, records) if pieces else batch.data)
+        batches, pieces, count = [], [], 0
+        for first, end, _, batch, piece in self._parts:
+            count += end - first
+            if piece is not None:
+                pieces.append(piece)
+            if count == self._counts[batch.first]:
+                batches.append(cut_batch(batch.data, count, pieces) if pieces else batch.data)
+                pieces, count = [], 0
         return batches[0] if len(batches) == 1 else b"".join(batches)

@@ -55,7 +55,8 @@ class Span:
 class OpenRecords:
     """The spans of one share partition, in the order of their offsets and indexed by their state.
 
-    A span's state, due time and reason change only by `move`. The caller notes in `changed` what must be stored."""
+    A span's state, due time and reason change only by `move` and `acquire`.
+    The caller notes in `changed` what must be stored."""
 
     def __init__(self) -> None:
         self.spans: list[Span] = []
@@ -89,7 +90,7 @@ class OpenRecords:
 
     def remove(self, span: Span) -> None:
         self._unindex(span)
-        del self.spans[bisect_left(self.spans, span.first, key=_FIRST)]
+        del self.spans[0 if self.spans[0] is span else bisect_left(self.spans, span.first, key=_FIRST)]
         self.changed.append((span.first, span.end))
 
     def move(self, span: Span, state: int, due_ms: int = 0, reason: str = "") -> None:
@@ -97,18 +98,23 @@ class OpenRecords:
         span.state, span.due_ms, span.reason = state, due_ms, reason
         self._index(span, span.end - span.first)
 
-    def acquire_below(self, span: Span, offset: int) -> Span:
-        """Return the first records of a READY span as a new, ACQUIRED one. The rest keeps its place in `ready`."""
-        assert span.state == READY and span.first < offset < span.end, f"{offset} is not inside {span}"
-        first, span.first = span.first, offset
-        head = Span(first, offset, span.lane, ACQUIRED, span.deliveries, 0, span.is_redriven)
-        head.suspicion = span.suspicion
-        insort(self.spans, head, key=_FIRST)
-        self.acquired[head] = None
-        self.counts[READY] -= offset - first
-        self.counts[ACQUIRED] += offset - first
-        self.acquired_in_lane[span.lane] += offset - first
-        return head
+    def acquire(self, span: Span, end: int) -> Span:
+        """Return the records of a READY span below `end` as an ACQUIRED one. A rest keeps its place in `ready`."""
+        assert span.state == READY and span.first < end, f"{span} has no ready record below {end}"
+        if end < span.end:
+            rest, span = span, Span(span.first, end, span.lane, READY, span.deliveries, 0, span.is_redriven)
+            span.suspicion, rest.first = rest.suspicion, end
+            self.spans.insert(
+                -1 if self.spans[-1] is rest else bisect_left(self.spans, end, key=_FIRST), span
+            )
+        else:
+            _unlist(self.ready, span)
+        span.state, size = ACQUIRED, span.end - span.first
+        self.acquired[span] = None
+        self.counts[READY] -= size
+        self.counts[ACQUIRED] += size
+        self.acquired_in_lane[span.lane] += size
+        return span
 
     def _split(self, span: Span, offset: int) -> Span:
         """End a span at `offset`, and return the new span of its further records."""
@@ -135,7 +141,10 @@ class OpenRecords:
 
     def overlapping(self, first: int, end: int) -> list[Span]:
         spans = self.spans
-        return spans[bisect_right(spans, first, key=_END) : bisect_left(spans, end, key=_FIRST)]
+        at = 0 if spans and first < spans[0].end else bisect_right(spans, first, key=_END)
+        if at < len(spans) and spans[at].first < end <= spans[at].end:
+            return [spans[at]]
+        return spans[at : bisect_left(spans, end, at, key=_FIRST)]
 
     def isolate(self, first: int, end: int) -> list[Span]:
         """Return the spans of the open records from `first` to `end`, and split those that reach beyond."""
@@ -223,11 +232,7 @@ class OpenRecords:
         self.counts[state] -= size
         self.in_lane[span.lane] -= size * (state != REDRIVEN)
         if state in (READY, REDRIVEN):
-            by_lane = self.ready if state == READY else self.redriven
-            if len(spans := by_lane[span.lane]) == 1:
-                del by_lane[span.lane]
-            else:
-                del spans[bisect_left(spans, span.first, key=_FIRST)]
+            _unlist(self.ready if state == READY else self.redriven, span)
         elif state == ACQUIRED:
             del self.acquired[span]
             self.acquired_in_lane[span.lane] -= size
@@ -236,3 +241,10 @@ class OpenRecords:
         else:
             del self.archiving[span]
             self.reason_characters -= len(span.reason)
+
+
+def _unlist(by_lane: dict[int, list[Span]], span: Span) -> None:
+    if len(spans := by_lane[span.lane]) == 1:
+        del by_lane[span.lane]
+    else:
+        del spans[bisect_left(spans, span.first, key=_FIRST)]

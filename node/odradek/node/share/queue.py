@@ -67,6 +67,7 @@ _SPANS_AT_ONCE_MAX: Final = 250
 _REASON_CHARACTERS_MAX: Final = 1_000_000
 """While the waiting dead letters' reasons are longer than this, further ones get the standard text."""
 _JITTER: Final = 0.25
+_priority_of: Final = LANES_PER_PRIORITY.__rfloordiv__
 
 
 class LogMoment(NamedTuple):
@@ -189,7 +190,8 @@ class ShareQueue:
         if index is None:
             return self.progress.first_offset >= end_offset
         for lane, end in index.lanes.items():
-            if self._lane_due_ms.get(lane) != NEVER or self.cursors[lane].offset < end:
+            at = self.cursors[lane].offset
+            if self._lane_due_ms.get(lane) != NEVER or (at < end and at < end_offset):
                 return False
         return index.end_offset >= end_offset
 
@@ -200,23 +202,23 @@ class ShareQueue:
         if self.open.backing_off:
             self.end_backoffs(log.wall_ms)
         self.next_ms, self._fruitless_us = NEVER, 0
-        room = min(most, self.settings.max_locks - self.open.counts[ACQUIRED])
+        free = self.settings.max_locks - self.open.counts[ACQUIRED]
+        room = most if most < free else free
         found: list[Span] = []
         self.is_refusing, self._risk_max = False, risk_max
-        index = log.queue_index
-        ready, redriven = self.open.ready, self.open.redriven
+        index, ready, redriven = log.queue_index, self.open.ready, self.open.redriven
         in_use = {DEFAULT_LANE} if index is None else {*index.lanes, *ready, *redriven}
         if len(in_use) == 1:
             self._acquire_in(in_use.pop(), member_id, room, log, found)
             return found
-        for _, of_priority in groupby(sorted(in_use, reverse=True), lambda lane: lane // LANES_PER_PRIORITY):
+        for _, of_priority in groupby(sorted(in_use, reverse=True), _priority_of):
             lanes = [
-                lane for lane in of_priority if lane in ready or lane in redriven or self._may_take(lane, log)
+                one for one in of_priority if one in ready or one in redriven or self._may_take(one, log)
             ]
             if len(lanes) > 1:
                 lanes.sort(key=lambda lane: (self.open.acquired_in_lane[lane], self.turns.get(lane, 0)))
             while lanes and room > 0:
-                share, busy = max(1, room // len(lanes)), []
+                share, busy = room // len(lanes) or 1, []
                 for lane in lanes:
                     count = self._acquire_in(lane, member_id, min(share, room), log, found)
                     room -= count
@@ -237,8 +239,10 @@ class ShareQueue:
             is_alone = span.deliveries + span.suspicion > 0 and self._comes_alone(span)
             if is_alone and found:
                 break
-            end = min(span.first + (1 if is_alone else most - count), log.end_offset)
-            span = self.lock(span, member_id, log.monotonic_ms, end)
+            end = span.first + (1 if is_alone else most - count)
+            span = self.lock(
+                span, member_id, log.monotonic_ms, end if end < log.end_offset else log.end_offset
+            )
             found.append(span)
             count += span.end - span.first
             if span.end == log.end_offset and self._lane_due_ms.get(lane) == NEVER and not self.open.redriven:
@@ -256,16 +260,18 @@ class ShareQueue:
         return risk_of(span.suspicion, is_last=self._is_last(span))
 
     def lock(self, span: Span, member_id: str, now_ms: int, end: int = NEVER) -> Span:
-        """Lock a span, or the records of a ready one below `end`, and return the span that is locked."""
-        if end < span.end:
-            span = self.open.acquire_below(span, end)
-        else:
-            self.open.move(span, ACQUIRED)
+        """Lock the records of a span below `end`, and return the span that is locked."""
+        if span.state != READY:  # a claim
+            self.open.move(span, READY)
+        span = self.open.acquire(span, end)
         span.deliveries += 1
-        span.member_id, span.locked_until_ms = member_id, now_ms + self.settings.lock_ms
-        is_leased = member_id in self.streams
-        span.lease, span.leased_until_ms = (UNSTORED, now_ms + LEASE_MS) if is_leased else (NO_LEASE, NEVER)
-        self.next_unlock_ms = min(self.next_unlock_ms, span.locked_until_ms, span.leased_until_ms)
+        span.member_id, span.lease, span.leased_until_ms = member_id, NO_LEASE, NEVER
+        span.locked_until_ms = unlock_ms = now_ms + self.settings.lock_ms
+        if member_id in self.streams:
+            span.lease, span.leased_until_ms = UNSTORED, now_ms + LEASE_MS
+            unlock_ms = min(unlock_ms, span.leased_until_ms)
+        if unlock_ms < self.next_unlock_ms:
+            self.next_unlock_ms = unlock_ms
         return span
 
     def _first_allowed(self, ready: list[Span]) -> Span | None:
@@ -312,10 +318,11 @@ class ShareQueue:
     def _may_take(self, lane: int, log: LogMoment) -> bool:
         """Whether a lane may have records to take. If not, note when its next delayed one is due."""
         assert log.queue_index is not None
-        due_ms, lane_end = self._lane_due_ms.get(lane, 0), log.queue_index.lanes.get(lane, 0)
-        if log.wall_ms >= due_ms or self.cursors[lane].offset < min(lane_end, log.end_offset):
+        due_ms, at = self._lane_due_ms.get(lane, 0), self.cursors[lane].offset
+        if log.wall_ms >= due_ms or (at < log.queue_index.lanes.get(lane, 0) and at < log.end_offset):
             return True
-        self.next_ms = min(self.next_ms, due_ms)
+        if due_ms < self.next_ms:
+            self.next_ms = due_ms
         return False
 
     def take(self, lane: int, wanted: int, log: LogMoment) -> bool:
@@ -356,7 +363,7 @@ class ShareQueue:
         self.cursors[lane], self._lane_due_ms[lane], self.has_progressed = taken.cursor, taken.next_ms, True
         progress.accounted += taken.count
         for first, end, due_ms in ranges:
-            self.open.add(Span(first, end, lane, BACKING_OFF if due_ms else READY, due_ms=due_ms))
+            self.open.add(Span(first, end, lane, BACKING_OFF if due_ms else READY, 0, due_ms))
         return True
 
     def acquire_following(self, like: Span, first: int, end: int, log: LogMoment) -> int:

@@ -34,15 +34,10 @@ class RecentWrites:
 
     def read(self, segment: Segment, offset: int, end_offset: int) -> bytes | None:
         """Return the batches with exactly these offsets, if a few of the copies make them up."""
-        found = b""
-        for _ in range(_JOINED_WRITES_MAX):
-            if (write := self._writes.get((segment, offset))) is None:
-                break
-            batches, offset = write
-            found += batches
-            if offset == end_offset:
-                return found
-        return None
+        found, left = b"", _JOINED_WRITES_MAX
+        while offset < end_offset and left and (write := self._writes.get((segment, offset))):
+            found, offset, left = found + write[0], write[1], left - 1
+        return found if found and offset == end_offset else None
 
     def clear(self) -> None:
         self._writes.clear()

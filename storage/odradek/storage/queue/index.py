@@ -50,7 +50,7 @@ _STEPS_PER_MAINTENANCE: Final = 200
 
 
 class QueueIndex:
-    """The index of a log's committed records. Its methods may raise DiskError, except `catch_up` and `maintain`.
+    """The index of a log's records. Its methods may raise DiskError, except `catch_up` and `maintain`.
 
     `load` returns the loaded log, or None if that is offline.
     """
@@ -85,18 +85,18 @@ class QueueIndex:
 
     # for share groups
 
-    def add_recent(self) -> bool:
-        """Take one step of `catch_up`, which is enough for a few new batches. False if the caller must run the rest."""
+    def add_recent(self, end_offset: int = 0) -> bool:
+        """Take one step of `catch_up`, which is enough for a few new batches. False if the caller must run the rest.
+
+        A leader may give an offset above the high watermark, to index records while their sync runs."""
         if (runs := self._runs) is None or self._work or self._error:
             return False
-        local, committed = runs.local, runs.local.offsets.high_watermark
-        if (
-            local.log_dir.error is not None
-            or not local.offsets.log_start <= runs.end < committed <= local.offsets.log_end
-        ):
+        local, offsets = runs.local, runs.local.offsets
+        target = end_offset or offsets.high_watermark
+        if local.log_dir.error is not None or not offsets.log_start <= runs.end < target <= offsets.log_end:
             return False
-        self._work = runs.extend(committed)
-        return self._step(local) is ErrorCode.NONE and self.end_offset >= committed
+        self._work = runs.extend(target)
+        return self._step(local) is ErrorCode.NONE and self.end_offset >= target
 
     def catch_up(self) -> Steps[ErrorCode]:
         """Index the records up to the present high watermark. Concurrent callers share the work."""
@@ -140,10 +140,13 @@ class QueueIndex:
             return Taken(cursor, [], 0, NEVER)
         first = max(first_offset, runs.local.offsets.log_start)
         start, end = max(first, cursor.offset), min(end, runs.lanes.get(lane, 0))
-        if start < end and len(runs.lanes) == 1 and not runs.orders and bindings is None:  # nothing to choose
-            stop = min(end, start + most)
-            moved = Cursor(stop, cursor.due_ms, cursor.due_offset)
-            return Taken(moved, [(start, stop, 0)], stop - start, NEVER if stop == end else 0)
+        if start < end and bindings is None and lane not in runs.orders:  # no record can be passed over
+            gap_first, gap_end = runs.gaps[lane]
+            if gap_first <= start and gap_end < end:  # and they are consecutive, so no keys are needed
+                start = gap_end if start < gap_end else start
+                stop, next_ms = (start + most, 0) if start + most < end else (end, NEVER)
+                moved = tuple.__new__(Cursor, (stop, cursor.due_ms, cursor.due_offset))
+                return tuple.__new__(Taken, (moved, [(start, stop, 0)], stop - start, next_ms))
         taking = Taking(runs.all, lane, cursor, first, end, now_ms, most, bindings)
         try:
             return taking.take(runs.orders.get(lane))

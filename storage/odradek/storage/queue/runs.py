@@ -51,6 +51,8 @@ class Runs:
         self.end = local.offsets.log_start
         self.all: list[IndexRun] = []
         self.lanes: dict[int, int] = {}
+        self.gaps: dict[int, tuple[int, int]] = {}
+        """For each lane, offsets (first, end) without a record of it. All from there to its last record are its."""
         self.orders: dict[int, DueOrder] = {}
         self.has_expiries = False
         self.growing: IndexRun | None = None
@@ -115,6 +117,11 @@ class Runs:
         }
         self.all.append(run)
         self.end = run.end
+        for lane, end in ends.items():
+            if len(ends) > 1:
+                self.gaps[lane] = end, end
+            elif self.lanes.get(lane) != base:
+                self.gaps[lane] = base, base
         self.lanes.update(ends)
         self.has_expiries |= bool(run.expiries)
         for lane, keys in run.keys.items():
@@ -212,11 +219,14 @@ class Runs:
         return self.growing
 
     def _add(self, run: IndexRun, count: int, traits: Traits) -> None:
+        lane, due_ms, expiry_ms, _ = traits
+        if (lane_end := self.lanes.get(lane, -1)) != self.end:
+            self.gaps[lane] = lane_end, self.end
         run.add(count, traits)
-        self.end = self.lanes[traits[0]] = run.end
-        self.has_expiries |= traits[2] > 0
-        if traits[1]:
-            self._note_delay(traits[0], run)
+        self.end = self.lanes[lane] = run.end
+        self.has_expiries |= expiry_ms > 0
+        if due_ms:
+            self._note_delay(lane, run)
 
     def _note_delay(self, lane: int, run: IndexRun) -> None:
         order = self.orders.get(lane) or self.orders.setdefault(lane, DueOrder(lane))
