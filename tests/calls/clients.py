@@ -74,6 +74,16 @@ class Consumer:
         self._fetch(response.session_id, moved)
 
 
+class OldConsumer(Consumer):
+    """Uses version 4, which has no sessions, like the benchmark of latency."""
+
+    def _fetch(self, session_id, moved):
+        same = {"partition_max_bytes": 1 << 20}
+        parts = [same | {"partition": index, "fetch_offset": at} for index, at in self.offsets.items()]
+        topics = [{"topic": NAME, "partitions": parts}]
+        self._connection.send(ApiKey.FETCH, 4, self._on_response, topics=topics, **_FETCH_LIMITS)
+
+
 class ShareConsumer:
     """Each poll is one ShareFetch, which accepts the messages of the poll before."""
 

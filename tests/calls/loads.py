@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from tests.calls.clients import Consumer, Producer, ShareConsumer
+from tests.calls.clients import Consumer, OldConsumer, Producer, ShareConsumer
 from tests.calls.cluster import NAME, until
 
 from odradek.proto.kafka.api import ApiKey
@@ -75,10 +75,10 @@ def _delivery(cluster):
     return _one_at_a_time(producer, _QUEUE_PARTITIONS, lambda: sum(one.received for one in consumers))
 
 
-def _record(cluster, *, partitions=1, is_idempotent=False):
+def _record(cluster, *, partitions=1, is_idempotent=False, reader=Consumer):
     yield from cluster.create_topic(partitions)
     producer = yield from Producer(cluster, is_idempotent=is_idempotent).connect()
-    consumer = Consumer(cluster, (yield from cluster.connect(cluster.leader)), partitions)
+    consumer = reader(cluster, (yield from cluster.connect(cluster.leader)), partitions)
     return _one_at_a_time(producer, partitions, lambda: sum(consumer.offsets.values()))
 
 
@@ -117,6 +117,7 @@ _OPEN = {
     "delivery-3": Load("A message sent, delivered and accepted, three nodes", _delivery, nodes=3),
     "record": Load("A record end to end", _record),
     "record-3": Load("A record end to end, three nodes", _record, nodes=3),
+    "record-3-v4": Load("The same with Fetch version 4", partial(_record, reader=OldConsumer), nodes=3),
     "record-idempotent": Load("A record end to end, 6 partitions", _java_record),
     "record-3-idempotent": Load("A record end to end, 6 partitions, three nodes", _java_record, nodes=3),
     "produce": _in_crowd("A one-record request, 100 partitions", _produce),
