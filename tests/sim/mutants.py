@@ -93,6 +93,10 @@ MUTANTS = [
         service.connection_reused_with_a_fetch_in_flight,
         scenario="tests/unit/node/net/test_peer.py::test_a_channel_closes_the_connection_of_a_request_that_it_gives_up",
     ),
+    Mutant(
+        service.unloaded_log_reports_its_former_end,
+        scenario="tests/unit/node/replication/follower/test_follower.py::test_a_log_that_cannot_be_loaded_confirms_nothing",
+    ),
     Mutant(service.follower_truncates_below_the_high_watermark, 150),
     Mutant(service.truncation_skipped, 150),
     Mutant(service.isr_expands_one_record_early, 80),

@@ -24,6 +24,7 @@ from odradek.node.replication.follower.follower import ReplicaFetcher
 from odradek.node.replication.follower.session_handler import FetchSessionHandler
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.producer_snapshots import StoredProducers
 from odradek.storage.producers.producer_state import ProducerState
 
@@ -38,6 +39,10 @@ def acknowledged_before_fsync(patch: Patches) -> None:
         asyncio.get_running_loop().call_soon(self.on_flushed, self.end_offset, self.segments.generation)
 
     patch.setattr(LocalLog, "append", durable_at_once)
+
+
+def unloaded_log_reports_its_former_end(patch: Patches) -> None:
+    patch.setattr(PartitionLog, "log_end_offset", property(lambda log: log.offsets.log_end))
 
 
 def follower_fetches_on_before_fsync(patch: Patches) -> None:

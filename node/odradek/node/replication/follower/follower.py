@@ -48,15 +48,12 @@ from odradek.node.replication.follower.replica_fetch import (
     list_offsets_request,
     listed_offset,
 )
-from odradek.node.replication.follower.session_handler import (
-    FetchSessionHandler,
-    FetchState,
-)
+from odradek.node.replication.follower.session_handler import FetchSessionHandler, FetchState
 from odradek.node.replication.follower.truncation import TruncationBackoff
 from odradek.node.replication.throttle import ReplicationThrottle
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.api import ApiKey
-from odradek.proto.kafka.codec import DecodeError, decode_steps
+from odradek.proto.kafka.codec import DecodeError, decoder_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
@@ -225,14 +222,12 @@ class ReplicaFetcher:
             self._source.by_kind[followed.kind].follow(partition, followed)
             return
         store = partition.log
-        last_epoch = store.latest_epoch  # loads the log if necessary
+        end = store.log_end_offset  # 0 if the log cannot be loaded, when its `offsets` are stale
         start = store.durable_start_offset if store.offsets.log_start else 0
         if start < store.offsets.log_start and partition not in self._unsaved_starts:
             self._unsaved_starts[partition] = store.offsets.log_start
             slices.later(store.save_start_offset())
-        self.session.set_position(
-            followed, partition.replica.leader_epoch, store.offsets.log_end, last_epoch, start
-        )
+        self.session.set_position(followed, partition.replica.leader_epoch, end, store.latest_epoch, start)
         until_ms = followed.held_until_ms
         if self._ports.throttle.is_set:
             until_ms = max(until_ms, self._ports.throttle.ask_at_ms(partition))
@@ -337,7 +332,7 @@ class ReplicaFetcher:
 
     def _take_response(self, body: memoryview) -> Steps[None]:
         try:
-            response = yield from decode_steps(FetchResponse, FETCH_VERSION, body)
+            response, _ = yield from decoder_of(FetchResponse, FETCH_VERSION, True)(body, 0)
             code = response.error_code
             self.session.on_answer(response.session_id, is_session_lost=code in _SESSION_ERRORS)
             if code and code not in _SESSION_ERRORS:
@@ -397,7 +392,9 @@ class ReplicaFetcher:
         answer: FetchResponse.PartitionData,
         is_bulk: bool,
     ) -> Steps[None]:
-        """Append the records of one partition, and choose the fetcher for its next Fetch."""
+        """Append the records of one partition, and choose the fetcher for its next Fetch.
+
+        An append that waits for the disk is set aside. One whose partition leaves or moves in a pause is given up."""
         records = answer.records
         high_watermark = answer.high_watermark
         if records and self._ports.throttle.is_set:
@@ -406,7 +403,19 @@ class ReplicaFetcher:
         purged = PurgePoint(*answer.purge_point) if answer.purge_point else None
         bulk = self if is_bulk else None
         work = self._ports.catch_up.apply(partition, records, high_watermark, start, bulk, purged)
-        result = yield from self._while_current(partition, followed, work)
+        try:
+            # A truncation must be closed as soon as the partition leaves, and not at its next step.
+            while (wait := next(work)) is None and not partition.log.is_truncating:
+                yield
+                if self.session.sent.get(followed.key) is not followed:
+                    return
+            self._set_aside(partition, followed, work, wait)
+            return
+        except StopIteration as done:
+            result: ApplyResult = done.value
+        finally:
+            if self._aside.get(partition) is not work:
+                work.close()
         if result is ApplyResult.MOVED or result is ApplyResult.STAYED:
             end = partition.log.offsets.log_end
             if self._pace is not None and followed.high_watermark >= 0:
@@ -416,27 +425,10 @@ class ReplicaFetcher:
             # The follower's own retention may have moved its log start, which DeleteRecords waits for.
             if followed.kind is not self._kind or followed.log_start_offset < start <= end:
                 result = ApplyResult.MOVED
-        self._settle(partition, followed, result)
-
-    def _while_current(
-        self, partition: LocalPartition, followed: FetchState, work: Steps[ApplyResult]
-    ) -> Steps[ApplyResult | None]:
-        """Run a generator that appends to a follower's log. Return None if it waits for the disk and is set aside, or
-        if the partition has left this fetcher or changed its fetch position during a pause."""
-        try:
-            while self.session.sent.get(followed.key) is followed:
-                # A truncation must be closed as soon as the partition leaves, and not at its next step.
-                if (wait := next(work)) is not None or partition.log.is_truncating:
-                    self._set_aside(partition, followed, work, wait)
-                    break
-                yield
-        except StopIteration as end:
-            result: ApplyResult = end.value
-            return result
-        finally:
-            if self._aside.get(partition) is not work:
-                work.close()
-        return None
+        elif result is ApplyResult.RETRY and partition.log.log_end_offset != followed.fetch_offset:
+            result = ApplyResult.MOVED  # the log could not be loaded when it was reported
+        if result is not ApplyResult.STAYED:
+            self._settle(partition, followed, result)
 
     def _set_aside(
         self,
@@ -485,7 +477,7 @@ class ReplicaFetcher:
             self._source.refusals.warn(error.name, text, partition, self.leader_id, error.name)
         self._settle(partition, followed, ApplyResult.RETRY)
 
-    def _settle(self, partition: LocalPartition, followed: FetchState, result: ApplyResult | None) -> None:
+    def _settle(self, partition: LocalPartition, followed: FetchState, result: ApplyResult) -> None:
         """Continue after work on a partition: fetch from its new position, retry later, or give it up."""
         if result is ApplyResult.MOVED:
             self._report_when_durable(partition, followed)

@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 from tests.support.garbage import left_in_cycles
@@ -14,7 +15,7 @@ from odradek.node.partition.waiters import START_MOVED
 from odradek.node.replication.assignments import BROKER
 from odradek.node.replication.follower.catch_up import PIECE_BATCHES_MAX
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.disk.port import DiskError
+from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log import saving
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log_config import LogConfig
@@ -39,6 +40,27 @@ async def test_an_offset_is_asked_for_only_when_everything_before_it_is_on_disk(
     assert (await cluster.result(waiting)).error is ErrorCode.NONE
     offsets = [one.fetch_offset for t in asked_by(cluster, 3)[-1].topics for one in t.partitions]
     assert offsets == [2]
+
+
+async def test_a_log_that_cannot_be_loaded_confirms_nothing(cluster, monkeypatch):
+    cluster.create(replicas=(1, 2))
+    one, two = cluster.nodes[1], cluster.nodes[2]
+    await cluster.result(one.produce(batch()))
+    cluster.part(1, 2)
+    await cluster.result(one.produce(batch(value=b"old"), acks=1))
+    one.partition().log.unload()  # as a truncation does on a full disk
+    full = Mock(side_effect=DiskFullError("d", "full"))
+    monkeypatch.setattr("odradek.storage.log.partition_log.load_log", full)
+    cluster.elect(2, (1, 2))
+    await cluster.settle()
+    written = two.produce(batch(value=b"new"))
+    cluster.heal()
+    start_ms = cluster.now_ms
+    await cluster.until(lambda: cluster.now_ms > start_ms + 200, ms_per_turn=1)
+    assert asked_by(cluster, 1) and not written.done
+    monkeypatch.undo()
+    await cluster.until(lambda: written.done, ms_per_turn=1)
+    assert one.content() == two.content()
 
 
 async def test_a_leader_that_breaks_is_reported_and_asked_again(cluster, caplog):
