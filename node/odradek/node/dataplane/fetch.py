@@ -17,7 +17,6 @@ import asyncio
 import logging
 from abc import abstractmethod
 from collections.abc import Callable
-from functools import partial
 from typing import Final
 
 from odradek.common import slices
@@ -46,7 +45,7 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.node.runtime.deadlines import Deadlines
-from odradek.node.security.authorization.access import Access
+from odradek.node.security.authorization.access import Access, Denial
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import HEADER_SIZE
@@ -106,6 +105,28 @@ class FetchService:
         return self.deadlines.next_deadline_ms()
 
 
+class FetchClient:
+    """Authorizes the Fetch requests of one client. Its last permission holds until the ACLs change."""
+
+    def __init__(self, access: Access, context: RequestContext) -> None:
+        self.access, self.context = access, context
+        self._allowed: tuple[str | None, bytes] | None = None
+        self._allowed_by: object = None
+
+    def refusal(self, topic: str | None = None, topic_id: bytes = b"") -> Denial | None:
+        """Why the client may not read a topic or, without one, fetch as a follower. None if it may."""
+        access, acls = self.access, self.access.image().acls
+        if acls is self._allowed_by and (topic, topic_id) == self._allowed:
+            return None
+        if topic is None:
+            denial = access.refusal(self.context, "FETCH", Operation.CLUSTER_ACTION, Resource.CLUSTER)
+        else:
+            denial = access.topic_refusal(self.context, "FETCH", Operation.READ, topic, topic_id)
+        if denial is None and "allowed" not in access.audit.events:
+            self._allowed, self._allowed_by = (topic, topic_id), acls
+        return denial
+
+
 class FetchOperation(FetchParams):
     """Serves one Fetch request: reads its partitions, and waits for more records like Kafka's DelayedFetch.
 
@@ -129,16 +150,9 @@ class FetchOperation(FetchParams):
     _is_incremental = _is_working = _is_parked = _is_watching = _is_in_grace = False
     _pending_reads = _found_bytes = 0
 
-    def start(
-        self,
-        fetches: FetchService,
-        access: Access,
-        context: RequestContext,
-        request: FetchRequest,
-        version: int,
-    ) -> bool:
+    def start(self, fetches: FetchService, client: FetchClient, request: FetchRequest, version: int) -> bool:
         """Start to serve the request. True if the response is ready at once; otherwise `on_answer` is called later."""
-        self._fetches = fetches
+        self._fetches, access, context = fetches, client.access, client.context
         self.request = request
         self.version = version
         self.replica_id = (
@@ -147,7 +161,7 @@ class FetchOperation(FetchParams):
         self._is_old_consumer = version < FIRST_WITH_RACK and self.replica_id < 0
         self.is_kafka_consumer = self.replica_id < 0 and context.connected_ms is not None
         if access.is_enabled or (self.replica_id >= 0 and not access.is_node(context)):
-            self._authorize(access, context)
+            self._authorize(client)
         if self.replica_id >= 0:
             self.awaited = _FOR_FOLLOWERS | fetches.urgent_for_followers
         elif request.omit_records:
@@ -187,12 +201,12 @@ class FetchOperation(FetchParams):
         self._is_late = self._is_open
         return not self._is_open
 
-    def _authorize(self, access: Access, context: RequestContext) -> None:
+    def _authorize(self, client: FetchClient) -> None:
         """Set up the ACL checks. Only a node may fetch as a follower and move the high watermark (CVE-2018-1288)."""
-        self._acls = access.image().acls
+        self._acls = client.access.image().acls
         if self.replica_id < 0:
-            self.refusal = partial(access.topic_refusal, context, "FETCH", Operation.READ)
-        elif refusal := access.refusal(context, "FETCH", Operation.CLUSTER_ACTION, Resource.CLUSTER):
+            self.refusal = client.refusal
+        elif refusal := client.refusal():
             self.replica_id = -1
             self.refusal = lambda *_: refusal._replace(error=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
@@ -212,15 +226,14 @@ class FetchOperation(FetchParams):
                     break
                 if is_new or self.request.min_bytes <= 1 or (yield from self._may_have_enough()):
                     is_new, is_answer = False, (yield from self._read())
-        except Exception:  # no memory for a read, or a bug: other requests still get answers
-            log.exception("a fetch request failed")
-            self._fail(ErrorCode.UNKNOWN_SERVER_ERROR)
-        else:
             self._is_working = False
             if is_answer:
                 self._finish()
             elif self._is_open and not self._is_parked:
                 self._park()
+        except Exception:  # no memory for a read or a response, or a bug: other requests still get answers
+            log.exception("a fetch request failed")
+            self._fail(ErrorCode.UNKNOWN_SERVER_ERROR)
 
     def _update_session(self) -> Steps[None]:
         """Apply the request's added, changed and forgotten partitions to its fetch session, if it has one."""

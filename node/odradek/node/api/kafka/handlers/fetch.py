@@ -15,14 +15,14 @@ from odradek.common import slices
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.config.listeners import NON_KAFKA_LISTENERS
-from odradek.node.dataplane.fetch import STEPS_AT_ONCE, FetchOperation
+from odradek.node.dataplane.fetch import STEPS_AT_ONCE, FetchClient, FetchOperation
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_RACK, FIRST_WITH_TOPIC_IDS, READ_COMMITTED
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, PIECE_BYTES
 from odradek.node.node import Node
 from odradek.node.partition.replica import LED_ELSEWHERE
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
-from odradek.proto.kafka.codec import decode, decode_steps
+from odradek.proto.kafka.codec import decode_steps, decoder_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.frames import allocate, keep
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
@@ -43,7 +43,7 @@ def fetch(
     node: Node, context: RequestContext, request: FetchRequest, version: int
 ) -> Deferred[FetchResponse]:
     pending = _PendingFetch(node, context)
-    if pending.start(node.fetch, node.access, context, request, version):
+    if pending.start(node.fetch, FetchClient(node.access, context), request, version):
         pending.on_answer()
     return pending.response
 
@@ -152,18 +152,14 @@ _SIZE = Struct(">i")
 
 
 def fast_path(node: Node, route: SessionRoute) -> FastPath:
+    client, decode = FetchClient(node.access, route.context), decoder_of(FetchRequest, route.version)
+
     def take(frame: memoryview, correlation_id: int) -> Reply:
         reply = _FetchReply(route, correlation_id)
         reply.node = node
         if len(frame) > _DECODED_AT_ONCE_BYTES_MAX:
-            reply.start_long(keep(frame))
-        elif reply.start(
-            node.fetch,
-            node.access,
-            route.context,
-            decode(FetchRequest, route.version, frame, route.body_at),
-            route.version,
-        ):
+            reply.start_long(client, keep(frame))
+        elif reply.start(node.fetch, client, decode(frame, route.body_at)[0], route.version):
             reply.buffers = reply.encode()
         return reply
 
@@ -176,15 +172,15 @@ class _FetchReply(FetchOperation, Reply):
     node: Node
     copied_bytes_max = DIRECT_BYTES_MAX
 
-    def start_long(self, frame: memoryview) -> None:
+    def start_long(self, client: FetchClient, frame: memoryview) -> None:
         self.frees_request = True
-        self._work = slices.later(self._decode_and_start(frame))
+        self._work = slices.later(self._decode_and_start(client, frame))
 
-    def _decode_and_start(self, frame: memoryview) -> slices.Steps[None]:
+    def _decode_and_start(self, client: FetchClient, frame: memoryview) -> slices.Steps[None]:
         route = self.route
         try:
             request = yield from decode_steps(FetchRequest, route.version, frame, route.body_at)
-            if self.start(self.node.fetch, self.node.access, route.context, request, route.version):
+            if self.start(self.node.fetch, client, request, route.version):
                 self.on_answer()
         except Exception as error:
             route.fail(self, error)

@@ -7,6 +7,7 @@ from tests.support.in_process.data_path import Place, Topic, World, at, batch
 from tests.support.in_process.storage_kit import end_txn, produce
 from tests.support.waiting import until
 
+from odradek.node.api.kafka.handlers import fetch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.storage.log_config import LogConfig
@@ -186,6 +187,13 @@ def test_a_parked_fetch_that_fails_takes_no_other_with_it(world):
     world.reads.side_effect = [MemoryError(), DEFAULT]
     write(world, 0)
     assert unlucky.response.error_code == ErrorCode.UNKNOWN_SERVER_ERROR and other.batches == {0: [6]}
+
+
+def test_a_response_that_fails_takes_no_other_with_it(world, monkeypatch):
+    _, other = world.fetch(at(6)), world.fetch(at(6))
+    monkeypatch.setattr(fetch, "_fill", Mock(wraps=fetch._fill, side_effect=[MemoryError(), DEFAULT]))
+    write(world, 0)
+    assert other.batches == {0: [6]}
 
 
 def test_a_session_reads_and_tells_only_what_changed(world, session):

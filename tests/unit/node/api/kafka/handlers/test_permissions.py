@@ -28,6 +28,7 @@ from tests.support.security.kafka_permissions import (
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE
+from odradek.node.dataplane.fetch import FetchClient
 from odradek.node.requests.api import Api, CloseConnection, Operation, Owner, Resource, settled
 from odradek.node.security.authorization.rules import authorize
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
@@ -383,6 +384,15 @@ async def test_a_session_follows_the_acls(kafka):
     await kafka.produce(1)
     await grant(kafka.node, "alice", "READ TOPIC t")
     assert (await fetch(kafka, user, session_id, 3)).responses[0].partitions[0].records
+
+
+async def test_the_permission_to_fetch_a_topic_allows_nothing_else(kafka):
+    allowed, denied = kafka.node.image.topic("t").topic_id, await kafka.create("secret")
+    await grant(kafka.node, "alice", "READ TOPIC t")
+    client = FetchClient(kafka.node.access, replace(CONTEXT, principal="User:alice"))
+    for own in ("t", bytes(16)), ("", allowed):
+        for other in ("secret", bytes(16)), ("", denied), ():
+            assert not client.refusal(*own) and client.refusal(*other) and client.refusal(*other)
 
 
 async def test_a_parked_fetch_gets_no_records_after_its_acl_is_revoked(kafka):
