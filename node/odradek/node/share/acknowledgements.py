@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
@@ -53,20 +53,23 @@ def parse_acknowledgements(
             raise invalid(f"The acknowledged offsets must ascend, but {first} to {end - 1} do not.")
         if end > log.offsets.log_end:
             raise invalid(f"The log has no offset {end - 1}.")
-        if len(kinds) not in (1, end - first):
+        if len(kinds) == 1:
+            runs: Iterable[tuple[int, int]] = ((kinds[0], end - first),)
+        elif len(kinds) == end - first:
+            runs = ((kind, len(list(same))) for kind, same in groupby(kinds))
+        else:
             raise invalid(f"Offsets {first} to {end - 1} need one type or one each, not {len(kinds)}.")
-        for kind, same in groupby(kinds):
+        for kind, count in runs:
             if not GAP <= kind <= RENEW:
                 raise invalid(f"{kind} is no acknowledgement type.")
             if kind == RENEW and not allows_renew:
                 raise invalid("A renewal needs IsRenewAck in the request.")
             if len(parsed) == _RANGES_MAX:
                 raise invalid(f"A partition may have at most {_RANGES_MAX} acknowledged ranges in a request.")
-            stop = end if len(kinds) == 1 else first + len(list(same))
-            parsed.append(Acknowledgement(first, stop, kind))
+            parsed.append(Acknowledgement(first, first + count, kind))
             if type(batch) is ShareAcknowledgeRequest.AcknowledgementBatch:
                 _add_own_fields(parsed[-1], batch, log.config.queue_max_delay_ms)
-            first = stop
+            first += count
     return parsed
 
 

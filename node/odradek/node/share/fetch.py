@@ -8,7 +8,6 @@ acquire, so that a consumer with a small credit can wait at several leaders.
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import Any, Final
 
 from odradek.common.slices import Steps, begin
@@ -93,22 +92,33 @@ class ShareRequest:
             session = shares.sessions.use(request, self.context.liveness, self._started_ms)
             if request.stream_number != session.stream_number:
                 shares.follow_stream(session, request.stream_number)
+            fetches = self.is_fetch and request.share_session_epoch != CLOSING
             named: list[PartitionKey] = []
             for topic in request.topics:
                 for one in topic.partitions:
                     named.append(key := (topic.topic_id, one.partition_index))
+                    partition = session.partitions.get(key)
                     if one.acknowledgement_batches:
-                        yield from self._acknowledge(session, key, one.acknowledgement_batches)
+                        try:
+                            if self._acls is not None and topic.topic_id not in self._readable:
+                                self._authorize(topic.topic_id)
+                            if partition is None or not partition.is_led:
+                                partition = yield from shares.find(session.group_id, key)
+                            self._acknowledge(session, partition, one.acknowledgement_batches)
+                        except ShareError as failure:
+                            self._remark(key).acknowledge_failure = failure.with_traceback(None)
+                    elif request.share_session_epoch == OPENING:
+                        self.answered[key] = None
+                    if fetches and key not in session.partitions:
+                        shares.sessions.add_partition(session, key)
                     if len(named) > _FEW_PARTITIONS:
                         yield
-            if request.share_session_epoch == CLOSING:
+            if fetches:
+                yield from self._open_sources(session, named)
+            elif request.share_session_epoch == CLOSING:
                 for released in shares.close_session(session):
                     self._awaited += 1
-                    released.then(partial(self._on_stored, None))
-            elif self.is_fetch:
-                if request.share_acquire_mode == BATCH_OPTIMIZED:
-                    self.batch_size = request.batch_size
-                yield from self._open_sources(session, named)
+                    released.then(self._on_stored)
         except ShareError as failure:
             self.failure, self._sources = failure.with_traceback(None), []
         self._awaited -= 1
@@ -131,24 +141,14 @@ class ShareRequest:
 
     # -- acknowledging
 
-    def _acknowledge(self, session: ShareSession, key: PartitionKey, batches: list[Any]) -> Steps[None]:
-        request, self.answered[key] = self.request, None
-        try:
-            if self._acls is not None and key[0] not in self._readable:
-                self._authorize(key[0])
-            partition = session.partitions.get(key)
-            if partition is None or not partition.is_led:
-                partition = yield from self._shares.find(session.group_id, key)
-            if session.stream_number:
-                partition.add_stream(session.member_id)
-            if partition.acknowledge(
-                session.member_id, batches, allows_renew=request.is_renew_ack, is_strict=request.is_unordered
-            ):
-                self._awaited += 1
-                may_linger = bool(partition.fetches) and self._will_park(session)
-                partition.confirm(partial(self._on_stored, key), self._started_ms, may_linger)
-        except ShareError as failure:
-            self._remark(key).acknowledge_failure = failure.with_traceback(None)
+    def _acknowledge(self, session: ShareSession, partition: SharePartition, batches: list[Any]) -> None:
+        request, self.answered[partition.key] = self.request, None
+        if session.stream_number:
+            partition.add_stream(session.member_id)
+        if partition.acknowledge(session.member_id, batches, request.is_renew_ack, request.is_unordered):
+            self._awaited += 1
+            may_linger = self._will_park(session) if partition.fetches else False
+            partition.confirm(self._on_stored, self._started_ms, may_linger)
 
     def _will_park(self, session: ShareSession) -> bool:
         """Whether this is a fetch that will probably be parked behind others, in each of its few partitions."""
@@ -160,7 +160,7 @@ class ShareRequest:
                 return False
         return bool(request.max_records > 0 and request.min_bytes > 0 and request.max_wait_ms > LINGER_MS)
 
-    def _on_stored(self, acknowledged: PartitionKey | None, error: ErrorCode) -> None:
+    def _on_stored(self, error: ErrorCode, acknowledged: PartitionKey | None = None) -> None:
         if error and acknowledged is not None:
             self._remark(acknowledged).acknowledge_failure = ShareError(error)
         self._awaited -= 1
@@ -170,23 +170,19 @@ class ShareRequest:
     # -- fetching
 
     def _open_sources(self, session: ShareSession, named: list[PartitionKey]) -> Steps[None]:
-        """Apply the request to its session, and find the share partitions to fetch from."""
-        request, sessions, started_ms = self.request, self._shares.sessions, self._started_ms
-        is_large = len(named) > _FEW_PARTITIONS or len(session.partitions) > _FEW_PARTITIONS
-        for key in named:
-            if key not in session.partitions:
-                sessions.add_partition(session, key)
-            if request.share_session_epoch == OPENING:
-                self.answered[key] = None
-            if is_large:
-                yield
+        """Drop the partitions that the request forgets, and find the share partitions to fetch from."""
+        request, started_ms, sources = self.request, self._started_ms, self._sources
         for gone in request.forgotten_topics_data:
             for index in gone.partitions:
-                sessions.forget_partition(session, (gone.topic_id, index))
+                self._shares.sessions.forget_partition(session, (gone.topic_id, index))
                 yield
         if request.is_renew_ack or (request.max_records <= 0 and not request.is_unordered):
             return
-        for key in dict.fromkeys(named) if request.is_unordered else [*session.partitions]:
+        if request.share_acquire_mode == BATCH_OPTIMIZED:
+            self.batch_size = request.batch_size
+        keys = dict.fromkeys(named) if request.is_unordered else session.partitions
+        is_large = len(keys) > _FEW_PARTITIONS
+        for key in [*keys]:
             try:
                 if self._acls is not None and key[0] not in self._readable:
                     self._authorize(key[0])
@@ -198,7 +194,7 @@ class ShareRequest:
                         partition.on_heard(session.member_id)
                     if started_ms >= partition.owned_until_ms and started_ms >= partition.empty_until_ms:
                         self._await_ownership(session, partition)
-                self._sources.append(partition)
+                sources.append(partition)
             except ShareError as failure:
                 self._remark(key).failure = failure.with_traceback(None)
             if is_large:
@@ -210,7 +206,7 @@ class ShareRequest:
         if session.is_open and not self.is_over:
             self._session, session.end_fetch = session, self._displace
             session.fetch_count += 1
-            if (sources := self._sources) and (turn := session.fetch_count % len(sources)):
+            if sources and (turn := session.fetch_count % len(sources)):
                 self._sources = sources[turn:] + sources[:turn]
 
     def _join(self, session: ShareSession, key: PartitionKey) -> Steps[SharePartition]:
@@ -227,7 +223,7 @@ class ShareRequest:
         """Wait until a partition with records may deliver, or those with acknowledgements would always win."""
         if partition.has_records(session.member_id, self._shares.timer.monotonic_ms()):
             self._awaited += 1
-            partition.confirm(partial(self._on_stored, None), self._started_ms)
+            partition.confirm(lambda error, _: self._on_stored(error), self._started_ms)
 
     def _displace(self) -> None:
         """Give up fetching. The acknowledgements are still answered when they are stored."""
@@ -282,8 +278,8 @@ class ShareRequest:
         if self._acls is not None and self._shares.acls is not self._acls:
             return True  # the next request is authorized anew
         bytes_max = SMALL_BYTES if self._shares.memory.is_tight else self._shares.response_bytes_max
-        most, room = request.max_records, min(request.max_bytes, bytes_max)
-        is_answer, is_first = False, True
+        most, room = request.max_records, request.max_bytes if request.max_bytes < bytes_max else bytes_max
+        is_answer, is_first, whole_batches = False, True, self.batch_size is not None
         risk_max = SUSPECT if session.trial_in and session.has_trial() else RISK_MAX[request.caution]
         for partition in sources:
             if skips_empty and now_ms < partition.empty_until_ms and partition.has_not_grown():
@@ -294,14 +290,7 @@ class ShareRequest:
                         is_answer = self._remark(partition.key).has_records = True
                     continue
                 acquired = partition.acquire(
-                    session.member_id,
-                    most,
-                    room,
-                    self._started_ms,
-                    now_ms,
-                    is_first=is_first,
-                    whole_batches=self.batch_size is not None,
-                    risk_max=risk_max if is_first else min(risk_max, SUSPECT),
+                    session.member_id, most, room, self._started_ms, now_ms, is_first, whole_batches, risk_max
                 )
             except ShareError as failure:
                 remark = self._remark(partition.key)
@@ -321,6 +310,7 @@ class ShareRequest:
                 most, room = most - acquired.count, acquired.room
                 if most <= 0 or room <= 0:
                     break
+                risk_max = min(risk_max, SUSPECT)
         return is_answer
 
     def _finish(self) -> None:

@@ -66,12 +66,15 @@ _EMPTY_MS: Final = 100
 """How long new fetches rely on an earlier look that found nothing. The wall clock may jump meanwhile."""
 _WATCHER_MS: Final = 10
 """How long a watcher that was woken has to fetch its record, before the next one is woken."""
-_ATTEMPTS_MAX: Final = 4
+_ATTEMPTS: Final = range(4)
 """How often one fetch acquires again, after it got only markers or aborted records."""
 _AFTER_VOID: Final = 500
 """How many records it looks at then, because aborted records come in long runs."""
 _DURATION: Final = re.compile(r"([\d.]+)([DHMS])")
 _UNIT_MS: Final = {"D": 86_400_000, "H": 3_600_000, "M": 60_000, "S": 1_000}
+
+OnConfirmed = Callable[[ErrorCode, tuple[bytes, int]], None]
+"""Takes the outcome of `confirm`, and the partition's key."""
 
 log = logging.getLogger(__name__)
 
@@ -133,14 +136,15 @@ class SharePartition:
         """Locks do not count the pauses of this node, but its ownership must."""
         self._used_ms = self._checked_ms = self._timer.monotonic_ms()
         self._view = self._now()  # the last result of `view`
+        self._seen: object = None  # what that was made of
         self._owner = self._version = 0
         self._streams: set[str] = set()
         self._accepted: AcceptedRecords  # set with `queue`
         self._confirmed_ms = self._read_ms = 0
         self._owned_from_ms = self._viewed_ms = 0
         self._unconfirmed: SharePartitionUpdate | None = None  # a WRITE whose outcome is not known
-        self._waiting: list[Callable[[ErrorCode], None]] = []  # for the next update
-        self._sent: list[Callable[[ErrorCode], None]] = []  # for the update in flight
+        self._waiting: list[OnConfirmed] = []  # for the next update
+        self._sent: list[OnConfirmed] = []  # for the update in flight
         self._is_requested = False  # `confirm` has asked for the next update, without lingering
         self._must_write = self._is_indexing = self._will_serve = False
         ports.replicas.watchers.add(self, partition)
@@ -152,11 +156,14 @@ class SharePartition:
 
     @property
     def is_led(self) -> bool:
-        partition, replica = self.partition, self.partition.replica
-        is_same = replica.is_leader and replica.leader_epoch == self._leader_epoch
+        partition = self.partition
+        if self.error or partition.is_closed or partition.log.log_dir.error:
+            return False
         # A restore replaces the stored state, so the one that was loaded meanwhile ends with it.
-        is_same = is_same and partition.log.config.restore_id == self._restore_id
-        return is_same and not (self.error or partition.is_closed or partition.log.log_dir.error)
+        is_same = partition.log.config.restore_id == self._restore_id
+        return (
+            is_same and partition.replica.is_leader and partition.replica.leader_epoch == self._leader_epoch
+        )
 
     def configure(self, settings: ShareSettings) -> None:
         self.settings = settings
@@ -199,8 +206,9 @@ class SharePartition:
         if self._restore_id:  # the queue's state and the topic's index are yet to come
             end = offsets.log_start
         seen = offsets.log_start, end, index, self.ports.wall_ms()
-        if not 0 <= now_ms == self._viewed_ms or seen != self._view[:4]:
-            self._view, self._viewed_ms = LogMoment(*seen, self._lock_timer.monotonic_ms()), now_ms
+        if not 0 <= now_ms == self._viewed_ms or seen != self._seen:
+            self._view = LogMoment(*seen, self._lock_timer.monotonic_ms())
+            self._seen, self._viewed_ms = seen, now_ms
         return self._view
 
     def _on_indexed(self, indexing: asyncio.Future[ErrorCode]) -> None:
@@ -217,13 +225,13 @@ class SharePartition:
         """Resolves to NONE when the state is loaded, is still this leader's, and all changes so far are stored."""
         done: Deferred[ErrorCode] = Deferred()
         self._must_write = True
-        self.confirm(done.resolve, 0 if self.error else self._timer.monotonic_ms())
+        self.confirm(lambda error, _: done.resolve(error), 0 if self.error else self._timer.monotonic_ms())
         return done
 
-    def confirm(self, on_done: Callable[[ErrorCode], None], now_ms: int, may_linger: bool = False) -> None:
+    def confirm(self, on_done: OnConfirmed, now_ms: int, may_linger: bool = False) -> None:
         """Call back with NONE when the state is loaded, is still this leader's, and its acknowledgements are stored."""
         if self.error:
-            on_done(self.error)
+            on_done(self.error, self.key)
             return
         self._used_ms = now_ms
         self._waiting.append(on_done)
@@ -273,7 +281,7 @@ class SharePartition:
         self.owned_until_ms, self._confirmed_ms = self._checked_ms + _OWNED_MS, self._timer.monotonic_ms()
         self._serve_rest()
         for on_done in sent:
-            on_done(ErrorCode.NONE)
+            on_done(ErrorCode.NONE, self.key)
 
     def on_stalled(self) -> None:
         """Fail what waits for the coordinator, because that has not answered for some time."""
@@ -292,7 +300,7 @@ class SharePartition:
     def _fail_waiting(self, error: ErrorCode) -> None:
         failed, self._sent, self._waiting = self._sent + self._waiting, [], []
         for on_done in failed:
-            on_done(error)
+            on_done(error, self.key)
 
     def load(self, state: SharePartitionUpdate) -> Steps[None]:
         """Build the queue from the stored state. It serves once its start offset is stored too."""
@@ -365,7 +373,6 @@ class SharePartition:
         room: int,
         arrived_ms: int,
         now_ms: int,
-        *,
         is_first: bool,
         whole_batches: bool,
         risk_max: int,
@@ -377,7 +384,7 @@ class SharePartition:
             if self.has_records(member_id, now_ms, risk_max):
                 self._request_store(self)
             return None
-        for attempt in range(_ATTEMPTS_MAX):
+        for attempt in _ATTEMPTS:
             spans = self._choose(member_id, max(most, _AFTER_VOID) if attempt else most, risk_max, now_ms)
             if not spans:
                 return None
@@ -556,7 +563,7 @@ class SharePartition:
     # -- acknowledging
 
     def acknowledge(
-        self, member_id: str, batches: Sequence[Any], *, allows_renew: bool, is_strict: bool
+        self, member_id: str, batches: Sequence[Any], allows_renew: bool, is_strict: bool
     ) -> bool:
         """Apply a member's acknowledgements, and return whether their answer must wait for `confirm`.
 

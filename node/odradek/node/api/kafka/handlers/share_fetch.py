@@ -82,7 +82,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
         nonlocal allowed_group, allowed_at, readable
         if len(frame) > _DECODED_AT_ONCE_BYTES_MAX:
             return None
-        request, image = decode(frame, route.body_at)[0], metadata.image
+        request, image = decode(frame.tobytes(), route.body_at)[0], metadata.image
         if request.group_id != allowed_group or image.applied_index != allowed_at:
             is_valid = request.group_id and image.features.get(SHARE_VERSION)
             if not (is_valid and node.access.fast_path_allows(route.api, route.context, request.group_id)):
@@ -108,25 +108,28 @@ class _ShareReply(ShareRequest, Reply):
         if self.failure or self.remarks or not self.is_fetch or len(self.answered) > _PACKED_MAX:
             self.outcome = _response(self.node, self)
             return super().encode()
-        topics: dict[bytes, list[Buffer]] = {}  # three parts for each partition
-        parts: tuple[Buffer, Buffer, Buffer]
+        topics: dict[bytes, list[Buffer]] = {}
         for (topic_id, index), acquired in self.answered.items():
-            if acquired is None:
-                parts = _PARTITION.pack(index), b"\1", b"\1\0"
+            if (parts := topics.get(topic_id)) is None:
+                parts = topics[topic_id] = [topic_id, LENGTHS[2]]
             else:
-                records, ranges = acquired.records(), acquired.ranges(self.batch_size)
-                tail = bytearray(uvarint(len(ranges) + 1))
-                for first, end, count in ranges:
-                    tail += _RANGE.pack(first, end - 1, count)
-                parts = _PARTITION.pack(index) + uvarint(len(records) + 1), records, tail + b"\0"
-            topics.setdefault(topic_id, []).extend(parts)
+                parts[1] = LENGTHS[parts[1][0] + 1]  # one more partition
+            if acquired is None:
+                parts += _PARTITION.pack(index), b"\1\1\0"
+                continue
+            records, ranges = acquired.records(), acquired.ranges(self.batch_size)
+            parts += _PARTITION.pack(index), uvarint(len(records) + 1), records, uvarint(len(ranges) + 1)
+            for first, end, count in ranges:
+                parts.append(_RANGE.pack(first, end - 1, count))
+            parts.append(b"\0")
         body: list[Buffer] = []
-        for topic_id, of_topic in topics.items():
-            body += topic_id, LENGTHS[len(of_topic) // 3 + 1], *of_topic, b"\0"
+        for parts in topics.values():
+            body += parts
+            body.append(b"\0")
         body.append(b"\1\0")
-        size = _HEAD.size - 4 + sum(map(len, body))
-        body.insert(0, _HEAD.pack(size, self.correlation_id, self.lock_ms, len(topics) + 1))
-        return body if size > SMALL_BYTES else (b"".join(body),)
+        packed = b"".join(body)
+        head = _HEAD.pack(_HEAD.size - 4 + len(packed), self.correlation_id, self.lock_ms, len(topics) + 1)
+        return (head, packed) if len(packed) > SMALL_BYTES else (head + packed,)
 
 
 def _response(node: Node, served: ShareRequest) -> Any:
