@@ -225,6 +225,7 @@ class ProduceService:
             except Exception:  # the other writes have nothing to do with it
                 log.exception("bug: an append to %s failed", partition)
                 write.result = AppendResult(ErrorCode.UNKNOWN_SERVER_ERROR)
+                batches.clear()  # the log may have them, so they are not tried again
                 return write
             if acks == ACKS_ALL:
                 safe_end, waiters = offsets.high_watermark, partition.produce_waiters

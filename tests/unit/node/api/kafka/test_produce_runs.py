@@ -184,3 +184,28 @@ async def test_runs_give_the_answers_and_the_log_of_one_request_after_the_other(
     for index in (0, 1):
         assert direct.fetch(at(0, index, "u")).response == general.fetch(at(0, index, "u")).response
     assert direct.handled[0] < 0.2 * general.handled[0]
+
+
+def test_a_run_whose_append_raises_after_the_write_is_not_appended_again(monkeypatch, caplog):
+    side, append = opened(), PartitionLog.append_as_leader
+    monkeypatch.setattr(PartitionLog, "append_as_leader", lambda *all_: append(*all_) and 1 / 0)
+    send_each(side, batch(), batch())
+    side.flush()
+    assert answers(side) == [(ErrorCode.UNKNOWN_SERVER_ERROR, -1)] * 2
+    assert side.partition("u").log.log_end_offset == 2
+    caplog.clear()
+
+
+@pytest.mark.parametrize("acks", [1, -1])
+def test_a_retry_waits_for_the_sync_of_its_original_behind_requests_that_timed_out(acks):
+    side = opened()
+    send_each(side, batch(1, b"v", 7, 0), batch(1, b"v", 7, 1), acks=acks)
+    side.turn()
+    side.pass_time(100)
+    assert answers(side) == [(ErrorCode.REQUEST_TIMED_OUT, -1)] * 2
+    send_each(side, batch(1, b"v", 7, 0), acks=acks)
+    side.turn()
+    assert not side.written
+    side.flush()
+    assert answers(side) == [(0, 0)]
+    assert not side.partition("u").produce_waiters and not side.partition("u").durable_waiters
