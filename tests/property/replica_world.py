@@ -52,7 +52,7 @@ class Log:
 
     def append(self, records: list[tuple[int, int]]) -> None:
         self.records += records
-        self.offsets.log_end = self.end
+        self.offsets.reset_ends(self.end, self.durable)
 
     @property
     def end(self) -> int:
@@ -70,8 +70,7 @@ class Log:
 
     def truncate(self, end: int) -> None:
         del self.records[end:]
-        self.offsets.log_end = self.end
-        self.offsets.durable_end = min(self.durable, end)
+        self.offsets.reset_ends(self.end, min(self.durable, end))
 
 
 @dataclass
@@ -127,7 +126,7 @@ class ReplicaWorld:
         """A power cut and a quick restart: another broker epoch, and another leader epoch if it led."""
         log = self.logs[node]
         log.truncate(self.random.randint(log.durable, log.end))
-        log.offsets.durable_end = log.end
+        log.offsets.reset_ends(log.end, log.end)
         known = min(self.replicas[node].high_watermark, self.random.randint(0, log.end))
         self.broker_epochs[node] += 1
         if self.place.leader == node:
@@ -201,7 +200,7 @@ class ReplicaWorld:
         if behind:
             node = self.random.choice(behind)
             log = self.logs[node]
-            log.offsets.durable_end = self.random.randint(log.durable + 1, log.end)
+            log.offsets.reset_ends(log.end, self.random.randint(log.durable + 1, log.end))
             replica = self.replicas[node]
             self._advanced(node, replica.advance())
 
@@ -451,7 +450,7 @@ class ReplicaWorld:
             for node in NODES:
                 self._apply(node, self.place)
                 log = self.logs[node]
-                log.offsets.durable_end = log.end
+                log.offsets.reset_ends(log.end, log.end)
                 self._advanced(node, self.replicas[node].advance())
             for node in NODES:
                 if self._may_ask(node):

@@ -55,7 +55,7 @@ class Scenario:
 
     def _use(self) -> PartitionLog:
         log = self.storage.open(CONFIG)
-        log.flush_listener = self._on_flushed
+        log.flush_listener = lambda: self._on_flushed(log)
         return log
 
     def _on_flushed(self, log: PartitionLog) -> None:

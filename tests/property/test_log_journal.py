@@ -26,7 +26,7 @@ class Partition:
 
     def open(self):
         self.log = self.storage.dirs.open("t", self.index, self.topic_id, CONFIG)
-        self.log.flush_listener = lambda log: setattr(self, "acknowledged", log.flushed_offset)
+        self.log.flush_listener = lambda log=self.log: setattr(self, "acknowledged", log.flushed_offset)
 
     def append(self, rng):
         value = rng.randbytes(rng.choice([8, 8, 8, 400]))  # few sizes, so that old and new batches line up

@@ -43,11 +43,12 @@ def writes_fail_when_the_lease_ends(patch: Patches) -> None:
     """Also those that every replica in sync has, so that a producer sends them again."""
     original = Replicas.advance
 
-    def advance(self: Replicas, partition: Any, *rest: Any) -> None:
+    def advance(self: Replicas, partition: Any) -> None:
         if not self.is_lease_held:
+            partition.replica.advance()
             for waiter in partition.produce_waiters.advance(partition.replica.high_watermark):
                 waiter.on_failed(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
-        original(self, partition, *rest)
+        original(self, partition)
 
     patch.setattr(Replicas, "advance", advance)
 

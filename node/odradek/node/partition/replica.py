@@ -50,6 +50,7 @@ class Replica:
         "_has_eligible_others",
         "_led",
         "adding",
+        "announced",
         "directories",
         "epoch_start_offset",
         "followers",
@@ -90,6 +91,8 @@ class Replica:
         self.is_electable = True
         """On a follower: whether the replica is in the ISR or among the eligible leader replicas."""
         self.use_offsets(offsets, high_watermark)
+        self.announced = offsets.high_watermark
+        """The high watermark that the waiting requests have been told. `Replicas.advance` raises it."""
         # The state of a leader:
         self.epoch_start_offset = 0
         """Where the log ended when this replica became leader. A follower with less cannot be in sync."""
@@ -125,7 +128,7 @@ class Replica:
     def advance(self) -> bool:
         """On a leader, raise the high watermark to the offset that all in-sync replicas have. True if it moved."""
         offsets = self.offsets
-        end = offsets.durable_end if offsets.waits_for_sync else offsets.log_end
+        end = offsets.acknowledgeable_end
         for follower in self._counted:
             if follower.log_end_offset < end:
                 end = follower.log_end_offset
@@ -238,6 +241,7 @@ class Replica:
         assert not self.is_leader, f"a leader of epoch {self.leader_epoch} truncates"
         is_loss = log_end_offset < self.offsets.high_watermark
         self.offsets.high_watermark = min(self.offsets.high_watermark, log_end_offset)
+        self.announced = min(self.announced, log_end_offset)
         return is_loss
 
     def on_log_start_moved(self) -> None:

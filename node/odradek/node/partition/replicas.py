@@ -184,7 +184,6 @@ class Replicas:
             topic, topic_image.topic_id, index, log, replica, SequenceGaps(self._ports.monotonic)
         )
         partition.traffic = self.traffic.of(topic)
-        log.flush_listener = partial(self.advance, partition, False)
         self._partitions[topic, index] = partition
         self.by_key[topic, index] = self.by_key[partition.topic_id, index] = partition
         self.apply(partition, partition_image)
@@ -204,6 +203,7 @@ class Replicas:
         ):
             was_leader = replica.is_leader
             is_new = replica.become_follower(partition_image)
+            self._listen(partition)
             partition.sequence_gaps.become_follower()
             if was_leader:
                 self._fail_soon(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -215,6 +215,7 @@ class Replicas:
         if not partition.log.is_blank:
             partition.log.load(self._ports.clock())  # a failed truncation may have unloaded the log
         is_new = replica.become_leader(partition_image, self._ports.monotonic())
+        self._listen(partition)
         is_followed = bool(replica.followers)
         partition.sequence_gaps.become_leader(
             replica.epoch_start_offset, is_new=is_new, is_followed=is_followed
@@ -225,6 +226,12 @@ class Replicas:
         if replica.followers and replica.high_watermark < replica.log_end_offset:
             self._on_behind(partition)  # there may be no further append to start the lag check
         return is_new
+
+    def _listen(self, partition: LocalPartition) -> Callable[[], None]:
+        """Give the log the flush listener for the replica's role, and return it."""
+        is_leader = partition.replica.is_leader
+        partition.log.flush_listener = partial(self.advance if is_leader else _resume_follower, partition)
+        return partition.log.flush_listener
 
     def after_isr_change(self, partition: LocalPartition, *, advanced: bool) -> None:
         """Complete the waiting writes that are committed now, and fail the others if the ISR is too small."""
@@ -283,7 +290,7 @@ class Replicas:
     def after_append(self, partition: LocalPartition, base_offset: int) -> None:
         """Notify followers of an append, and advance the high watermark if the topic does not wait for fsync."""
         replica = partition.replica
-        if not replica.offsets.waits_for_sync and replica.advance():
+        if not replica.offsets.waits_for_sync:
             self.advance(partition)
         if replica.followers:
             replica.on_local_append(base_offset, self._ports.monotonic())
@@ -291,13 +298,14 @@ class Replicas:
             if not partition.is_lag_watched:
                 self._on_behind(partition)
 
-    def advance(self, partition: LocalPartition, has_moved: bool = True, _log: object = None) -> None:
-        """Acknowledge the writes and wake the fetches that waited for the high watermark, which `has_moved`.
-
-        Without that, it is the log's flush listener: more records are durable, which may move the high watermark."""
+    def advance(self, partition: LocalPartition) -> None:
+        """Acknowledge the writes and wake the fetches whose offsets are reached. It may be called at any time."""
         replica = partition.replica
-        if has_moved or (replica.is_leader and replica.advance()):
-            offsets, waiters = replica.offsets, partition.produce_waiters
+        offsets, waiters = replica.offsets, partition.produce_waiters
+        if replica.is_leader:
+            replica.advance()
+        if replica.announced != offsets.high_watermark:
+            replica.announced = offsets.high_watermark
             if offsets.first_unstable is not None:
                 partition.log.update_first_unstable()
             partition.visible_bytes = partition.appended_bytes
@@ -307,9 +315,7 @@ class Replicas:
                 waiters.pop(0)[1].on_passed(partition)
             if partition in self.watchers.by_partition:
                 self.note_change(partition, HW_ADVANCED)
-        elif not replica.is_leader and partition.on_durable is not None:
-            partition.on_durable(partition)
-        if partition.durable_waiters and not has_moved:
+        if partition.durable_waiters:
             self.acknowledgements.on_durable(partition)
 
     def delete_before(self, partition: LocalPartition, offset: int) -> ErrorCode:
@@ -426,8 +432,7 @@ class Replicas:
                 partition.replica.use_offsets(log.offsets, partition.replica.high_watermark)
             if is_loaded:
                 log.update_first_unstable()
-            log.flush_listener = partial(self.advance, partition, False)
-            self.advance(partition, False)  # the moved log is completely on disk
+            self._listen(partition)()  # the moved log is completely on disk
 
     def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> list[LocalPartition]:
         """Fail the requests that wait for these logs, whose directory went offline. Return their partitions."""
@@ -456,3 +461,8 @@ class Replicas:
 
         if waiters:
             self._ports.call_soon(fail)
+
+
+def _resume_follower(partition: LocalPartition) -> None:
+    if partition.on_durable is not None:
+        partition.on_durable(partition)

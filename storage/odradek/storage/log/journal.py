@@ -27,11 +27,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.disk.flusher import FlushedLog, Flusher, OnFailure, PathSync
+from odradek.storage.disk.flusher import Flusher, OnFailure, PathSync
 from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskSyncError, File, error_of_sync
 from odradek.storage.disk.sync_queue import SyncQueue
 from odradek.storage.disk.worker import Worker
@@ -45,7 +45,9 @@ from odradek.storage.log.journal_format import (
     file_name,
     tag_of,
 )
+from odradek.storage.log.partition_offsets import PartitionOffsets
 from odradek.storage.segment.segment import segment_name
+from odradek.storage.segment.segments import Segments
 
 FOLDER: Final = -1
 """Stands for a log's folder and `partition.metadata` among the base offsets of the segments to sync."""
@@ -56,7 +58,16 @@ _ZEROS_MAX: Final = 256 * 1024
 """A journal file doubles in size when it needs room, by at most this many zeros beyond the new frame."""
 _pack_entry: Final = ENTRY.pack
 
-Report = tuple[FlushedLog, int, int]
+
+class ReportedLog(Protocol):
+    """What a report needs of a `LocalLog`, whose module imports this one."""
+
+    offsets: PartitionOffsets
+    segments: Segments
+    on_flush: Callable[[], None] | None
+
+
+Report = tuple[ReportedLog, int, int]
 """A log, and the end offset and generation to report to it."""
 _Covered = dict[str, dict[int, int]]
 """For each log with entries: the base offsets of their segments, each with the number of its newest frame."""
@@ -93,8 +104,9 @@ class Journal:
         """The entries of the next frame, which is written when the flusher begins a round."""
         self._frame = 1
         self._synced_frame = 0
-        self._waiting: deque[tuple[int, Report]] = deque()
+        self._waiting: deque[tuple[int, list[Report]]] = deque()
         """The logs that wait for nothing but a frame, with its number. The flusher knows only the journal."""
+        self._reports: list[Report] = []  # those of the next frame
         self._covered: _Covered = {}
         self._checkpointed: _Covered | None = None
         """What the older file covers, while its checkpoint runs."""
@@ -123,7 +135,9 @@ class Journal:
         if size > self._write_bytes or (len(self._entries) >= self._room and not self._begin_file()):
             return None
         key, entries, frame, file = name.encode(), self._entries, self._frame, self._file
-        is_first = not entries
+        if is_first := not entries:
+            self._reports = []
+            self._waiting.append((frame, self._reports))
         entries += _pack_entry(topic_id, base_offset, position, size, len(key)) + key
         entries += data
         try:
@@ -133,7 +147,7 @@ class Journal:
         if not position:
             self._covered[name][FOLDER] = frame
         if report is not None:
-            self._waiting.append((frame, report))
+            self._reports.append(report)
         if is_first and file is not None:
             self._flusher.submit(self, frame, 0, file)
         return file
@@ -142,11 +156,26 @@ class Journal:
         """Called by the flusher when the frames up to the number `end_offset` are synced."""
         if end_offset > self._synced_frame:
             self._synced_frame = end_offset
-        waiting, failure = self._waiting, None
-        while waiting and waiting[0][0] <= end_offset:
-            log, offset, generation = waiting.popleft()[1]
+        reports: list[Report] = []
+        while self._waiting and self._waiting[0][0] <= end_offset:
+            reports += self._waiting.popleft()[1]
+        self.report(reports)
+
+    def report(self, reports: list[Report]) -> None:
+        """Advance the flushed offsets of logs after a sync of the journal or of their segments."""
+        failure = None
+        for log, end, generation in reports:
+            if self.is_failed:
+                break  # a checkpoint may have taken the error that this sync should have got
+            offsets = log.offsets
+            if generation != log.segments.generation or end <= offsets.durable_end:
+                continue  # truncated since the submission, or reported already
+            offsets.durable_end = end
+            if offsets.waits_for_sync:
+                offsets.acknowledgeable_end = end
             try:
-                log.on_flushed(offset, generation)
+                if log.on_flush is not None:
+                    log.on_flush()
             except Exception as error:  # the other logs must not wait for ever
                 failure = failure or error
         if failure is not None:

@@ -111,7 +111,8 @@ class LocalLog:
         self.name = self.path.rpartition("/")[2]
         self.topic_id = topic_id
         self.active = segments.active
-        self.offsets.log_end = self.offsets.durable_end = self._submitted = self.active.next_offset
+        self._submitted = self.active.next_offset
+        offsets.reset_ends(self._submitted, self._submitted)
         self.has_directory = not found.is_new
         self.damaged_offset = found.damaged_offset
         """The offset of the first record known to be lost or corrupt (see `damage`), or -1."""
@@ -222,6 +223,7 @@ class LocalLog:
         growth.names[self.name] = None
         growth.appended_bytes += size
         if not offsets.waits_for_sync:
+            offsets.acknowledgeable_end = end
             return
         if is_covered:
             report = None if self._unsynced else (self, end, self.segments.generation)
@@ -395,19 +397,13 @@ class LocalLog:
         return bool(self._unsynced) or is_empty_folder or self.offsets.durable_end < self.offsets.log_end
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
-        """Advance the flushed offset to what the flusher reports, unless the log was truncated since the submission."""
-        if self._journal.is_failed:
-            return  # a checkpoint may have taken the error that this sync should have got
-        if generation == self.segments.generation and end_offset > self.offsets.durable_end:
-            self.offsets.durable_end = end_offset
-            if self.on_flush is not None:
-                self.on_flush()
+        self._journal.report([(self, end_offset, generation)])
 
     def _shorten(self, end: int, *, has_removed: bool) -> None:
         self.segments.generation += 1
         self.log_dir.recent_writes.clear()
-        self.offsets.log_end, self._submitted = end, min(self._submitted, end)
-        self.offsets.durable_end = min(self.offsets.durable_end, end)
+        self._submitted = min(self._submitted, end)
+        self.offsets.reset_ends(end, min(self.offsets.durable_end, end))
         self._covered, self._journal_file, cleaned = min(self._covered, end), None, self.cleaned
         self.cleaned = after_cut(self.log_dir.disk, self.path, cleaned, self.active.base_offset)
         self.require_sync(self.active.log_path, names=has_removed or cleaned != self.cleaned)

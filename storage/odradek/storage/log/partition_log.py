@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from odradek.common.slices import SharedSteps, Steps, Wait, collect, finish
@@ -68,11 +67,11 @@ _ROOM_BYTES: Final = 64 * 1024
 """The most bytes that a log takes between two full checks, and so before it notices that the disk's reserve is used."""
 
 
-@dataclass
+@dataclass(slots=True)
 class AppendResult:
     """The result of an append by a leader or a follower: its offsets, or an error and offsets of -1.
 
-    It is never changed once it is returned. It has no slots, so that a field which is not set has its default."""
+    It is never changed once it is returned."""
 
     error: ErrorCode
     base_offset: int = -1
@@ -144,7 +143,7 @@ class PartitionLog:
         self.name = f"{topic}-{partition}"
         self._scheduler = scheduler
         """Asks `LogSchedule` to run `upkeep` on a log at a time (ms)."""
-        self._flush_listener: Callable[[PartitionLog], None] | None = None
+        self._flush_listener: Callable[[], None] | None = None
         self.offsets = PartitionOffsets()
         self._stored_high_watermark = log_dir.high_watermarks.get(self.name, -1)
         self.local: LocalLog | None = None
@@ -161,6 +160,7 @@ class PartitionLog:
         self.config = config
         self._plain_limits = plain_limits(config)
         self.offsets.waits_for_sync = config.flush_messages == 1
+        self.offsets.reset_ends(self.offsets.log_end, self.offsets.durable_end)
         self._jitter_ms = roll_jitter_ms(self.topic, self.partition, config)
         if config.queue_enable and self.queue is None and not self._is_released:
             self.queue = QueueIndex(self.load, lambda: self.high_watermark, lambda: self.producers)
@@ -172,14 +172,14 @@ class PartitionLog:
         return f"{self.log_dir.path}/{self.name}"
 
     @property
-    def flush_listener(self) -> Callable[[PartitionLog], None] | None:
+    def flush_listener(self) -> Callable[[], None] | None:
         return self._flush_listener
 
     @flush_listener.setter
-    def flush_listener(self, listener: Callable[[PartitionLog], None] | None) -> None:
+    def flush_listener(self, listener: Callable[[], None] | None) -> None:
         self._flush_listener = listener
         if self.local is not None:
-            self.local.on_flush = None if listener is None else partial(listener, self)
+            self.local.on_flush = listener
 
     @property
     def is_loaded(self) -> bool:
@@ -472,6 +472,7 @@ class PartitionLog:
         result.error, result.base_offset, result.last_offset = _NONE, base_offset, last_offset
         result.log_append_time_ms, result.log_start_offset = append_ms, offsets.log_start
         result.size, result.later_offsets = size, later_offsets
+        result.duplicate, result.record_errors, result.error_message = False, (), None
         return result
 
     def _check(

@@ -1,4 +1,4 @@
-"""The offsets of one partition on this node, which its log and its replica share. Each field has one writer.
+"""The offsets of one partition on this node, which its log and its replica share.
 
 Invariants: log_start <= log_end and durable_end <= log_end. The values hold once the log is loaded, or while it has no
 files.
@@ -18,7 +18,11 @@ class PartitionOffsets:
     log_end: int = 0
     """The offset of the next record. Written by `LocalLog`."""
     durable_end: int = 0
-    """The flushed offset: every record below it is on stable storage. Written by `LocalLog`."""
+    """The flushed offset: every record below it is on stable storage. Written by `LocalLog` and `Journal`."""
+    acknowledgeable_end: int = 0
+    """The offset up to which this node may tell a producer or the partition's leader that it has the records.
+
+    It moves with `durable_end` if the topic `waits_for_sync`, else with `log_end`."""
     high_watermark: int = -1
     """Every record below it is committed. Written by the node's `Replica`, and -1 until that exists."""
     first_unstable: int | None = None
@@ -33,7 +37,7 @@ class PartitionOffsets:
             return self.high_watermark
         return min(self.first_unstable, self.high_watermark)
 
-    @property
-    def acknowledgeable_end(self) -> int:
-        """The offset up to which this node may tell a producer or the partition's leader that it has the records."""
-        return self.durable_end if self.waits_for_sync else self.log_end
+    def reset_ends(self, log_end: int, durable_end: int) -> None:
+        """Set the ends after a load, a truncation or a change of `waits_for_sync`."""
+        self.log_end, self.durable_end = log_end, durable_end
+        self.acknowledgeable_end = durable_end if self.waits_for_sync else log_end

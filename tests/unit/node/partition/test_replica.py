@@ -28,17 +28,18 @@ class Place:
 
 
 def loaded(end, high_watermark=0, min_insync=1):
-    return Replica(1, PartitionOffsets(log_end=end, durable_end=end), high_watermark, min_insync)
+    return Replica(1, PartitionOffsets(0, end, end, end), high_watermark, min_insync)
 
 
 def append(replica, end, now_ms, *, durable):
     replica.on_local_append(replica.offsets.log_end, now_ms)
-    replica.offsets.log_end, replica.offsets.waits_for_sync = end, not durable
+    replica.offsets.waits_for_sync = not durable
+    replica.offsets.reset_ends(end, replica.offsets.durable_end)
     return replica.advance()
 
 
 def flush(replica, end):
-    replica.offsets.durable_end = end
+    replica.offsets.reset_ends(replica.offsets.log_end, end)
     return replica.advance()
 
 
@@ -388,3 +389,9 @@ def test_min_insync_replicas_counts_hosts_unless_all_replicas_share_one(replicas
     replica = Replica(1, PartitionOffsets(), 0, 2, lambda broker_id: broker_id % 10)
     replica.become_leader(Place(isr=isr, replicas=replicas), 0)
     assert replica.has_enough_replicas == is_enough
+
+
+def test_a_high_watermark_that_returns_after_a_truncation_is_announced_again():
+    replica = follower()
+    replica.on_truncated(3)
+    assert replica.on_replicated(5) and replica.announced < replica.high_watermark

@@ -445,7 +445,7 @@ async def test_real_flushers_write_the_journal_before_they_report(tmp_path, kind
 
     first, log = start()
     first.enable_journals(Random(0).randbytes)
-    log.flush_listener = flushed.put_nowait
+    log.flush_listener = lambda: flushed.put_nowait(log)
     for value in (b"one", b"two"):
         append(log, value=value)
         await asyncio.wait_for(flushed.get(), 30)
@@ -467,7 +467,7 @@ async def test_entries_stay_if_the_flusher_has_taken_the_error_of_their_segment(
     dirs.start(NOW_MS)
     dirs.enable_journals(Random(0).randbytes)
     log, log_dir = dirs.open("t", 0, bytes(16), LogConfig()), dirs.dirs[0]
-    log.flush_listener = flushed.put_nowait
+    log.flush_listener = lambda: flushed.put_nowait(log)
     for value in (bytes(20_000), b"one", b"two"):
         append(log, value=value)
         await asyncio.wait_for(flushed.get(), 30)
@@ -548,7 +548,7 @@ async def on_a_real_disk(path, kind):
     dirs.start(NOW_MS)
     dirs.enable_journals(Random(0).randbytes)
     log = dirs.open("t", 0, bytes(16), LogConfig())
-    log.flush_listener = flushed.put_nowait
+    log.flush_listener = lambda: flushed.put_nowait(log)
     for value in (bytes(20_000), b"one", b"two"):
         append(log, value=value)
         await asyncio.wait_for(flushed.get(), 30)
@@ -634,7 +634,7 @@ def test_no_truncation_if_the_flusher_has_taken_the_error_of_another_file_that_i
 def test_a_round_reports_only_the_appends_of_its_own_frames(storage):
     log = storage.open()
     write(storage, log, b"first")
-    log.flush_listener = lambda _: log.log_end_offset == 2 and append(log)
+    log.flush_listener = lambda: log.log_end_offset == 2 and append(log)
     append(log)
     storage.flush()
     assert (log.flushed_offset, log.log_end_offset) == (2, 3)
@@ -644,7 +644,7 @@ def test_a_listener_that_raises_keeps_no_other_log_of_the_frame_waiting(storage)
     logs = [storage.open(partition=index) for index in range(2)]
     for log in logs:
         write(storage, log, b"first")
-    logs[0].flush_listener = lambda _: 1 / 0
+    logs[0].flush_listener = lambda: 1 / 0
     for log in logs:
         append(log)
     with pytest.raises(ZeroDivisionError):

@@ -52,7 +52,7 @@ def test_dropped_segments_are_renamed_and_go_later(storage, log):
 
 def test_an_abandoned_log_hears_nothing_more(storage, log):
     heard = []
-    log.flush_listener = lambda flushed: heard.append(1)
+    log.flush_listener = lambda: heard.append(1)
     append(log)
     local = log.load(NOW_MS)
     local.abandon()

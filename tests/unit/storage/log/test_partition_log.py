@@ -47,7 +47,7 @@ def test_what_the_validator_refuses_changes_nothing(storage, log):
 
 def test_an_append_is_flushed_when_the_flusher_says_so(storage, log):
     heard = []
-    log.flush_listener = lambda flushed: heard.append(flushed.flushed_offset)
+    log.flush_listener = lambda: heard.append(log.flushed_offset)
     append(log, 2)
     append(log, 2)
     assert log.offsets.waits_for_sync and log.flushed_offset == 0 and not heard

@@ -89,7 +89,7 @@ def test_the_moved_log_goes_on_where_it_was():
     storage, log = filled()
     moved = move(storage, log)
     heard = []
-    moved.flush_listener = lambda log: heard.append(log.flushed_offset)
+    moved.flush_listener = lambda: heard.append(moved.flushed_offset)
     again = moved.append_as_leader(batch(2, value=b"v" * 60, producer=(7, 0, 22)), 3, NOW_MS)
     assert (again.error, again.duplicate, again.base_offset) == (ErrorCode.NONE, True, 22)
     assert append(moved).base_offset == 24

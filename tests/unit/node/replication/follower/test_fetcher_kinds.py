@@ -30,7 +30,7 @@ def hold_syncs(log):
 
     def release():
         log.flush_listener = listener
-        listener(log)
+        listener()
 
     return release
 
