@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
+from operator import attrgetter
 from typing import Any, cast
 
 from odradek.common import slices
@@ -126,7 +127,7 @@ class Node:
         self._loop = asyncio.get_running_loop()
         self._effective = EffectiveConfigs(config)
         self.certificates = Certificates(lambda: self.node_config)
-        self.access = Access(config, lambda: self.controller.image, ports.wall_ms)
+        self.access = Access(config, partial(attrgetter("controller.machine.image"), self), ports.wall_ms)
         self.quotas = Quotas(
             lambda: self.node_config, lambda: self.image, self.monotonic_ms, self.access.is_node
         )

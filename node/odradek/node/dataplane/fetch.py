@@ -1,6 +1,6 @@
 """Decides when a Fetch request is answered: at once, or after it has waited for records or for the disk.
 
-A request that finds fewer than `min_bytes` is parked, and rereads at most once per event-loop iteration. A request in a
+A request that finds fewer than `min_bytes` is parked, and rereads once for all changes of a wake-up. A request in a
 fetch session reads only the partitions that have changed ("dirty" ones). Any other reads all once, and then skips those
 that had no records and have not changed. The first partition with records returns a whole batch even above the size
 limits, so a consumer always makes progress (KIP-74).
@@ -84,6 +84,7 @@ class FetchService:
         self.reader = FetchReader(replication, topic_name, internal_topics)
         self.bytes_max = bytes_max
         self.watchers = replication.replicas.watchers
+        self.wake_all = replication.replicas.wake_fetches
         self.parked_followers = replication.parked_followers
         # Answer followers at once for a new log start (DeleteRecords), or high watermark if consumers read there.
         self.urgent_for_followers = START_MOVED | HW_ADVANCED if replication.is_rack_aware else START_MOVED
@@ -198,6 +199,8 @@ class FetchOperation(FetchParams):
         self._is_due = request.max_wait_ms <= 0
         self._is_open = self._is_working = True
         self._work = begin(self._serve(is_new=True), 0)
+        if self._is_parked and self.replica_id >= 0:
+            fetches.wake_all()  # its position may have committed records
         self._is_late = self._is_open
         return not self._is_open
 

@@ -101,7 +101,7 @@ class ProduceRuns:
         run = Run()
         if is_collected:
             if not runs:
-                self._call_soon(self.append_all)
+                self._call_soon(self._end_turn)
             runs[key] = run
         run.produce, run.key, run.partition = self._produce, key, partition
         run.terms, run.version, run.checked = terms, version, None
@@ -150,6 +150,10 @@ class ProduceRuns:
             else:
                 run.batches.clear()
                 self._call_soon(partial(run.on_passed, run.partition))
+
+    def _end_turn(self) -> None:
+        self.append_all()
+        self._replicas.wake_fetches()  # before the sync here begins, because the followers' syncs end later
 
     def _on_gate(self, _: object) -> None:
         self._gate = None

@@ -1,6 +1,6 @@
 """Holds the partitions that are open on this broker, and wakes the requests that wait for them.
 
-A Fetch is woken once per event-loop iteration, however many of its partitions changed. New metadata is applied to the
+A Fetch is woken once for all changes that are noted until `wake_fetches` runs. New metadata is applied to the
 partitions gradually, so `find` first updates a partition that a request needs. A broker appends only while it holds its
 lease (the controller cannot have fenced it yet), because one that was paused may have been replaced as leader."""
 
@@ -347,12 +347,14 @@ class Replicas:
         if partition not in self.watchers.by_partition:
             return  # a Fetch that arrives later reads before it waits
         if not self._changed:
-            self._ports.call_soon(self._wake_fetches)
+            self._ports.call_soon(self.wake_fetches)
         self._changed[partition] = self._changed.get(partition, 0) | change
 
-    def _wake_fetches(self) -> None:
-        changed, self._changed = self._changed, {}
-        begin(self._wake(changed), 0)
+    def wake_fetches(self) -> None:
+        """Wake the fetches for the changes so far. Their responses may start other requests before this returns."""
+        if changed := self._changed:
+            self._changed = {}
+            begin(self._wake(changed), 0)
 
     def _wake(self, changed: dict[LocalPartition, int]) -> Steps[None]:
         woken: dict[FetchWaiter, None] = {}

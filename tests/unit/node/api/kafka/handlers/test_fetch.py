@@ -196,6 +196,17 @@ def test_a_response_that_fails_takes_no_other_with_it(world, monkeypatch):
     assert other.batches == {0: [6]}
 
 
+@pytest.mark.parametrize("is_rack_aware", [False, True])
+def test_a_consumer_is_answered_in_the_turn_in_which_the_follower_confirms(is_rack_aware):
+    world = World(is_rack_aware=is_rack_aware)
+    world.topics.known["t"].partitions = [Place(replicas=(1, 2), isr=(1, 2))]
+    write(world, 0)
+    consumer, full = world.fetch(at(0)), world.fetch(at(0), session=(0, 0), **FOLLOWER)
+    assert not consumer.done
+    follower = world.fetch(at(2), session=(full.response.session_id, 1), **FOLLOWER)
+    assert consumer.batches == {0: [0]} and follower.done == is_rack_aware
+
+
 def test_a_session_reads_and_tells_only_what_changed(world, session):
     replaced, parked = world.fetch(session=(session, 1)), world.fetch(session=(session, 2))
     assert replaced.batches == {} and not parked.done
