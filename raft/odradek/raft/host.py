@@ -119,6 +119,7 @@ class RaftHost:
             self._groups, self._transport, self.settings.raft.heartbeat_interval_ms
         )
         self._woken: dict[int, RaftGroup] = {}
+        self._is_turn_due = False
         self._deadlines: GroupDeadlines | None = None
         self._context: HostContext | None = None
         self.sync_durations: dict[str, Durations] = {}
@@ -184,7 +185,7 @@ class RaftHost:
         """Create a flusher (it runs fsyncs) for one kind of Raft file, so that it never waits for other files'
         syncs."""
         flusher = self._flusher_factory(name, self._post, self._fail)
-        flusher.guard = self._guard
+        flusher.guard = self._on_synced
         self.sync_durations[name] = flusher.durations
         self._flushers.append(flusher)
         return flusher
@@ -347,15 +348,23 @@ class RaftHost:
     # -- turns
 
     def _wake(self, group: RaftGroup) -> None:
-        if not self._woken:
+        if not self._is_turn_due:
+            self._is_turn_due = True
             self._loop.call_soon(self._guard, self._turn)
         self._woken[group.group_id] = group
+
+    def _on_synced(self, report: Callable[[], None]) -> None:
+        """Take a flusher's report, and run the groups that it wakes at once: it has the writes of them all."""
+        was_due, self._is_turn_due = self._is_turn_due, True
+        self._guard(report)
+        if not was_due:
+            self._guard(self._turn)
 
     def _turn(self) -> None:
         """Run the woken groups: one write for all their entries, one batch for each peer, and then their commits."""
         context = self._context
         assert context is not None and self._deadlines is not None
-        woken, self._woken = self._woken, {}
+        woken, self._woken, self._is_turn_due = self._woken, {}, False
         batches: dict[int, list[tuple[int, Message]]] = {}
         for group_id, group in woken.items():
             try:
@@ -390,7 +399,7 @@ class RaftHost:
 
     def _post(self, callback: Callable[[], None]) -> None:
         try:
-            self._loop.call_soon_threadsafe(self._guard, callback)
+            self._loop.call_soon_threadsafe(self._on_synced, callback)
         except RuntimeError:
             # Why ignored: the loop was closed without `stop`; nobody is left who could be told.
             logger.debug("%s: the event loop is closed", self.path)

@@ -47,12 +47,14 @@ class Result(Generic[R_co]):
     machine's `on_committed`, and sends `replies`. Without records, all of this happens at once.
     """
 
-    __slots__ = ("records", "replies", "then")
+    __slots__ = ("is_frozen", "records", "replies", "then")
 
     def __init__(self) -> None:
         self.records: list[Message] = []
         self.replies: list[TokenReply] = []
         self.then: list[object] = []
+        self.is_frozen = False
+        """Whether `records` are the machine's own and never change, so that the leader can apply these objects."""
 
     def reply(self, token: Token, value: object) -> None:
         self.replies.append(TokenReply(token, value))

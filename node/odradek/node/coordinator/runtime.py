@@ -105,6 +105,7 @@ class Shard:
         self._load_epoch = 0  # grows when the leader state is built or dropped, which voids older work
         self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
         self._in_flight: asyncio.Future[int] | None = None  # the last entry that the log has accepted
+        self._frozen: deque[tuple[bytes, Machine, Result[object]]] = deque()  # entries that need no decoding
         self._is_on_deadline = False
         self._reads_until_ms = 0
 
@@ -118,7 +119,12 @@ class Shard:
     # The log's state machine
 
     def apply(self, index: int, data: bytes) -> Steps[None]:
-        return self._replay(data)
+        if self._frozen and self._frozen[0][0] is data:
+            _, machine, result = self._frozen.popleft()
+            for record in result.records:
+                yield from machine.apply(record) or ()
+        else:
+            yield from self._replay(data)
 
     def snapshot(self) -> Iterator[bytes]:
         # Start all snapshots now, not lazily, so that together they have either all records of an entry or none.
@@ -283,7 +289,7 @@ class Shard:
         while self._unproposed:
             machine, result = self._unproposed[0]
             try:
-                committed = self.log.propose((yield from encode_entry_steps(result.records)))
+                committed = self.log.propose(data := (yield from encode_entry_steps(result.records)))
             except EncodeError as error:
                 committed = asyncio.get_running_loop().create_future()
                 committed.set_exception(ProposalTooLargeError(str(error)))
@@ -294,6 +300,8 @@ class Shard:
                     return
             else:
                 self._in_flight = committed
+                if result.is_frozen:
+                    self._frozen.append((data, machine, result))
                 committed.add_done_callback(on_proposed)
             self._unproposed.popleft()
             if self._unproposed:
@@ -379,6 +387,7 @@ class Shard:
         self._load_epoch += 1
         self.is_leading = self._is_on_deadline = False
         self._unproposed.clear()
+        self._frozen.clear()
         for machine in self._machines:
             spawn(step for step in machine.resign())
         self._answer([(token, ErrorCode.NOT_COORDINATOR) for token in self._due])

@@ -183,9 +183,7 @@ class GroupStore:
                 self._on_bug(bug)
         self._is_busy = bool(self._pending)
         if self._is_busy:
-            self._loop.call_soon(
-                self._send
-            )  # the members that were just answered may acknowledge again by then
+            self._loop.call_soon(self._send)  # those just answered may acknowledge again by then
 
     def _check_stall(self) -> None:
         """Fail what waits for a silent coordinator. One timer serves many requests, so it is usually early."""

@@ -522,3 +522,21 @@ async def test_the_answers_of_a_large_group_leave_in_slices(start):
     log.lose_leadership()
     assert not parked[-1].done
     assert {await answer.wait() for answer in parked} == {ErrorCode.NOT_COORDINATOR}
+
+
+async def test_frozen_records_are_applied_for_their_own_entry_and_without_a_copy(start):
+    def frozen(machine, record, token, now):
+        out = Result()
+        out.records, out.is_frozen = [record], True
+        return out
+
+    runtime, log = start(auto=False)
+    shard, record = runtime.shard("b"), LockRecord(topic="b", ttl_ms=1)
+    shard.write(Locks, frozen, LockRecord(topic="lost", ttl_ms=1))
+    log.lose_leadership()
+    log.is_leader = True
+    shard.on_leadership(True, 3)
+    lock(runtime, topic="a")
+    shard.write(Locks, frozen, record)
+    log.commit()
+    assert locked(runtime) == ["a", "b"] and shard.machine(Locks).held["b"] is record

@@ -136,6 +136,7 @@ class ShareStates(Machine):
         ]
         if updates:
             out.records.append(ShareStateRecord(group_id=request.group_id, updates=updates))
+            out.is_frozen = True
         out.reply(token, ErrorCode.NONE)
         return out
 
@@ -227,7 +228,8 @@ def _written(old: SharePartitionUpdate, write: SharePartitionUpdate) -> SharePar
 def _replaced(old: list[ShareRange], cleared: Sequence[int], new: Collection[ShareRange]) -> list[ShareRange]:
     """Return the sorted ranges `old` without the offsets between the pairs of `cleared`, and with `new`."""
     ranges = old.copy()
-    for first, end in zip(cleared[::2], cleared[1::2], strict=False):
+    for at in range(1, len(cleared), 2):
+        first, end = cleared[at - 1], cleared[at]
         low, high = bisect_right(ranges, first, key=_END), bisect_left(ranges, end, key=_FIRST)
         kept = []
         if low < high and ranges[low].first < first:
@@ -241,8 +243,7 @@ def _replaced(old: list[ShareRange], cleared: Sequence[int], new: Collection[Sha
 
 
 def _part(whole: ShareRange, first: int, end: int) -> ShareRange:
-    part = ShareRange()  # `copy` takes several times as long
-    for field in ShareRange.FIELDS:
-        setattr(part, field.name, getattr(whole, field.name))
-    part.first, part.end = first, end
+    part = ShareRange(first=first, end=end, lane=whole.lane, deliveries=whole.deliveries)  # `copy` is slow
+    part.due_ms, part.is_redriven, part.reason = whole.due_ms, whole.is_redriven, whole.reason
+    part.holder, part.suspicion = whole.holder, whole.suspicion
     return part

@@ -5,9 +5,10 @@ import asyncio
 import pytest
 from tests.support.in_process.share_members import ACCEPT, ShareMember, counts, make_queue, publish
 
-from odradek.node.groups.share.state import ShareStates
+from odradek.node.groups.share.state import ShareStates, _part
 from odradek.node.share import partition, store
 from odradek.node.share.partition import SharePartition
+from odradek.proto.kafka.messages.between_nodes import ShareRange
 
 
 @pytest.fixture
@@ -73,3 +74,8 @@ async def test_a_bug_in_storing_leaves_no_member_waiting(member, monkeypatch, ca
     monkeypatch.setattr(SharePartition, method, lambda _: 1 / 0)
     assert await member.acknowledge((0, 0, ACCEPT)) == "UNKNOWN_SERVER_ERROR"
     assert not member.kafka.node.shares.groups and "could not be stored" in caplog.text
+
+
+def test_a_part_of_a_stored_range_keeps_every_field():
+    fields = {field.name: number for number, field in enumerate(ShareRange.FIELDS, 1)}
+    assert _part(ShareRange(**fields), 20, 30) == ShareRange(**fields | {"first": 20, "end": 30})
