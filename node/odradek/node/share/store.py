@@ -16,10 +16,9 @@ from typing import Any, Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.groups.share.updates import update_share_state
+from odradek.node.groups.share.updates import write_at_once
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.router import PAUSE_MS_MAX, PAUSE_MS_MIN, NoAnswerError
-from odradek.node.runtime.deferred import Deferred
 from odradek.node.share.acknowledgements import ShareError
 from odradek.node.share.partition import SharePartition
 from odradek.node.share.ports import SharePorts
@@ -120,19 +119,11 @@ class GroupStore:
         shard, router = self._ports.coordinators.shard(self._group_id), self._ports.router
         try:
             request = self._next_request()
-            answer = (
-                update_share_state(shard, request)
-                if shard.is_leading
-                else router.attempt(router.own, request, deadline)
-            )
+            if not write_at_once(shard, request, self._on_response):
+                self._work = asyncio.create_task(router.attempt(router.own, request, deadline))
+                self._work.add_done_callback(self._on_awaited)
         except Exception as bug:
             self._on_bug(bug)
-            return
-        if isinstance(answer, Deferred):
-            answer.then(self._on_response)
-        else:
-            self._work = asyncio.ensure_future(answer)
-            self._work.add_done_callback(self._on_awaited)
 
     def _next_request(self) -> UpdateShareStateRequest:
         request, size = UpdateShareStateRequest(group_id=self._group_id), 0

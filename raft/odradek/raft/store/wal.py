@@ -103,9 +103,8 @@ class Wal:
         contents = {number: disk.read(self._name(number)) for number in numbers}
         recovery = recover(self._node_id, list(contents.items()))
         kept = {segment.number for segment in recovery.segments}
-        for number in reversed(
-            numbers
-        ):  # a power cut must not leave a gap before a file that was never durable
+        # Newest first: a power cut must not leave a gap before a file that was never durable.
+        for number in reversed(numbers):
             if number not in kept:
                 disk.remove(self._name(number))
         self._adopt(recovery)

@@ -153,10 +153,8 @@ class RingFlusher(Flusher):
             waiting.append(refused)
         if held:
             return
-        if waiting:
-            self._sync_in_thread(
-                waiting
-            )  # a thread can wait for a descriptor, and needs no place in the ring
+        if waiting:  # a thread can wait for a descriptor, and needs no place in the ring
+            self._sync_in_thread(waiting)
         else:
             self._go_on()
 

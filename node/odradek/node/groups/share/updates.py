@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
-from functools import partial
+from collections.abc import Awaitable, Callable
 
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.group import SHARE
@@ -17,12 +16,20 @@ from odradek.proto.kafka.messages.between_nodes import UpdateShareStateRequest, 
 def update_share_state(
     shard: Shard, request: UpdateShareStateRequest
 ) -> Deferred[UpdateShareStateResponse] | Awaitable[UpdateShareStateResponse]:
+    answer: Deferred[UpdateShareStateResponse] = Deferred()
+    return answer if write_at_once(shard, request, answer.resolve) else _after_confirming(shard, request)
+
+
+def write_at_once(
+    shard: Shard, request: UpdateShareStateRequest, respond: Callable[[UpdateShareStateResponse], None]
+) -> bool:
+    """Serve a request that changes a share group which this node coordinates. Return False for any other."""
     for update in request.updates:
         if update.kind != CHECK and _has_share_group(shard, request.group_id):
-            return shard.write(ShareStates, ShareStates.update, request).map(
-                partial(_response, shard, request)
-            )
-    return _after_confirming(shard, request)
+            written = shard.write(ShareStates, ShareStates.update, request)
+            written.then(lambda error: respond(_response(shard, request, error)))
+            return True
+    return False
 
 
 async def _after_confirming(shard: Shard, request: UpdateShareStateRequest) -> UpdateShareStateResponse:
