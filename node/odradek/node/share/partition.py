@@ -124,7 +124,7 @@ class SharePartition:
         self.absent: set[str] = set()
         """The members with stored locks and no request since the load."""
         self.dead_letters = DeadLetters(ports, group_id, partition, self.stored)
-        self.sweeper = Sweeper(partition.log)
+        self.sweeper = Sweeper(partition)
         self._request_store = request_store
         self._linger = linger
         self._on_closed = on_closed

@@ -14,11 +14,11 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.share.dead_letters import DeadLetters
 from odradek.node.share.open_records import ARCHIVING, BACKING_OFF, READY, Span
 from odradek.node.share.queue import LogMoment, ShareQueue
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.queue.index import QueueIndex
 from odradek.storage.queue.lanes import Backlog, QueueSelection
 from odradek.storage.queue.marks import OVERDUE, VOID, WINDOW, marked
@@ -60,8 +60,8 @@ def sweep_open(queue: ShareQueue, index: QueueIndex, end: int, now_ms: int) -> S
 class Sweeper:
     """Counts the untaken records of one share partition, and gives up those that have expired or left the log."""
 
-    def __init__(self, log: PartitionLog) -> None:
-        self._log = log
+    def __init__(self, partition: LocalPartition) -> None:
+        self._partition = partition  # a move to another directory replaces its log
         self._following: tuple[ShareQueue, Steps[int]] | None = None
         self._expiring: asyncio.Task[None] | None = None
         self._corrections = 0
@@ -92,7 +92,7 @@ class Sweeper:
         first, decided = progress.first_offset, self.decided_end(queue, view)
         is_behind = first > end or any(one.offset > end for one in queue.cursors.values())
         backlog = yield from index.backlog(selection, end, view.wall_ms)
-        has_moved = max(progress.first_offset, self._log.log_start_offset) != first
+        has_moved = max(progress.first_offset, self._partition.log.log_start_offset) != first
         if is_behind or has_moved or corrections != self._corrections or index.end_offset < end:
             return backlog
         if (missing := expected - backlog.untaken) > 0:
@@ -117,7 +117,7 @@ class Sweeper:
 
     def decided_end(self, queue: ShareQueue, view: LogMoment) -> int:
         """Return the offset below which no open transaction can still add a message to the queue."""
-        stable = self._log.offsets.last_stable
+        stable = self._partition.log.offsets.last_stable
         return min(view.end_offset, stable) if queue.settings.reads_committed else view.end_offset
 
     def expire(
@@ -144,19 +144,21 @@ class Sweeper:
         letters: DeadLetters,
         may_go_on: Callable[[], bool],
     ) -> None:
-        def is_undisturbed() -> bool:
-            return may_go_on() and self._log.log_start_offset <= queue.progress.first_offset
+        log = self._partition.log
 
-        assert self._log.queue is not None
+        def is_undisturbed() -> bool:
+            return may_go_on() and not log.is_offline and log.log_start_offset <= queue.progress.first_offset
+
+        assert log.queue is not None
         left: range | None = offsets
         try:
             while left is not None:
-                steps = _expire_some(queue, self._log.queue, left, now_ms)
+                steps = _expire_some(queue, log.queue, left, now_ms)
                 left = await slices.run(slices.as_long_as(is_undisturbed, steps)) or None
                 if may_go_on():
                     await letters.written(queue)
         except DiskError as error:
-            self._log.log_dir.on_error(error)
+            log.log_dir.on_error(error)
 
 
 def _expire_some(queue: ShareQueue, index: QueueIndex, offsets: range, now_ms: int) -> Steps[range]:

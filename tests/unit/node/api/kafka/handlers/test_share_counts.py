@@ -186,3 +186,22 @@ async def test_a_letter_that_left_by_its_id_is_never_redriven_or_lost(indexed):
     assert await peeked(indexed, "DEAD") == [1, 3]
     await trim(indexed, 2, "dlq.q")
     assert await counts(indexed, "dead lost") == (1, 1)
+
+
+async def test_messages_expire_after_their_log_has_moved_to_another_directory(start, tmp_path):
+    paths = {str(tmp_path / name) for name in "de"}
+    kafka = await start(data=",".join(paths))
+    await kafka.create("t", configs=INDEXED)
+    await create_letters(kafka)
+    await make_queue(kafka, COMMITTED | LETTERS)
+    await publish(kafka, {})
+    assert await counts(kafka, "ready") == (1,)
+    partition = kafka.node.replicas.find("t", 0)
+    (there,) = paths - {partition.log.log_dir.path}
+    await kafka.ask(
+        "ALTER_REPLICA_LOG_DIRS", dirs=[{"path": there, "topics": [{"name": "t", "partitions": [0]}]}]
+    )
+    await kafka.until(lambda: partition.log.log_dir.path == there)
+    await publish(kafka, BRIEF)
+    await kafka.broker.advance_clock(61)
+    await until_counts(kafka, "ready expired dead", (1, 1, 1))
