@@ -35,6 +35,8 @@ Decoder = Callable[[Any, int], Any]
 
 _FEW_TAGS = 4
 """After more tagged fields than this the decoder yields to the event loop: each array element may have thousands."""
+_SHORT_BYTES = 4096
+"""A message of up to this size has no more elements than bytes, so it cannot use up its memory budget."""
 
 
 def compile_decoder(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
@@ -84,9 +86,11 @@ class _DecoderWriter:
             emit("n = len(b)")
             self.source.begin_steps()
             if has_arrays(cls, self.version):
-                emit(f"m = {primitives.MEMORY_FLOOR} + {primitives.MEMORY_PER_BYTE} * n")
-                with self.source.block(f"if m > {primitives.MEMORY_CEILING}:"):
-                    emit(f"m = {primitives.MEMORY_CEILING}")
+                budget = f"{primitives.MEMORY_FLOOR} + {primitives.MEMORY_PER_BYTE} * n"
+                emit(f"is_long = n > {_SHORT_BYTES}")
+                emit(
+                    f"m = min({budget}, {primitives.MEMORY_CEILING}) if is_long else {primitives.MEMORY_FLOOR}"
+                )
             with self.source.block("try:"):
                 self._structure(layout_of(cls, self.version, self.flexible), 0)
             with self.source.block("except errors as error:"):
@@ -195,10 +199,9 @@ class _DecoderWriter:
 
     def _array(self, item: Item, target: str, label: str, depth: int) -> None:
         self._length(item.compact, "i", label)
-        with self.source.block("if k < 1:" if item.compact else "if k < 0:"):
-            self.source.emit(f"{target} = None" if item.nullable else f'fail_null("{label}")')
-        with self.source.block("elif k == 1:" if item.compact else "elif k == 0:"):
-            self.source.emit(f"{target} = []")
+        with self.source.block("if k < 2:" if item.compact else "if k < 1:"):
+            null = "None" if item.nullable else f'fail_null("{label}")'
+            self.source.emit(f"{target} = [] if k == {int(item.compact)} else {null}")
         with self.source.block("else:"):
             if item.compact:
                 self.source.emit("k -= 1")
@@ -227,11 +230,11 @@ class _DecoderWriter:
         else:
             condition = "k > n - p" if least == 1 else f"k * {least} > n - p"
         if self.is_request:
-            condition += f" or k > {primitives.MAX_ELEMENTS}"
+            condition += f" or is_long and k > {primitives.MAX_ELEMENTS}"
         with self.source.block(f"if {condition}:"):
             self.source.emit(f'fail_count("{label}", k, n - p)')
-        self.source.emit(f"m -= k * {object_bytes(item.element, self.version)}")
-        with self.source.block("if m < 0:"):
+        is_spent = f"(m := m - k * {object_bytes(item.element, self.version)}) < 0"
+        with self.source.block(f"if is_long and {is_spent}:" if least else f"if {is_spent}:"):
             self.source.emit(f'fail_memory("{label}", k)')
 
     def _numbers(self, element: str, target: str) -> None:
