@@ -21,6 +21,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.partition.partition import LocalPartition
+from odradek.node.partition.waiters import APPENDED
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.running_timer import RunningTimer
 from odradek.node.share import claims
@@ -506,6 +507,8 @@ class SharePartition:
             self.empty_until_ms = self._viewed_ms + _EMPTY_MS
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
+        if change == APPENDED and self.fetches:  # they get nothing before the high watermark follows
+            return False
         self.empty_until_ms = 0
         return bool(self.fetches or self.watchers or self._waiting) or not self.is_led
 
