@@ -121,7 +121,7 @@ class _Run:
         self.key, self.terms, self.batches, self.requests = key, terms, [], []
 
 
-def _pipeline(version, has_acls=False, has_quotas=None, has_shortcut=True):
+def _pipeline(version, has_acls=False, has_quotas=None, has_shortcut=True, is_closing=False):
     runs, written = {}, []
 
     def open_run(key, terms, _):
@@ -141,7 +141,14 @@ def _pipeline(version, has_acls=False, has_quotas=None, has_shortcut=True):
         None if has_quotas is None else SimpleNamespace(is_used=has_quotas),
         deque(),
         new_durations(),
-        SimpleNamespace(shortcut=has_shortcut or None, written=written, write_small=written.append),
+        SimpleNamespace(
+            shortcut=has_shortcut or None,
+            written=written,
+            write=written.append,
+            is_active=False,
+            listener=SimpleNamespace(bytes_out=0),
+            transport=SimpleNamespace(write=written.append, is_closing=lambda: is_closing),
+        ),
         None,
     )
 
@@ -151,7 +158,9 @@ def _state(pipeline):
         (run.key, run.terms, run.batches, [(request.seen(), at) for request, at in run.requests])
         for run in pipeline.runs.values()
     ]
-    return runs, [one.seen() for one in pipeline.replies], pipeline.durations, pipeline.connection.written
+    connection = pipeline.connection
+    sent = connection.written, connection.is_active, connection.listener.bytes_out
+    return runs, [one.seen() for one in pipeline.replies], pipeline.durations, sent
 
 
 def call_collect_produce(dice, both):
@@ -183,7 +192,10 @@ def call_receive_produces(dice, both):
 
 def call_answer_run(dice, both):
     def build(drawn):
-        pipelines, entries = [_pipeline(9), _pipeline(9), _pipeline(9, has_shortcut=False)], []
+        pipelines, entries = (
+            [_pipeline(9), _pipeline(9, is_closing=True), _pipeline(9, has_shortcut=False)],
+            [],
+        )
         for number, acks, missing, errors, at, started_ns, is_in_run in drawn:
             request = new_request(pipelines[number], acks, bytearray(40), missing, started_ns)
             request.errors = errors

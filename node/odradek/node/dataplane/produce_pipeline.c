@@ -15,8 +15,8 @@ enum {
 enum { CODEC_AT = 22, OFFSETS_SIZE = 24, SUM = 64 };
 
 #define NAMES(X) \
-    X(acks) X(append) X(batches) X(buffers) X(complete) X(errors) X(is_used) X(missing) X(pipeline) X(requests) \
-    X(response) X(shortcut) X(started_ns) X(terms) X(write_small)
+    X(acks) X(append) X(batches) X(buffers) X(bytes_out) X(complete) X(errors) X(is_active) X(is_closing) X(is_used) \
+    X(listener) X(missing) X(pipeline) X(requests) X(response) X(shortcut) X(started_ns) X(terms) X(transport) X(write)
 
 /* An attribute's name, and where the class that it was last used with has its slot. Python's lookup would take a
  * quarter of the instructions of a request. */
@@ -222,6 +222,24 @@ static bool finish_request(PyObject *request, PyObject *response, long long now_
     return ok;
 }
 
+static bool write_responses(PyObject *connection, PyObject *responses) {
+    PyObject *transport = is_set(connection, name.shortcut) ? get(connection, name.transport) : NULL, *other = NULL;
+    bool ok = transport && transport != Py_None;
+    PyObject *is_closing = ok ? PyObject_CallMethodObjArgs(transport, name.is_closing->text, NULL) : NULL;
+    if (is_closing == Py_False) {
+        PyObject *listener = other = get(connection, name.listener);
+        int64_t sent = wrapping_add(get_number(listener, name.bytes_out), PyBytes_Size(responses));
+        ok = !PyErr_Occurred() && set(connection, name.is_active, Py_NewRef(Py_True)) &&
+             set(listener, name.bytes_out, PyLong_FromLongLong(sent)) && call_method(transport, name.write, responses);
+    } else {
+        ok = !PyErr_Occurred() && (other = PyTuple_Pack(1, responses)) && call_method(connection, name.write, other);
+    }
+    Py_XDECREF(transport);
+    Py_XDECREF(is_closing);
+    Py_XDECREF(other);
+    return ok;
+}
+
 static bool send_ready(PyObject *pipeline) {
     PyObject *replies = field(pipeline, REPLIES);
     Output out = {0};
@@ -240,8 +258,7 @@ static bool send_ready(PyObject *pipeline) {
         Py_XDECREF(first);
     }
     PyObject *responses = finish_output(&out);
-    bool ok = responses && (!PyBytes_Size(responses) ||
-                            call_method(field(pipeline, CONNECTION), name.write_small, responses));
+    bool ok = responses && (!PyBytes_Size(responses) || write_responses(field(pipeline, CONNECTION), responses));
     Py_XDECREF(responses);
     return ok;
 }

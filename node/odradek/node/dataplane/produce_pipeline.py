@@ -146,5 +146,12 @@ def answer_run(
         replies, responses = pipeline.replies, bytearray()
         while replies and replies[0].buffers is not None:
             responses += b"".join(replies.popleft().buffers)
-        if responses:
-            pipeline.connection.write_small(bytes(responses))
+        if not responses:
+            continue
+        connection, transport = pipeline.connection, pipeline.connection.transport
+        if connection.shortcut is None or transport is None or transport.is_closing():
+            connection.write((bytes(responses),))
+        else:
+            connection.is_active = True
+            connection.listener.bytes_out += len(responses)
+            transport.write(bytes(responses))

@@ -48,7 +48,7 @@ class PeerError(Exception):
 Shortcut = Callable[[memoryview, int, int], int]
 """Takes whole requests from the receive buffer, given its byte count and `perf_counter_ns`. Returns the bytes taken.
 
-It answers through `KafkaConnection.write_small`, as long as it is the connection's `shortcut`."""
+It writes its responses to the transport, as long as it is the connection's `shortcut`."""
 
 
 class FrameHandler(Protocol):
@@ -169,13 +169,13 @@ class KafkaConnection(asyncio.BufferedProtocol):
         "_handler",
         "_idle_timer",
         "_in",
-        "_listener",
         "_out",
         "_pauses",
         "connected_ms",
         "descriptor",
         "is_active",
         "is_token_login",
+        "listener",
         "liveness",
         "local_address",
         "memory",
@@ -187,7 +187,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
     )
 
     def __init__(self, listener: ConnectionOwner) -> None:
-        self._listener = listener
+        self.listener = listener
         self._handler: FrameHandler | None = None
         self.memory = listener.memory
         self._in = _ConnectionInput(FrameReader(listener.receive_buffer, listener.limits.frame_bytes_max))
@@ -224,15 +224,15 @@ class KafkaConnection(asyncio.BufferedProtocol):
         self.local_address = (local[0], local[1]) if local else ("", 0)
         self.connected_ms = int(asyncio.get_running_loop().time() * 1000)
         self.liveness = ClientLiveness(transport)
-        if not self._listener.admit(self):
+        if not self.listener.admit(self):
             return
         self.transport.set_write_buffer_limits(high=SMALL_BYTES)
-        self._handler = self._listener.open_session(self)
+        self._handler = self.listener.open_session(self)
         self._idle_check()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.transport = None
-        self._listener.forget(self)
+        self.listener.forget(self)
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         self._drop_outbox()
@@ -242,10 +242,10 @@ class KafkaConnection(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         if self.memory.is_tight and not (self._in.inbox and self._in.inbox.is_reserved):
             return self._in.reader.get_buffer()[:SMALL_BYTES]
-        return self._in.reader.get_buffer() if self._in.has_leftover else self._listener.receive_buffer
+        return self._in.reader.get_buffer() if self._in.has_leftover else self.listener.receive_buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        listener = self._listener
+        listener = self.listener
         listener.bytes_in += nbytes
         listener.unchecked_reads -= 1
         must_queue = listener.unchecked_reads <= 0 and listener.is_crowded()
@@ -292,7 +292,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
             self.liveness.end()
         # A half-closed peer may still read: answers to what it already sent go out before we close.
         self._in.eof = self._handler is not None and self._handler.unanswered() > 0
-        return self._in.eof or self._listener.closing.call_soon(self.close)
+        return self._in.eof or self.listener.closing.call_soon(self.close)
 
     def pause_writing(self) -> None:
         self._out.choked = True
@@ -327,20 +327,10 @@ class KafkaConnection(asyncio.BufferedProtocol):
                 self._transmit(parts, size)
             else:  # the common case, inlined to save a call
                 self.is_active = True
-                self._listener.bytes_out += size
+                self.listener.bytes_out += size
                 transport.write(sole)
             if self._in.eof and not handler.unanswered():
                 self.close()  # a half-closed peer has all its answers
-
-    def write_small(self, responses: bytes) -> None:
-        """Send the responses of the shortcut."""
-        transport = self.transport
-        if self.shortcut is None or transport is None or transport.is_closing():
-            self.write((responses,))
-        else:
-            self.is_active = True
-            self._listener.bytes_out += len(responses)
-            transport.write(responses)
 
     def release_when_sent(self, reservation: MemoryClaim) -> None:
         """Keep a response's memory reservation, shrunk to 0 bytes, until the socket has accepted that response.
@@ -390,7 +380,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
 
     def limit_frames(self, bytes_max: int | None) -> None:
         """Lower `socket.request.max.bytes` for this connection's next requests, as during SASL. None restores it."""
-        usual = self._listener.limits.frame_bytes_max
+        usual = self.listener.limits.frame_bytes_max
         self._in.reader.frame_bytes_max = usual if bytes_max is None else min(bytes_max, usual)
 
     # -- the listener's side
@@ -510,7 +500,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
             self._out.choked = True  # permanently, so that no more records are read for it
             return
         self.is_active = True
-        self._listener.bytes_out += size
+        self.listener.bytes_out += size
         if size and self._out.has_writelines:
             transport.writelines(buffers)
         elif size:
@@ -533,7 +523,7 @@ class KafkaConnection(asyncio.BufferedProtocol):
     def _send_file(self, parts: deque[Part]) -> bool:
         assert self.transport is not None
         sent = send_file(self.transport, self._out.sendfile_socket, parts)
-        self._listener.bytes_out += sent
+        self.listener.bytes_out += sent
         self.is_active |= sent > 0
         return sent > 0
 
@@ -610,16 +600,16 @@ class KafkaConnection(asyncio.BufferedProtocol):
             log.error("a request from %s failed", self.peer_host, exc_info=error)
             failure = repr(error)
         if isinstance(error, HttpOptionsError):
-            self.write((self._listener.signpost(),))
+            self.write((self.listener.signpost(),))
         kind = re.sub(r"\d+", "", failure)
-        self._listener.refusals.warn(
+        self.listener.refusals.warn(
             kind, "closing connection of %s: %s", format_address(self.peer_host, self.peer_port), failure
         )
         self.close()
 
     def _idle_check(self) -> None:
         """Close the connection if it was idle. This runs once per idle period, so a request only sets a flag."""
-        idle_ms_max = self._listener.limits.idle_ms_max
+        idle_ms_max = self.listener.limits.idle_ms_max
         if idle_ms_max < 0 or self.transport is None:
             return
         is_waiting = self._pauses.busy or self._pauses.muted or (self._handler and self._handler.unanswered())

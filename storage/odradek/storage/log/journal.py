@@ -138,7 +138,8 @@ class Journal:
         if is_first := not entries:
             self._reports = []
             self._waiting.append((frame, self._reports))
-        entries += _pack_entry(topic_id, base_offset, position, size, len(key)) + key
+        entries += _pack_entry(topic_id, base_offset, position, size, len(key))
+        entries += key
         entries += data
         try:
             self._covered[name][base_offset] = frame

@@ -46,6 +46,7 @@ static bool has_crc(const uint8_t *data, Py_ssize_t size, int64_t expected) {
 static bool is_plain(const uint8_t *batch, Py_ssize_t size, int64_t header[FIELDS], const Limits *limits) {
     if (size > limits->bytes_max) return false;
     Cursor in = {batch, batch + size};
+#pragma GCC unroll 13
     for (int field = 0; field < FIELDS; field++)
         if (!read_fixed(&in, SIZES[field], &header[field])) return false;
     header[CRC] &= 0xffffffff;
