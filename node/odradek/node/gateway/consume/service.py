@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine, Set
+from collections.abc import Coroutine, Iterator, Set
 from typing import Any, Final, Protocol
 
 from odradek.common.slices import Limiter, Steps, run, spawn
@@ -56,6 +56,9 @@ class ConsumeService:
 
     def __len__(self) -> int:
         return len(self._consumers)
+
+    def __iter__(self) -> Iterator[ServedConsumer]:
+        return iter(list(self._consumers))
 
     async def serve(self, consumer: ServedConsumer) -> None:
         """Run a consumer until its stream ends. Raises ConsumeError. It is cancelled if the client disconnects."""

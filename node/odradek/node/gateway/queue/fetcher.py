@@ -32,7 +32,8 @@ _CLOSE: Final = -1
 _RECORD_LIMIT: Final = 1
 _BRIEF_WAIT_MS: Final = 500
 _SHARE_MIN: Final = 32
-"""Credit is not split further among ready leaders. Each part is freed and split again, down to a fetch per message."""
+"""Ready leaders get parts of at least this size, or a freed part would be split again, down to a fetch per message.
+A small credit is still halved, so that one leader that hangs does not stop the worker."""
 _LATE_S: Final = 1.0
 """How long a closing stream waits for an acquisition that the end of its session has not ended."""
 
@@ -155,7 +156,7 @@ class ShareFetcher:
         session.retry_at_s = 0.0
         self._wake()
 
-    def send_fetches(self, room: int, max_bytes: int) -> None:
+    def send_fetches(self, room: int, max_bytes: int, credit: int = 0) -> None:
         """Acquire up to `room` messages in all, and take back what is reserved beyond that."""
         if not (room or self.reserved):
             return
@@ -185,8 +186,8 @@ class ShareFetcher:
             if one.acquisition is None and (one is self._home if may_wait else one.is_ready)
         ]
         for position, session in enumerate(takers):
-            free = room - self.reserved
-            if (most := min(free, max(_SHARE_MIN, free // (len(takers) - position)))) > 0:
+            free, least = room - self.reserved, min(_SHARE_MIN, (credit + 1) // 2)
+            if (most := min(free, max(least, free // (len(takers) - position)))) > 0:
                 # Only one at a time may bring a trial. The others wait briefly, or they would overlook one.
                 is_second = any(one.acquisition and one.acquisition.caution < NO_TRIALS for one in usable)
                 caution = max(self._caution, NO_TRIALS if is_second else TAKES_ALL)

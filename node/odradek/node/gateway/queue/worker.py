@@ -104,6 +104,7 @@ class StreamWorker:
         self._controller = controller
         self._memory = memory
         self._settings = settings
+        self.lingers_in = settings.queue if settings.pipelining.linger_s else None
         self._write = write
         self._error_of = error_of
         self._loop = asyncio.get_running_loop()
@@ -232,7 +233,7 @@ class StreamWorker:
             if tick_s := _TICK_S if self._trials.update(after(0)) or self._retrial else self._rotation_s:
                 self._tick_within(tick_s)
             self._fetcher.set_caution(self._trials.caution)
-            self._fetcher.send_fetches(self._room, self._fetch_bytes)
+            self._fetcher.send_fetches(self._room, self._fetch_bytes, self._credit)
             await self._report()
             if not self._awake.is_set():
                 await self._awake.wait()

@@ -10,6 +10,7 @@ from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.gateway.queue import worker as worker_module
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.v1 import queue_service_pb2 as pb
 
 LINGERING = {"credit": 1, "max_pending_accepts": 10, "accept_linger_ms": 100}
 
@@ -61,6 +62,17 @@ async def test_accepts_after_the_first_linger_and_are_stored_together(node):
     assert list(worker.results) == [1]
     await asyncio.sleep(0.1)
     assert len(worker.results) == 8 and len(node.sent["ShareAcknowledge"]) == 2
+
+
+@pytest.mark.parametrize("peeks", [False, True])
+@on_node
+async def test_a_look_at_the_queue_includes_lingering_accepts(node, peeks):
+    queue = await full_queue(node)
+    await accept_up_to(await queue.worker(**LINGERING | {"accept_linger_ms": 20}), 8)
+    if peeks:
+        assert len((await queue.ask("peek", state=pb.MESSAGE_STATE_IN_PROGRESS)).messages) == 1
+    else:
+        assert await queue.counts() == {"ready": 41, "in_progress": 1}
 
 
 @on_node

@@ -72,6 +72,7 @@ async def bind_queue(call: GrpcCall, request: pb.BindQueueRequest) -> pb.BindQue
 async def describe_queue(call: GrpcCall, request: pb.DescribeQueueRequest) -> pb.DescribeQueueResponse:
     answer = pb.DescribeQueueResponse()
     name = authorized_queue(call, "DescribeQueue", Operation.DESCRIBE, request.queue)
+    await queue_stream.await_accepts(call, name)
     await describe(call, name, answer.queue)
     return answer
 
@@ -90,6 +91,7 @@ async def peek_queue(call: GrpcCall, request: pb.PeekQueueRequest) -> pb.PeekQue
     if not 0 <= request.limit <= PEEK_LIMIT_MAX:
         raise invalid(f"limit {request.limit}: allowed are 1 to {PEEK_LIMIT_MAX}, and 0 for {PEEK_LIMIT}")
     partitions = await _partitions(call, "PeekQueue", request.queue, Operation.READ)
+    await queue_stream.await_accepts(call, request.queue)
     if request.state == pb.MESSAGE_STATE_DEAD and (
         topic := queues.settings_of(call, request.queue).dead_letter_topic
     ):

@@ -22,6 +22,7 @@ from odradek.node.gateway.queue.worker import CREDIT_MAX, StreamWorker, WorkerSe
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.requests.api import Operation
+from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.queue_headers import MAX_TIME_MS
 from odradek.v1 import queue_service_pb2 as pb
@@ -29,6 +30,7 @@ from odradek.v1 import queue_service_pb2 as pb
 CREDIT_BYTES: Final = 64 * 1024 * 1024
 AUTO_RENEW_MS: Final = 300_000
 LINGER_MS_MAX: Final = 100
+_ACCEPTS_WAIT_S: Final = 0.05
 REASON_BYTES_MAX: Final = 1_000
 BACKLOG_MAX: Final = 10 * CREDIT_MAX
 """The most ids in settlements whose results the client has not read."""
@@ -56,6 +58,14 @@ async def serve(call: GrpcCall, stream: Stream) -> None:
         await serve_consumer(call, worker, partial(_read, stream, worker))
     finally:
         worker.is_login_over = call.is_login_over  # another task closes the worker afterwards
+
+
+async def await_accepts(call: GrpcCall, queue: str) -> None:
+    """Wait briefly for the accepts that linger at this node. A program may look at its queue right after a handler."""
+    until_s = after(_ACCEPTS_WAIT_S)
+    for one in call.node.consume:
+        if isinstance(one, StreamWorker) and one.lingers_in == queue:
+            await one.settler.flush(until_s - after(0))
 
 
 async def _settings_of(call: GrpcCall, join: pb.Join, credit: int) -> WorkerSettings:
