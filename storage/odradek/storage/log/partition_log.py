@@ -421,11 +421,10 @@ class PartitionLog:
         if (local is None or self.log_dir.error is not None) and (local := self.load(now_ms)) is None:
             return _UNAVAILABLE
         config, offsets, producers = self.config, self.offsets, self.producers
-        base_offset = offsets.log_end
+        base_offset, joined = offsets.log_end, None
         batches = records if isinstance(records, list) else [records or bytearray()]
 
         # One call checks all batches of the usual kind (see `plain_batches`). Any other gets the full validation.
-        joined = None
         if checked is None:
             joined = join_plain(batches, base_offset, leader_epoch, now_ms, self._plain_limits)
         if joined is not None:
