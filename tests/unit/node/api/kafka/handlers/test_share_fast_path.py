@@ -98,3 +98,23 @@ async def test_a_partition_that_was_empty_is_looked_at_after_a_change(any_topic,
     assert await member.fetch(wait_ms=60_000) == [(0, 1)]
     assert await member.nothing()
     assert await member.fetch(wait_ms=60_000, acks=[(0, 0, RELEASE)]) == [(0, 2)]
+
+
+@pytest.mark.parametrize("count", [126, 127])
+async def test_a_response_has_as_many_partitions_as_one_byte_counts_and_more(kafka, count):
+    await kafka.create("t", *[(1,)] * count)
+    await make_queue(kafka)
+    member = ShareMember(Wire(kafka), partitions=range(count))
+    assert await member.fetch(most=0) == []
+    assert [one.partition_index for one in member.response.responses[0].partitions] == [*range(count)]
+
+
+async def test_each_request_is_decided_anew_if_allowed_ones_are_audited(start):
+    kafka = await start(AUTHORIZER)
+    await kafka.create("t")
+    await make_queue(kafka)
+    member = ShareMember(Wire(kafka, **await grant(kafka.node, "alice", "READ GROUP q", "READ TOPIC t")))
+    audit, decisions = kafka.node.access.audit, []
+    audit.events, audit.decision = {"allowed"}, lambda *decision: decisions.append(decision)
+    assert await member.nothing() and await member.nothing()
+    assert [name for _, _, api, *_, name in decisions if api == "SHARE_FETCH"] == ["q", "t", "q", "t"]
