@@ -140,6 +140,11 @@ MUTANTS = [
     Mutant(share.share_record_that_was_not_sent_counts_as_delivered, 30, conditions=_SHARE),
     Mutant(share.share_record_early_after_a_clock_went_back, 60, conditions=_SHARE),
     Mutant(share.share_expiry_checked_only_at_the_first_delivery, 30, conditions=_SHARE),
+    Mutant(
+        share.share_response_mixes_copies_of_a_batch,
+        scenario="tests/unit/node/api/kafka/handlers/test_share_fetch.py"
+        "::test_a_decompressed_batch_that_is_read_again_loses_no_record",
+    ),
     Mutant(share.share_cut_batch_hides_damage, scenario="tests/unit/node/share/test_stored_batch.py"),
     Mutant(
         share.truncated_batches_read_from_memory,

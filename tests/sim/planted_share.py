@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import insort
 from contextlib import suppress
 from typing import Any
 
@@ -9,7 +10,7 @@ from tests.sim.cluster import Patches, everywhere
 
 from odradek.node.gateway.admin import queue_start
 from odradek.node.gateway.queue.settler import Settler
-from odradek.node.share import claims, dead_letters, management, redrive
+from odradek.node.share import claims, dead_letters, management, reader, redrive
 from odradek.node.share.acknowledgements import RENEW, ShareError
 from odradek.node.share.fetch import ShareRequest
 from odradek.node.share.open_records import OpenRecords
@@ -156,6 +157,10 @@ def share_expiry_checked_only_at_the_first_delivery(patch: Patches) -> None:
         return original(self, lane, wanted, log)
 
     patch.setattr(ShareQueue, "_next_ready", unchecked)
+
+
+def share_response_mixes_copies_of_a_batch(patch: Patches) -> None:
+    patch.setattr(reader, "insort_left", insort)
 
 
 def share_cut_batch_hides_damage(patch: Patches) -> None:

@@ -27,10 +27,10 @@ class Queue:
         self.node, self.name, self._workers = node, name, workers
         self.admin = confluent.admin(node)
 
-    def fill(self, values, settings=()):
+    def fill(self, values, settings=(), codec="none"):
         """Configures the group, and writes the values as one batch."""
         configure_group(self.admin, self.name, settings)
-        producer = confluent.producer(self.node, linger_ms=60_000)
+        producer = confluent.producer(self.node, linger_ms=60_000, compression_type=codec)
         producer.list_topics(self.name, 30)
         for value in values:
             producer.produce(self.name, value.encode(), partition=0)
@@ -160,6 +160,15 @@ def test_the_acquire_mode_decides_whether_a_batch_is_split(queue, client, mode, 
     worker = queue.worker(client, share_acquire_mode=mode, max_poll_records=3)
     assert len(first := worker.work(1)) == count
     assert first + worker.work(10 - count) == [f"{number}:1" for number in range(10)]
+
+
+@pytest.mark.parametrize("client", [JAVA, FRANZ_GO])
+def test_single_records_of_compressed_batches_arrive(queue, client):
+    sent = []
+    for codec in ("gzip", "snappy", "lz4", "zstd"):
+        queue.fill(values := [f"{codec * 30}{number}" for number in range(6)], codec=codec)
+        sent += [f"{value}:1" for value in values]
+    assert queue.worker(client, share_acquire_mode="record_limit", max_poll_records=1).work(24) == sent
 
 
 @pytest.mark.parametrize("client", CLIENTS)

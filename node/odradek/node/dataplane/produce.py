@@ -220,7 +220,7 @@ class ProduceService:
                     partition.appended_bytes += size
                     traffic.bytes_in += size
                     traffic.messages_in += end - result.base_offset
-                    if replica.followers or not offsets.waits_for_sync:
+                    if replica.followers or partition.log.queue or not offsets.waits_for_sync:
                         replicas.after_append(partition, result.base_offset)
             except Exception:  # the other writes have nothing to do with it
                 log.exception("bug: an append to %s failed", partition)

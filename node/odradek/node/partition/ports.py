@@ -28,7 +28,7 @@ class ReplicationPorts:
     """Wall-clock ms."""
     monotonic: Callable[[], int]
     """The event loop's time in ms."""
-    call_soon: Callable[[Callable[[], None]], object]
+    call_soon: Callable[[Callable[[], object]], object]
     new_timer: NewTimer
     is_lease_held: Callable[[], bool]
     """Whether this broker can be sure that the controller has not fenced it."""

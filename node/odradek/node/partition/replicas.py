@@ -297,6 +297,10 @@ class Replicas:
             self.note_change(partition, APPENDED)
             if not partition.is_lag_watched:
                 self._on_behind(partition)
+        index = partition.log.queue if partition in self.watchers.by_partition else None
+        if index is not None and index.end_offset == base_offset == replica.offsets.high_watermark:
+            # The loop has time to index the records while their sync runs.
+            self._ports.call_soon(partial(index.add_recent, replica.offsets.log_end))
 
     def advance(self, partition: LocalPartition) -> None:
         """Acknowledge the writes and wake the fetches whose offsets are reached. It may be called at any time."""

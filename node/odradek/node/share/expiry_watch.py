@@ -22,11 +22,11 @@ class ExpiryWatch:
         self._seen: dict[int, tuple[int, int]] = {}
         """By the base of a run: how many of its records were seen, and their first expiry that was not reported."""
 
-    def advance(self, runs: Sequence[IndexRun], now_ms: int) -> Steps[bool]:
-        """Return whether the runs have an expired record that no earlier call reported. Raises DiskError."""
+    def advance(self, runs: Sequence[IndexRun], end: int, now_ms: int) -> Steps[bool]:
+        """Return whether the runs have an expired record below `end` that no call has reported. Raises DiskError."""
         seen, has_expired = {}, False
         for run in runs:
-            count, next_ms = run.end - run.base, run.first_expiry_ms
+            count, next_ms = max(min(run.end, end) - run.base, 0), run.first_expiry_ms
             if next_ms <= now_ms:
                 known, next_ms = self._seen.get(run.base, (0, next_ms))
                 next_ms = min(next_ms, (yield from _first_after(run, known, count, 0)))

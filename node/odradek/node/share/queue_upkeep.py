@@ -187,7 +187,8 @@ class QueueUpkeep:
         overdue = (yield from overdue_segments(records, now_ms)) if is_check else []
         if overdue and overdue[-1].end_offset > records.offsets.log_start:
             visit.overdue_end = overdue[-1].end_offset
-        has_expired = yield from led.expiries.advance(records.queue.runs if records.queue else (), now_ms)
+        runs = records.queue.runs if records.queue else ()
+        has_expired = yield from led.expiries.advance(runs, records.offsets.high_watermark, now_ms)
         self._schedule.add(records, led.expiries.next_ms)
         # A new queue or a reset brings back records whose expiry was reported before.
         return (

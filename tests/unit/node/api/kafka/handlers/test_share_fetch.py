@@ -25,9 +25,11 @@ from odradek.node.cluster.lease import Lease
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.share import partition as share_partition
 from odradek.node.share import sessions, store
+from odradek.node.share.expiry_watch import ExpiryWatch
 from odradek.node.share.reader import decode_batches
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, compute_crc, iter_records, parse_header
+from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 
 
@@ -70,6 +72,25 @@ async def test_a_parked_fetch_gets_the_next_record_and_others_wait_on(any_topic)
     assert not parked[2].done()
     members[0].connection.close()
     assert await parked[2] == [0], "a closed connection releases"
+
+
+async def test_a_record_is_indexed_during_its_sync_but_counts_only_after_it(indexed, monkeypatch):
+    await make_queue(indexed)
+    await publish(indexed, {})
+    member = ShareMember(indexed)
+    assert await member.offsets() == [0]
+    reports, on_flushed = asyncio.Queue(), LocalLog.on_flushed
+    monkeypatch.setattr(LocalLog, "on_flushed", lambda *report: reports.put_nowait(report))
+    publishing = asyncio.create_task(publish(indexed, {"priority": 7}, {"expires.at": 1}))
+    report = await reports.get()
+    assert await member.nothing() and await counts(indexed, "ready expired") == (0, 0)
+    index, expiries = indexed.node.replicas.by_key["t", 0].log.queue, ExpiryWatch()
+    assert index.end_offset == 3
+    finish(expiries.advance(index.runs, 1, 5))
+    on_flushed(*report)
+    await publishing
+    assert await member.offsets() == [1]
+    assert finish(expiries.advance(index.runs, 3, 5)), "the report before the commit was of no use"
 
 
 async def test_whole_batches_are_acquired_unless_the_mode_is_record_limit(any_topic):
@@ -135,7 +156,7 @@ async def test_a_compressed_batch_that_many_polls_share_is_cut_unless_it_is_larg
 
 
 async def test_a_decompressed_batch_that_is_read_again_loses_no_record(indexed, monkeypatch):
-    monkeypatch.setattr("odradek.node.share.partition._BUSY_MS", 60_000)  # so that it reads ahead
+    monkeypatch.setattr(share_partition, "_BUSY_MS", 60_000)  # so that it reads ahead
     await make_queue(indexed)
     for priority in (6, 5):
         await publish(indexed, {"priority": priority})
