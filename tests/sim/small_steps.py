@@ -5,8 +5,6 @@ from importlib import import_module
 
 from tests.sim.cluster import everywhere
 
-from odradek.node.api.kafka.handlers.fetch import _FetchReply, _PendingFetch
-
 LIMITS = {
     "node.requests.envelope": {"_PLAIN_BYTES_MAX": 50},
     "node.dataplane.fetch": {"STEPS_AT_ONCE": 1},
@@ -23,7 +21,11 @@ LIMITS = {
     "node.coordinator.records": {"_STEP_BYTES": 30},
     "node.coordinator.runtime": {"_ANSWERS_AT_ONCE": 1},
     "node.transactions.states": {"EPOCH_MAX": 5},
-    "node.api.kafka.handlers.fetch": {"_DECODED_AT_ONCE_BYTES_MAX": 100, "_PARTITIONS_PER_STEP": 1},
+    "node.api.kafka.handlers.fetch": {
+        "_DECODED_AT_ONCE_BYTES_MAX": 100,
+        "_READ_AT_ONCE_BYTES_MAX": 100,
+        "_PARTITIONS_PER_STEP": 1,
+    },
     "node.api.kafka.handlers.markers": {"_MARKERS_PER_STEP": 1},
     "node.api.kafka.handlers.produce": {"_BULK_FROM": 1, "_UNPAUSED_PARTITIONS": 0},
     "node.net.connection": {"_FRAMES_PER_STEP": 1, "_REST_FROM_BYTES": 500},
@@ -51,5 +53,3 @@ def shrink(patch):
     for module, limits in LIMITS.items():
         for name, value in limits.items():
             everywhere(patch, name, getattr(import_module(f"odradek.{module}"), name), value)
-    for fetch in _FetchReply, _PendingFetch:
-        patch.setattr(fetch, "copied_bytes_max", 100)

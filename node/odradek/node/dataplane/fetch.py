@@ -15,8 +15,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from abc import abstractmethod
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.common import slices
@@ -128,34 +128,46 @@ class FetchClient:
         return denial
 
 
+@dataclass(slots=True, eq=False)
 class FetchOperation(FetchParams):
     """Serves one Fetch request: reads its partitions, and waits for more records like Kafka's DelayedFetch.
 
-    Subclasses build the response from `error`, `session_id` and `reads`."""
+    The caller builds the response from `error`, `session_id` and `reads`."""
 
-    copied_bytes_max: int
-    """The most record bytes copied into the response. Further records are read from their file while it is sent."""
-    frees_request = False
+    on_answer: Callable[[], None] | None = None
+    frees_request: bool = False
     """Whether to empty the request's partition lists gradually once copied, as freeing them at once would block."""
-    error = ErrorCode.NONE
-    session_id = 0
-    awaited = _FOR_CONSUMERS
+    error: ErrorCode = ErrorCode.NONE
+    session_id: int = 0
+    reads: list[PartitionRead] = field(init=False)
+    awaited: int = _FOR_CONSUMERS
     """The changes of a partition that wake the request."""
-    changes = 0
+    changes: int = 0
     """The changes of its partitions while the request is open."""
+    work: asyncio.Future[None] | None = None  # what `abandon` cancels
+    _fetches: FetchService = field(init=False)
+    _asked: list[FetchPartition] = field(init=False)  # the partitions of a full request
+    _unchanged: dict[LocalPartition | None, PartitionRead] = field(init=False)  # at the end, if sessionless
     _acls: object = None
-    _work: asyncio.Future[None] | None = None
     _watch: _SessionWatch | None = None
-    _is_open = False  # started, and neither answered nor abandoned
-    _is_late = False  # `start` has returned
-    _is_incremental = _is_working = _is_parked = _is_watching = _is_in_grace = False
-    _pending_reads = _found_bytes = 0
+    _is_open: bool = False  # started, and neither answered nor abandoned
+    _is_incremental: bool = False
+    _is_old_consumer: bool = False
+    _is_working: bool = False
+    _is_parked: bool = False
+    _is_watching: bool = False
+    _is_due: bool = False
+    _is_in_grace: bool = False
+    _has_news: bool = False
+    _was_cold: bool = False
+    _started_ms: int = 0
+    _pending_reads: int = 0
+    _found_bytes: int = 0
 
     def start(self, fetches: FetchService, client: FetchClient, request: FetchRequest, version: int) -> bool:
-        """Start to serve the request. True if the response is ready at once; otherwise `on_answer` is called later."""
+        """Start to serve the request. True if it is answered at once; otherwise the caller sets `on_answer`."""
         self._fetches, access, context = fetches, client.access, client.context
-        self.request = request
-        self.version = version
+        self.request, self.version = request, version
         self.replica_id = (
             request.replica_state.replica_id if version >= FIRST_WITH_REPLICA_STATE else request.replica_id
         )
@@ -167,7 +179,7 @@ class FetchOperation(FetchParams):
             self.awaited = _FOR_FOLLOWERS | fetches.urgent_for_followers
         elif request.omit_records:
             self.omits_records = True
-        self.reads: list[PartitionRead] = []
+        self.reads, self._asked, self._unchanged = [], [], {}
         self._started_ms = fetches.timer.monotonic_ms()
         size, by_id = 0, version >= FIRST_WITH_TOPIC_IDS
         for topic in request.topics:
@@ -194,14 +206,11 @@ class FetchOperation(FetchParams):
         elif session is not None:
             self.error = session
             return True
-        self._asked: list[FetchPartition] = []  # the partitions of a full request
-        self._unchanged: dict[LocalPartition | None, PartitionRead] = {}  # at the end, without a session
         self._is_due = request.max_wait_ms <= 0
         self._is_open = self._is_working = True
-        self._work = begin(self._serve(is_new=True), 0)
+        self.work = begin(self._serve(is_new=True), 0)
         if self._is_parked and self.replica_id >= 0:
             fetches.wake_all()  # its position may have committed records
-        self._is_late = self._is_open
         return not self._is_open
 
     def _authorize(self, client: FetchClient) -> None:
@@ -212,10 +221,6 @@ class FetchOperation(FetchParams):
         elif refusal := client.refusal():
             self.replica_id = -1
             self.refusal = lambda *_: refusal._replace(error=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
-
-    @abstractmethod
-    def on_answer(self) -> None:
-        """Called when the response is ready, if that is after `start` has returned."""
 
     def _serve(self, *, is_new: bool) -> Steps[None]:
         """Read until the response is complete, or else park."""
@@ -396,7 +401,7 @@ class FetchOperation(FetchParams):
         if self._is_open and not self._is_working:
             self._is_working = True
             if (work := begin(self._serve(is_new=False), 0)) and self._is_open:
-                self._work = work  # otherwise `on_answer` may have begun work of its own
+                self.work = work  # otherwise `on_answer` may have begun work of its own
 
     def _may_have_enough(self) -> Steps[bool]:
         """Whether rereading could complete the request. This avoids useless reads while `min_bytes` is far off."""
@@ -444,17 +449,18 @@ class FetchOperation(FetchParams):
 
     def _finish(self) -> None:
         if self._is_open:
+            on_answer = self.on_answer
             self.abandon()
-            if self._is_late:
-                self.on_answer()
+            if on_answer is not None:
+                on_answer()
 
     def abandon(self) -> None:
         """Cancel the request's work, and remove it from all wait lists."""
-        if self._work is not None:
-            self._work.cancel()
+        if self.work is not None:
+            self.work.cancel()
         if not self._is_open:
             return
-        self._is_open, fetches = False, self._fetches
+        self._is_open, self.on_answer, fetches = False, None, self._fetches
         if self._watch is not None:
             self._watch.fetch = None
             if self._is_working:  # the fetch session may be only partly updated

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.common import slices
@@ -42,21 +42,24 @@ DISK_WAITS_MAX: Final = 4
 _NONE: Final = ErrorCode.NONE
 
 
+@dataclass(slots=True, eq=False)
 class FetchParams:
     """The state of a Fetch request that applies to the reads of all its partitions."""
 
-    request: FetchRequest
-    version: int
-    replica_id: int
-    copy_room: int
+    copied_bytes_max: int
+    """The most record bytes copied into the response. Further records are read from their file while it is sent."""
+    request: FetchRequest = field(init=False)
+    version: int = field(init=False)
+    replica_id: int = field(init=False)
+    copy_room: int = field(init=False)
     """How many more bytes of records may be copied into the response."""
     refusal: Callable[[str, bytes], Denial | None] | None = None
     """Given a topic's name and id, returns the ACL denial, or None if the client may read. Unset without ACLs."""
-    is_kafka_consumer = False
-    omits_records = False
+    is_kafka_consumer: bool = False
+    omits_records: bool = False
     """Whether a consumer waits for a first record, and gets only the offsets."""
-    disk_waits_left = DISK_WAITS_MAX
-    skips_cold = False
+    disk_waits_left: int = DISK_WAITS_MAX
+    skips_cold: bool = False
     view_waiters: ViewWaiters | None = None
     """Where the request waits for `__consumer_offsets` to change, if it reads that."""
 

@@ -8,6 +8,7 @@ replica id, and 16 names the current leader (KIP-951).
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from struct import Struct
 from typing import Any, cast
 
@@ -31,6 +32,7 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.region import Region, RegionGoneError
 
 _PARTITIONS_PER_STEP = 64
+_READ_AT_ONCE_BYTES_MAX = 64 * 1024
 _FIRST_WITH_LOG_START = 5
 _FIRST_WITH_SESSIONS = 7
 _FIRST_FLEXIBLE = 12
@@ -42,38 +44,28 @@ _FAILURES = (ErrorCode.KAFKA_STORAGE_ERROR, ErrorCode.CORRUPT_MESSAGE, ErrorCode
 def fetch(
     node: Node, context: RequestContext, request: FetchRequest, version: int
 ) -> Deferred[FetchResponse]:
-    pending = _PendingFetch(node, context)
-    if pending.start(node.fetch, FetchClient(node.access, context), request, version):
-        pending.on_answer()
-    return pending.response
+    """Serve a Fetch as a message. Records are copied into memory; only a gRPC call at this node gets file ranges."""
+    operation = FetchOperation(_READ_AT_ONCE_BYTES_MAX)
+    answer: Deferred[FetchResponse] = Deferred(operation.abandon)
 
-
-class _PendingFetch(FetchOperation):
-    """A Fetch request on the regular path (not the fast path), which waits for records and builds the response.
-
-    Records are copied into memory. Only a gRPC call at this node gets references to file ranges instead.
-    """
-
-    copied_bytes_max = 64 * 1024
-
-    def __init__(self, node: Node, context: RequestContext) -> None:
-        self._node = node
-        self._context = context
-        self.response: Deferred[FetchResponse] = Deferred(self.abandon)
-
-    def on_answer(self) -> None:
-        self._work = slices.begin(self._respond(), STEPS_AT_ONCE)
-
-    def _respond(self) -> slices.Steps[None]:
-        context = self._context
+    def respond() -> slices.Steps[None]:
         is_call = context.listener in NON_KAFKA_LISTENERS and context.connected_ms is None
         takes_regions = is_call and context.received_by is None
-        for read in () if takes_regions else self.reads:
+        for read in () if takes_regions else operation.reads:
             if isinstance(read.records, Region):
                 read.records = yield from _copy(read.records)
         response = FetchResponse()
-        yield from _fill(response, self._node, self._context, self)
-        self.response.resolve(response)
+        yield from _fill(response, node, context, operation)
+        answer.resolve(response)
+
+    def on_answer() -> None:
+        operation.work = slices.begin(respond(), STEPS_AT_ONCE)
+
+    if operation.start(node.fetch, FetchClient(node.access, context), request, version):
+        on_answer()
+    else:
+        operation.on_answer = on_answer
+    return answer
 
 
 def _copy(region: Region) -> slices.Steps[Buffer]:
@@ -155,45 +147,46 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
     client, decode = FetchClient(node.access, route.context), decoder_of(FetchRequest, route.version)
 
     def take(frame: memoryview, correlation_id: int) -> Reply:
-        reply = _FetchReply(route, correlation_id)
-        reply.node = node
+        reply, operation = _FetchReply(route, correlation_id), FetchOperation(DIRECT_BYTES_MAX)
+        reply.node, reply.operation = node, operation
         if len(frame) > _DECODED_AT_ONCE_BYTES_MAX:
-            reply.start_long(client, keep(frame))
-        elif reply.start(node.fetch, client, decode(frame, route.body_at)[0], route.version):
+            operation.frees_request, operation.work = True, slices.later(take_long(reply, keep(frame)))
+        elif operation.start(node.fetch, client, decode(frame, route.body_at)[0], route.version):
             reply.buffers = reply.encode()
+        else:
+            operation.on_answer = partial(route.complete, reply)
         return reply
+
+    def take_long(reply: _FetchReply, frame: memoryview) -> slices.Steps[None]:
+        try:
+            request = yield from decode_steps(FetchRequest, route.version, frame, route.body_at)
+            if reply.operation.start(node.fetch, client, request, route.version):
+                route.complete(reply)
+            else:
+                reply.operation.on_answer = partial(route.complete, reply)
+        except Exception as error:
+            route.fail(reply, error)
 
     return take
 
 
-class _FetchReply(FetchOperation, Reply):
-    """A Fetch request on the fast path, which waits for records and then encodes its own response."""
+class _FetchReply(Reply):
+    """The response to a Fetch on the fast path."""
+
+    __slots__ = ("node", "operation")
 
     node: Node
-    copied_bytes_max = DIRECT_BYTES_MAX
+    operation: FetchOperation
 
-    def start_long(self, client: FetchClient, frame: memoryview) -> None:
-        self.frees_request = True
-        self._work = slices.later(self._decode_and_start(client, frame))
-
-    def _decode_and_start(self, client: FetchClient, frame: memoryview) -> slices.Steps[None]:
-        route = self.route
-        try:
-            request = yield from decode_steps(FetchRequest, route.version, frame, route.body_at)
-            if self.start(self.node.fetch, client, request, route.version):
-                self.on_answer()
-        except Exception as error:
-            route.fail(self, error)
-
-    def on_answer(self) -> None:
-        self.route.complete(self)
+    def abandon(self) -> None:
+        self.operation.abandon()
 
     def _encode_message(self) -> Sequence[Buffer] | None:
         self.outcome = FetchResponse()
         return super().encode()
 
     def _frame(self, response: Any) -> slices.Steps[list[Buffer]]:
-        yield from _fill(response, self.node, self.route.context, self)
+        yield from _fill(response, self.node, self.route.context, self.operation)
         buffers = yield from super()._frame(response)
         for topic in response.responses:
             if len(topic.partitions) > _PARTITIONS_PER_STEP:
@@ -204,20 +197,20 @@ class _FetchReply(FetchOperation, Reply):
         """Pack a short response that has only offsets and records. Any other is encoded as a message.
 
         No array has more than 126 elements, so each element increments the last byte of its array's count."""
-        if self.error or self.request.include_outcomes or len(self.reads) > _PARTITIONS_PER_STEP:
+        done, version = self.operation, self.route.version
+        if done.error or done.request.include_outcomes or len(done.reads) > _PARTITIONS_PER_STEP:
             return self._encode_message()
-        version = self.version
         is_flexible = version >= _FIRST_FLEXIBLE
-        aborted = 0 if self.request.isolation_level == READ_COMMITTED else -1
+        aborted = 0 if done.request.isolation_level == READ_COMMITTED else -1
         if is_flexible:
-            head = bytearray(_FLEXIBLE_HEAD.pack(0, self.correlation_id, self.session_id, 1))
+            head = bytearray(_FLEXIBLE_HEAD.pack(0, self.correlation_id, done.session_id, 1))
         elif version >= _FIRST_WITH_SESSIONS:
-            head = bytearray(_HEAD.pack(0, self.correlation_id, self.session_id))
+            head = bytearray(_HEAD.pack(0, self.correlation_id, done.session_id))
         else:
             head = bytearray(_OLD_HEAD.pack(0, self.correlation_id))
         out, topics_at, topic, closed_bytes = head, len(head) - 1, None, 0
         buffers: list[Buffer] = []
-        for read in self.reads:
+        for read in done.reads:
             if read.end_offset < 0 or read.aborted or read.purge_point:
                 return self._encode_message()
             asked = read.asked
@@ -254,7 +247,7 @@ class _FetchReply(FetchOperation, Reply):
         _SIZE.pack_into(head, 0, closed_bytes + len(out) - 4)
         if out:
             buffers.append(out)
-        for read in self.reads:
+        for read in done.reads:
             if (partition := read.asked.partition) is not None:
                 partition.traffic.fetches += 1
         return buffers
