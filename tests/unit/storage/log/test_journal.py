@@ -634,7 +634,8 @@ def test_no_truncation_if_the_flusher_has_taken_the_error_of_another_file_that_i
 def test_a_round_reports_only_the_appends_of_its_own_frames(storage):
     log = storage.open()
     write(storage, log, b"first")
-    log.flush_listener = lambda: log.log_end_offset == 2 and append(log)
+    # This runs after the round's syncs, and before the journal's report.
+    log.log_dir.flusher.sync_then(log.local.active.file, lambda: append(log))
     append(log)
     storage.flush()
     assert (log.flushed_offset, log.log_end_offset) == (2, 3)
