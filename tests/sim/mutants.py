@@ -73,6 +73,10 @@ MUTANTS = [
         scenario=f"{_WAL}::test_zeros_in_place_of_a_synced_write_are_damage",
     ),
     Mutant(
+        consensus.wal_searches_a_payload_that_is_cut_off,
+        scenario=f"{_WAL}::test_a_frame_inside_an_entry_that_is_cut_off_is_not_read",
+    ),
+    Mutant(
         consensus.wal_without_entries_gets_zeros,
         scenario=f"{_WAL}::test_a_log_of_votes_is_provably_blank_after_each_kill",
     ),

@@ -45,6 +45,11 @@ def wal_ends_at_the_first_zeros(patch: Patches) -> None:
     patch.setattr(wal_recovery, "find_frame", lambda data, position: None)
 
 
+def wal_searches_a_payload_that_is_cut_off(patch: Patches) -> None:
+    original = wal_recovery.find_frame
+    patch.setattr(wal_recovery, "find_frame", lambda data, position: original(data, position + 1))
+
+
 def wal_without_entries_gets_zeros(patch: Patches) -> None:
     patch.setattr(Wal, "_fill_ahead", lambda self, file: file.append((bytes(file.size),)))
 
