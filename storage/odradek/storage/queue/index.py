@@ -363,7 +363,7 @@ class QueueIndex:
     def forget(self, offset: int = -1) -> None:
         """Drop what is in memory if it reaches beyond `offset`, because the log was truncated there or unloaded."""
         self._work = None
-        if self._runs is None or offset < self._runs.end:
+        if self._runs is None or offset < self._runs.end or offset <= max(self._runs.files, default=-1):
             self._runs, self._error, self._retired = None, ErrorCode.NONE, []
             self.end_offset, self.lanes = 0, {}
 

@@ -59,7 +59,7 @@ class Runs:
         self.unwritten: list[IndexRun] = []
         """The finished runs that are still in memory, because the disk was full."""
         self.is_listed = False
-        self._files: list[int] = []
+        self.files: list[int] = []
         """The bases of the files that were found and are not checked yet, descending."""
         self._log_bytes = 0
 
@@ -72,15 +72,15 @@ class Runs:
         """Get nearer to the offset `target`, by one file or one read of the log."""
         if not self.is_listed:
             yield from self._list_files()
-        elif self._files and self._files[-1] <= self.end:
+        elif self.files and self.files[-1] <= self.end:
             yield from self.finish_growing()
-            yield from self._use_file(self._files[-1])
-            self._files.pop()
+            yield from self._use_file(self.files[-1])
+            self.files.pop()
         else:
             run, local = self.growing, self.local
             if run and run.base < local.active.base_offset and run.base < local.segments.base_of(self.end):
                 yield from self.finish_growing()
-            batches, target = self.read_batches(self.end, _READ_BYTES), min([target, *self._files[-1:]])
+            batches, target = self.read_batches(self.end, _READ_BYTES), min([target, *self.files[-1:]])
             return batches if isinstance(batches, ErrorCode) else (yield from self._index(batches, target))
         return ErrorCode.NONE
 
@@ -96,7 +96,7 @@ class Runs:
         first = max((base for base in bases if base <= self.end), default=self.end)
         kept = range(first, local.end_offset if self.end < local.end_offset else first)
         yield from self.remove_files(base for base in bases if base not in kept)
-        self._files = sorted((base for base in bases if base in kept), reverse=True)
+        self.files = sorted((base for base in bases if base in kept), reverse=True)
         self.is_listed = True
 
     def remove_files(self, bases: Iterable[int]) -> Steps[None]:
@@ -192,10 +192,10 @@ class Runs:
                     continue
                 end, traits = stretch
                 while self.end < end:
-                    if self._files and self._files[-1] <= self.end:
+                    if self.files and self.files[-1] <= self.end:
                         return ErrorCode.NONE
                     run = self.growing or self._begin_run()
-                    limit = min(run.base + most, self._files[-1]) if self._files else run.base + most
+                    limit = min(run.base + most, self.files[-1]) if self.files else run.base + most
                     count = min(end, limit, self.end + _MAX_ADDED) - self.end
                     self._add(run, count, traits)
                     if header.attributes & TRANSACTIONAL or not header.record_count:
