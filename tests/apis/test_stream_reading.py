@@ -168,11 +168,7 @@ async def test_what_comes_after_seeked_comes_from_there(
 
 
 async def has_parked_fetch(node, topic):
-    return any(
-        one.topic == topic
-        for fetch in node.services.fetch.deadlines._bucket_of
-        for one in fetch.request.topics
-    )
+    return any(one.topic == topic for fetch in node.services.fetch.deadlines for one in fetch.request.topics)
 
 
 @pytest.mark.parametrize("offset", [11, 1 << 60])

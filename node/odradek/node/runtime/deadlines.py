@@ -8,25 +8,21 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Hashable
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 K = TypeVar("K", bound=Hashable)
 
 GRANULARITY_MS = 8
 
 
-class Deadlines(Generic[K]):
-    """A set of items, each with a deadline in ms, which is rounded up to a multiple of GRANULARITY_MS."""
+class Deadlines(dict[K, int]):
+    """Items with a deadline in ms. Each maps to its bucket: the deadline in units of GRANULARITY_MS, rounded up."""
 
-    __slots__ = ("_bucket_of", "_buckets", "_order")
+    __slots__ = ("_buckets", "_order")
 
     def __init__(self) -> None:
         self._buckets: dict[int, dict[K, None]] = {}
-        self._bucket_of: dict[K, int] = {}
         self._order: list[int] = []  # heap of bucket numbers; may name buckets that are gone
-
-    def __len__(self) -> int:
-        return len(self._bucket_of)
 
     def add(self, item: K, deadline_ms: int) -> None:
         number = -(-deadline_ms // GRANULARITY_MS)
@@ -35,10 +31,10 @@ class Deadlines(Generic[K]):
             bucket = self._buckets[number] = {}
             heapq.heappush(self._order, number)
         bucket[item] = None
-        self._bucket_of[item] = number
+        self[item] = number
 
     def discard(self, item: K) -> None:
-        number = self._bucket_of.pop(item, None)
+        number = self.pop(item, None)
         if number is not None:
             bucket = self._buckets[number]
             del bucket[item]
@@ -58,6 +54,6 @@ class Deadlines(Generic[K]):
         while (deadline_ms := self.next_deadline_ms()) is not None and deadline_ms <= now_ms:
             bucket = self._buckets.pop(heapq.heappop(self._order))
             for item in bucket:
-                del self._bucket_of[item]
+                del self[item]
             due.extend(bucket)
         return due

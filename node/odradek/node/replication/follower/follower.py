@@ -423,11 +423,12 @@ class ReplicaFetcher:
             followed.high_watermark = high_watermark
             followed.kind = FetcherKind.LAGGING if end < high_watermark else FetcherKind.MAIN
             # The follower's own retention may have moved its log start, which DeleteRecords waits for.
-            if followed.kind is not self._kind or followed.log_start_offset < start <= end:
-                result = ApplyResult.MOVED
+            has_moved = result is ApplyResult.MOVED or followed.log_start_offset < start <= end
+            if has_moved or followed.kind is not self._kind:
+                self._report_when_durable(partition, followed)
         elif result is ApplyResult.RETRY and partition.log.log_end_offset != followed.fetch_offset:
-            result = ApplyResult.MOVED  # the log could not be loaded when it was reported
-        if result is not ApplyResult.STAYED:
+            self._report_when_durable(partition, followed)  # the log could not be loaded at the last report
+        else:
             self._settle(partition, followed, result)
 
     def _set_aside(
