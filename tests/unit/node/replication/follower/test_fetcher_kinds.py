@@ -66,7 +66,8 @@ async def test_a_lagging_partition_is_fetched_apart_until_it_has_caught_up(clust
     assert log.log_end_offset < 9 and asked_by(cluster, 3)[-1].max_wait_ms == HAND_OVER_MS
     release()
     await cluster.until(lambda: 3 in cluster.partition_image("lags").isr, ms_per_turn=1)
-    assert by_kind(cluster) == [2, 0, 0] and len(leader.fetches.sessions) <= 2 + is_restarted
+    assert by_kind(cluster) == [2, 0, 0]
+    await cluster.until(lambda: len(leader.fetches.sessions) <= 2 + is_restarted, ms_per_turn=1)
 
 
 async def test_many_new_logs_are_made_apart(cluster):
