@@ -227,13 +227,14 @@ async def test_no_response_tells_whether_a_hidden_topic_exists(kafka):
         (row, APIS[row.api].own_version or min(APIS[row.api].max_version, row.versions[-1]))
         for row in ROWS
         if "TOPIC t" in row.needs and "'name': None" not in repr(row.fields)
+        if row.api not in ("SHARE_FETCH", "SHARE_ACKNOWLEDGE")  # these have only ids
     ]
 
     async def responses():
         return [await ask(kafka, user, row.api, row.fields, version) for row, version in by_name]
 
     existing = await responses()
-    await ask(kafka, {}, "DELETE_TOPICS", {"topics": [{"name": "t"}]})
+    await ask(kafka, {}, "DELETE_TOPICS", {"topics": [{"name": "t"}], "timeout_ms": 9000})
     assert existing == await responses() and all(map(denials_in, existing))
     assert not kafka.node.auto_topics.is_creating("t")
 
