@@ -62,14 +62,14 @@ async def test_the_error_at_the_deadline_says_whether_a_retry_is_safe(node, firs
 @on_node
 async def test_a_lease_that_ends_after_the_append_fails_no_request(node, acks):
     lease, replicas = node.services.lease, node.services.replicas
-    append, appended = replicas.append, asyncio.Event()
+    append, appended = node.services.produce.append, asyncio.Event()
 
     def append_and_lapse(*arguments):
         result, lease.is_alone = append(*arguments), False
         appended.set()
         return result
 
-    replicas.append = append_and_lapse
+    node.services.produce.append = append_and_lapse
     while node.services.publish._pool.borrow():  # so that nothing is sent again
         pass
     publishing = asyncio.create_task(node.publish(ONE, acks=acks))
