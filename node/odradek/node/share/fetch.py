@@ -61,8 +61,8 @@ class ShareRequest:
         self.request: Any = request
         self.is_fetch = type(request) is ShareFetchRequest
         self.is_over = False
-        self.on_answer: Callable[[Any], None] | None = None
-        """Called with this request when it is over, unless it was abandoned."""
+        self.on_answer: Callable[[], None] | None = None
+        """Called when the request is over, unless it was abandoned."""
         self.failure: ShareError | None = None
         """That of the whole request."""
         self.answered: dict[PartitionKey, AcquiredBatches | None] = {}
@@ -326,7 +326,7 @@ class ShareRequest:
             self.lock_ms = group.settings.lock_ms
         self.is_over, on_answer, self.on_answer = True, self.on_answer, None
         if on_answer is not None:
-            on_answer(self)
+            on_answer()
 
     def abandon(self) -> None:
         """Stop waiting for records, because nobody waits for the response."""

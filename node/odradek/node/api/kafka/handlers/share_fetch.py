@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from struct import Struct
 from typing import Any, Final
 
@@ -69,7 +70,7 @@ def share_request(
     if served.is_over:
         return _response(node, served)
     response: Deferred[Any] = Deferred(served.abandon)
-    served.on_answer = lambda _: response.resolve(_response(node, served))
+    served.on_answer = lambda: response.resolve(_response(node, served))
     return response
 
 
@@ -88,28 +89,35 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
             if not (is_valid and node.access.fast_path_allows(route.api, route.context, request.group_id)):
                 return None
             allowed_group, allowed_at, readable = request.group_id, image.applied_index, set()
-        reply = _ShareReply(node.shares, route.context, request, readable)
-        reply.node, reply.route, reply.correlation_id = node, route, correlation_id
-        if reply.is_over:
+        reply = _ShareReply(route, correlation_id)
+        reply.node, reply.served = node, ShareRequest(node.shares, route.context, request, readable)
+        if reply.served.is_over:
             reply.buffers = reply.encode()
         else:
-            reply.buffers, reply.on_answer = None, route.complete
+            reply.served.on_answer = partial(route.complete, reply)
         return reply
 
     return take
 
 
-class _ShareReply(ShareRequest, Reply):
-    """A request on the fast path. It packs a ShareFetch response that has only records without message objects."""
+class _ShareReply(Reply):
+    """A response on the fast path. One to ShareFetch that has only records is packed without message objects."""
+
+    __slots__ = ("node", "served")
 
     node: Node
+    served: ShareRequest
+
+    def abandon(self) -> None:
+        self.served.abandon()
 
     def encode(self) -> Sequence[Buffer] | None:
-        if self.failure or self.remarks or not self.is_fetch or len(self.answered) > _PACKED_MAX:
-            self.outcome = _response(self.node, self)
+        served = self.served
+        if served.failure or served.remarks or not served.is_fetch or len(served.answered) > _PACKED_MAX:
+            self.outcome = _response(self.node, served)
             return super().encode()
         topics: dict[bytes, list[Buffer]] = {}
-        for (topic_id, index), acquired in self.answered.items():
+        for (topic_id, index), acquired in served.answered.items():
             if (parts := topics.get(topic_id)) is None:
                 parts = topics[topic_id] = [topic_id, LENGTHS[2]]
             else:
@@ -117,7 +125,7 @@ class _ShareReply(ShareRequest, Reply):
             if acquired is None:
                 parts += _PARTITION.pack(index), b"\1\1\0"
                 continue
-            records, ranges = acquired.records(), acquired.ranges(self.batch_size)
+            records, ranges = acquired.records(), acquired.ranges(served.batch_size)
             parts += _PARTITION.pack(index), uvarint(len(records) + 1), records, uvarint(len(ranges) + 1)
             for first, end, count in ranges:
                 parts.append(_RANGE.pack(first, end - 1, count))
@@ -128,7 +136,7 @@ class _ShareReply(ShareRequest, Reply):
             body.append(b"\0")
         body.append(b"\1\0")
         packed = b"".join(body)
-        head = _HEAD.pack(_HEAD.size - 4 + len(packed), self.correlation_id, self.lock_ms, len(topics) + 1)
+        head = _HEAD.pack(_HEAD.size - 4 + len(packed), self.correlation_id, served.lock_ms, len(topics) + 1)
         return (head, packed) if len(packed) > SMALL_BYTES else (head + packed,)
 
 
