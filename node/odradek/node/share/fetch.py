@@ -1,8 +1,8 @@
-"""Serves ShareFetch and ShareAcknowledge: applies the acknowledgements, waits until they are stored, and then fetches.
+"""Serves ShareFetch and ShareAcknowledge: applies the acknowledgements, and fetches while they are being stored.
 
-A fetch is answered as soon as it has acquired a record. `MaxRecords` is for the whole request, and the partitions take
-turns at being first. One with `MaxRecords` 0 that is unordered acquires nothing: it waits until there is something to
-acquire, so that a consumer with a small credit can wait at several leaders.
+A fetch is answered as soon as they are stored and it has acquired a record. `MaxRecords` is for the whole request, and
+the partitions take turns at being first. One with `MaxRecords` 0 that is unordered acquires nothing: it waits until
+there is something to acquire, so that a consumer with a small credit can wait at several leaders.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class ShareRequest:
         self._session: ShareSession | None = None  # while this is its fetch
         self._sources: list[SharePartition] = []
         self._awaited = 1  # the answers of the coordinator, and the end of `_prepare`
-        self._is_parked = False
+        self._is_parked = self._has_fetched = self._awaits_ownership = False
         begin(self._prepare(), _UNPAUSED_STEPS)
 
     def _prepare(self) -> Steps[None]:
@@ -149,6 +149,7 @@ class ShareRequest:
             self._awaited += 1
             may_linger = self._will_park(session) if partition.fetches else False
             partition.confirm(self._on_stored, self._started_ms, may_linger)
+            partition.while_storing.append(self._fetch_ahead)
 
     def _will_park(self, session: ShareSession) -> bool:
         """Whether this is a fetch that will probably be parked behind others, in each of its few partitions."""
@@ -163,9 +164,12 @@ class ShareRequest:
     def _on_stored(self, error: ErrorCode, acknowledged: PartitionKey | None = None) -> None:
         if error and acknowledged is not None:
             self._remark(acknowledged).acknowledge_failure = ShareError(error)
+            for partition in self._sources:
+                if partition.queue is None and partition.key in self.answered:
+                    self.answered[partition.key] = None  # the locks have gone with the state
         self._awaited -= 1
         if not self._awaited:
-            self._fetch()
+            (self._finish if self._has_fetched else self._fetch)()
 
     # -- fetching
 
@@ -222,7 +226,7 @@ class ShareRequest:
     def _await_ownership(self, session: ShareSession, partition: SharePartition) -> None:
         """Wait until a partition with records may deliver, or those with acknowledgements would always win."""
         if partition.has_records(session.member_id, self._shares.timer.monotonic_ms()):
-            self._awaited += 1
+            self._awaited, self._awaits_ownership = self._awaited + 1, True
             partition.confirm(lambda error, _: self._on_stored(error), self._started_ms)
 
     def _displace(self) -> None:
@@ -231,6 +235,11 @@ class ShareRequest:
         self._session.end_fetch, self._session = None, None
         if not self._awaited:
             self._finish()
+
+    def _fetch_ahead(self, now_ms: int) -> None:
+        """Acquire what is ready during the sync, so that only the response is left to do after it."""
+        if self._awaited and self._session is not None and not (self._has_fetched or self._awaits_ownership):
+            self._has_fetched = self._acquire(self._sources, now_ms, True)
 
     def _fetch(self) -> None:
         """Answer, or else park the request. Its timer calls this again."""

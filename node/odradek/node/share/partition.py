@@ -114,6 +114,8 @@ class SharePartition:
         self.fetches: dict[ParkedFetch, None] = {}
         self.watchers: dict[ParkedFetch, None] = {}
         """The parked fetches that acquire nothing, and only wait until there is something to acquire."""
+        self.while_storing: list[Callable[[int], None]] = []
+        """Each is called once with the time, when the next update is on its way to the disk."""
         self.index_error = ErrorCode.NONE
         """Why the queue index does not reach the high watermark, such as a damaged batch."""
         self.pauses = 0
@@ -275,6 +277,12 @@ class SharePartition:
         update.owner, update.version, self._must_write = self._owner, self._version, False
         return update
 
+    def on_sent(self) -> None:
+        if self.while_storing:
+            due, self.while_storing, now_ms = self.while_storing, [], self._timer.monotonic_ms()
+            for work in due:
+                work(now_ms)
+
     def on_stored(self) -> None:
         self._unconfirmed, sent, self._sent = None, self._sent, []
         if self._waiting or self._must_write:  # a repeated WRITE has taken the place of their request
@@ -299,7 +307,7 @@ class SharePartition:
         self._fail_waiting(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
     def _fail_waiting(self, error: ErrorCode) -> None:
-        failed, self._sent, self._waiting = self._sent + self._waiting, [], []
+        failed, self._sent, self._waiting, self.while_storing = self._sent + self._waiting, [], [], []
         for on_done in failed:
             on_done(error, self.key)
 

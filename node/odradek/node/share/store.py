@@ -124,6 +124,8 @@ class GroupStore:
                 self._work.add_done_callback(self._on_awaited)
         except Exception as bug:
             self._on_bug(bug)
+        for partition in self._sent:
+            self._loop.call_soon(partition.on_sent)  # after Raft's turn, which begins the sync
 
     def _next_request(self) -> UpdateShareStateRequest:
         request, size = UpdateShareStateRequest(group_id=self._group_id), 0
