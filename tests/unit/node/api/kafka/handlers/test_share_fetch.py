@@ -618,6 +618,29 @@ async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
     assert all(one.first for one in states[0].ranges)
 
 
+@pytest.mark.parametrize("is_owner", [True, False])
+async def test_a_fetch_acquires_during_the_store_and_is_answered_after_it(any_topic, monkeypatch, is_owner):
+    monkeypatch.setattr(share_partition, "_OWNED_MS", 600_000)
+    await make_queue(any_topic)
+    await publish(any_topic, {}, {}, {})
+    a, b, held = ShareMember(any_topic), ShareMember(any_topic, "b"), asyncio.Queue()
+    assert await a.offsets(1) == [0]
+    accepting = {"partition_index": 0, "acknowledgement_batches": [{"acknowledge_types": [ACCEPT]}]}
+    with monkeypatch.context() as patch:
+        patch.setattr(store.GroupStore, "_on_response", lambda *answer: held.put_nowait(answer))
+        poll = asyncio.create_task(a.ask("SHARE_FETCH", [accepting], max_records=1, share_acquire_mode=1))
+        group, response = await held.get()
+    assert [span.first for span in group.partitions[a.topic_id, 0].queue.open.acquired] == [1]
+    await asyncio.sleep(0.02)
+    assert not poll.done()
+    response.outcomes[0].is_owner = is_owner
+    group._on_response(response)
+    (answer,) = (await poll).responses[0].partitions
+    assert [one.first_offset for one in answer.acquired_records] == ([1] if is_owner else [])
+    assert bool(answer.acknowledge_error_code) != is_owner
+    assert await b.offsets(1) == [2 if is_owner else 1]
+
+
 async def test_the_largest_session_gives_way_when_all_have_too_many_partitions(indexed, monkeypatch):
     monkeypatch.setattr(sessions, "_PARTITIONS_MAX", 10)
     await make_queue(indexed)
