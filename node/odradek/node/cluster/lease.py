@@ -14,6 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+_MARGIN_MS = 2
+"""A lease ends this much early: the controller's clock rounds down to a millisecond and its timer may be one early."""
+
 
 class Lease:
     """Tracks until when this broker may accept writes, which is a session timeout after its last confirmed heartbeat.
@@ -32,7 +35,7 @@ class Lease:
 
     def renew(self, sent_ms: int) -> None:
         """Extend the lease, because the controller has confirmed a heartbeat that was sent at `sent_ms`."""
-        self._held_until_ms = max(self._held_until_ms, sent_ms + self.length_ms)
+        self._held_until_ms = max(self._held_until_ms, sent_ms + self.length_ms - _MARGIN_MS)
         if self.is_held():  # not if the response has waited through a pause
             self.on_renewed()
 

@@ -14,9 +14,9 @@ def test_it_is_held_for_a_session_from_when_the_confirmed_heartbeat_left():
     assert not lease.is_held()
     clock.now = 5_000
     lease.renew(sent_ms=4_000)
-    clock.now = 5_999
+    clock.now = 5_997
     assert lease.is_held()
-    clock.now = 6_000
+    clock.now = 5_998  # a controller that counts whole milliseconds may fence from here on
     assert not lease.is_held()
 
 
