@@ -315,7 +315,8 @@ class QueueIndex:
             while self._work is mine and self._load() and self._step(runs.local) is None:
                 yield
             return now_ms + _RETRY_MS
-        return now_ms + INDEX_DELAY_MS if runs.end < runs.local.end_offset else idle_ms
+        awaits_commit = runs.end < runs.local.end_offset or 0 <= self._high_watermark() < runs.end
+        return now_ms + INDEX_DELAY_MS if awaits_commit else idle_ms
 
     def summary(self, local: LocalLog, config: LogConfig, now_ms: int, segment: Segment) -> SegmentSummary:
         """Describe a segment for retention: its age counts from its latest due time, and it stays until it is indexed.
