@@ -74,13 +74,13 @@ async def test_a_worker_creates_its_queue_retries_and_makes_dead_letters(broker)
         if record.value == "rejected":
             raise Reject("no address")
         if record.value == "slow":
-            await asyncio.Event().wait()
+            raise TimeoutError
         if record.value == "flaky" and attempts_of(record) < 6:
             raise OSError("busy")
 
     await publish(broker, b'"flaky"', b'"rejected"', b'"slow"', b"{")
     retry = RetryPolicy(max_attempts=7, first_delay_ms=0)
-    worker = worker_of(broker, handle, retry=retry, attempt_timeout_ms=20, value_deserializer=json.loads)
+    worker = worker_of(broker, handle, retry=retry, value_deserializer=json.loads)
     async with running(worker):
         await until(lambda: worker.counts.done + worker.counts.dead == 4)
     assert sorted(seen) == sorted(
@@ -90,6 +90,17 @@ async def test_a_worker_creates_its_queue_retries_and_makes_dead_letters(broker)
     found = await reasons(broker, 3)
     assert found[b'"rejected"'] == "Reject: no address" and found[b'"slow"'].startswith("TimeoutError")
     assert found[b"{"].startswith("unreadable: JSONDecodeError")
+
+
+async def test_a_handler_that_exceeds_its_time_fails_its_attempt(broker):
+    async def hang(record):
+        await asyncio.Event().wait()
+
+    await publish(broker, b"a")
+    worker = worker_of(broker, hang, retry=RetryPolicy(2, first_delay_ms=0), attempt_timeout_ms=20)
+    async with running(worker):
+        await until(lambda: worker.counts.dead)
+    assert worker.counts.retried == 1 and (await reasons(broker, 1))[b"a"].startswith("TimeoutError")
 
 
 @pytest.mark.parametrize(

@@ -222,7 +222,7 @@ async def test_too_many_threads_that_hang_end_the_worker(monkeypatch):
     with pytest.raises(RuntimeError, match="handlers hang"):
         await queue.run()
     gate.set()
-    assert 110 <= queue.counts.retried <= 120
+    assert 110 <= queue.counts.retried < 200, "further attempts time out while it stops"
 
 
 async def test_a_handler_that_exits_lets_the_others_finish():

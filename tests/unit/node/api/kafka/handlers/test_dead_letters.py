@@ -18,6 +18,7 @@ from tests.support.in_process.share_members import (
     trim,
     until_counts,
 )
+from tests.support.waiting import until
 
 from odradek.node.share import dead_letters, redrive
 from odradek.node.share.acknowledgements import ShareError
@@ -102,11 +103,23 @@ async def test_a_letter_outlives_its_record_and_can_be_copied_back(any_topic):
     assert await counts(kafka, "dead lost") == (0, 1)
 
 
+async def expire_by_fetching(kafka, count):
+    """Fetch until so many records wait for their letters. One short fetch may end before the state is loaded."""
+    member = ShareMember(kafka)
+
+    async def expired():
+        assert await member.nothing()
+        queue = kafka.node.shares.loaded("q", (member.topic_id, 0)).queue
+        return queue is not None and queue.progress.expired == count
+
+    await until(expired)
+
+
 async def test_a_record_that_may_be_aborted_gets_no_letter_once_it_is_gone(indexed):
     await make_queue(indexed, LETTERS | {"share.isolation.level": "read_committed"})
     await publish(indexed, {"ttl_ms": 1000}, {"ttl_ms": 1000})
     await indexed.broker.advance_clock(100)
-    assert await ShareMember(indexed).nothing()
+    await expire_by_fetching(indexed, 2)
     await trim(indexed, 1)
     await indexed.create("dlq.q", configs=FOR_LETTERS)
     await until_counts(indexed, "expired archiving dead", (2, 0, 1))
@@ -117,7 +130,7 @@ async def test_a_letter_waits_until_the_high_watermark_is_past_its_record(indexe
     await make_queue(indexed, LETTERS | {"share.isolation.level": isolation})
     await publish(indexed, {"ttl_ms": 1000}, value=b"job")
     await indexed.broker.advance_clock(100)
-    assert await ShareMember(indexed).nothing()
+    await expire_by_fetching(indexed, 1)
     offsets = indexed.node.replicas.get("t", 0).replica.offsets
     offsets.high_watermark = 0  # as on a restarted leader, until its followers have fetched
     await indexed.create("dlq.q", configs=FOR_LETTERS)
