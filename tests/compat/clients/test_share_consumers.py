@@ -162,13 +162,18 @@ def test_the_acquire_mode_decides_whether_a_batch_is_split(queue, client, mode, 
     assert first + worker.work(10 - count) == [f"{number}:1" for number in range(10)]
 
 
-@pytest.mark.parametrize("client", [JAVA, FRANZ_GO])
+@pytest.mark.parametrize("client", CLIENTS)
 def test_single_records_of_compressed_batches_arrive(queue, client):
     sent = []
     for codec in ("gzip", "snappy", "lz4", "zstd"):
         queue.fill(values := [f"{codec * 30}{number}" for number in range(6)], codec=codec)
         sent += [f"{value}:1" for value in values]
-    assert queue.worker(client, share_acquire_mode="record_limit", max_poll_records=1).work(24) == sent
+    if client == "librdkafka":  # it asks for whole batches, but last deliveries come one by one
+        configure_group(queue.admin, queue.name, {"share.delivery.count.limit": 3})
+        seen = queue.worker(client).work(72, lambda one: "accept" if one.endswith(":3") else "release")
+        assert sorted(seen) == sorted(one[:-1] + count for one in sent for count in "123")
+    else:
+        assert queue.worker(client, share_acquire_mode="record_limit", max_poll_records=1).work(24) == sent
 
 
 @pytest.mark.parametrize("client", CLIENTS)
