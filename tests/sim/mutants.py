@@ -149,6 +149,11 @@ MUTANTS = [
         scenario="tests/unit/node/api/kafka/handlers/test_share_fetch.py"
         "::test_a_decompressed_batch_that_is_read_again_loses_no_record",
     ),
+    Mutant(
+        share.share_fetch_keeps_unsent_records,
+        scenario="tests/unit/node/api/kafka/handlers/test_share_fetch.py"
+        "::test_an_unsent_record_loses_no_delivery_with_its_session",
+    ),
     Mutant(share.share_cut_batch_hides_damage, scenario="tests/unit/node/share/test_stored_batch.py"),
     Mutant(
         share.truncated_batches_read_from_memory,

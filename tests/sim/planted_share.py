@@ -129,8 +129,8 @@ def share_session_end_releases_the_records_of_all_members(patch: Patches) -> Non
 def share_record_that_was_not_sent_counts_as_delivered(patch: Patches) -> None:
     original = ShareQueue.put_back
 
-    def counted(self: ShareQueue, first: int, end: int) -> None:
-        original(self, first, end)
+    def counted(self: ShareQueue, first: int, end: int, holder: str | None = None) -> None:
+        original(self, first, end, holder)
         for span in self.open.isolate(first, end):
             span.deliveries = min(span.deliveries + 1, self.settings.max_deliveries - 1)
 
@@ -161,6 +161,10 @@ def share_expiry_checked_only_at_the_first_delivery(patch: Patches) -> None:
 
 def share_response_mixes_copies_of_a_batch(patch: Patches) -> None:
     patch.setattr(reader, "insort_left", insort)
+
+
+def share_fetch_keeps_unsent_records(patch: Patches) -> None:
+    patch.setattr(ShareRequest, "_put_back", lambda _: None)
 
 
 def share_cut_batch_hides_damage(patch: Patches) -> None:

@@ -18,7 +18,7 @@ from odradek.node.share.suspects import HARMLESS
 from odradek.proto.kafka.record_batch import HEADER_SIZE, cut_batch
 from odradek.proto.kafka.schema import Buffer
 
-_READ_BYTES_MAX: Final = 8 * 1024 * 1024
+READ_BYTES_MAX: Final = 8 * 1024 * 1024
 """One fetch goes on to no further batch once it has looked into so many bytes, because it reads without a pause."""
 
 
@@ -33,15 +33,11 @@ class AcquiredBatches:
         """False if records were put back, for lack of room or because they are not in the page cache."""
         self._most = most
         self._is_first = is_first
-        self._read_bytes = 0
+        self.read_bytes = 0
         self._parts: list[tuple[int, int, int, StoredBatch, Buffer | None]] = []
         """First offset, end offset, delivery count, their batch, and their piece of it unless it goes whole."""
         self._counts: dict[int, int] = {}
         """How many records are from each batch, by its first offset."""
-
-    @property
-    def has_read_enough(self) -> bool:
-        return self._read_bytes > _READ_BYTES_MAX
 
     def read(
         self,
@@ -60,7 +56,7 @@ class AcquiredBatches:
         for span in spans:
             at, end, deliveries, count = span.first, span.end, span.deliveries, self.count
             while at < end and self.is_complete:
-                if self._read_bytes > _READ_BYTES_MAX or self.count >= self._most:
+                if self.read_bytes > READ_BYTES_MAX or self.count >= self._most:
                     self.is_complete = False
                     break
                 try:
@@ -81,7 +77,7 @@ class AcquiredBatches:
                 if stop - at > self._most - self.count and not (batch.is_void or whole_batches):
                     stop = at + self._most - self.count
                 if batch.is_void:
-                    self._read_bytes += len(batch.data) * (batch.first != void_first)
+                    self.read_bytes += len(batch.data) * (batch.first != void_first)
                     void_first = batch.first
                     queue.finish(at, stop)
                 elif not self._add(batch, at, stop, deliveries):
@@ -109,7 +105,7 @@ class AcquiredBatches:
         if size and size > self.room and (self.count or not self._is_first):
             return False
         if not known:
-            self._read_bytes += len(batch.data)
+            self.read_bytes += len(batch.data)
         self._counts[batch.first] = known + end - first
         self._parts.append((first, end, deliveries, batch, piece))
         self.room -= size

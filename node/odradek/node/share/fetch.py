@@ -18,7 +18,7 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.node.security.authorization.access import Denial
 from odradek.node.share.acknowledgements import ShareError, invalid
 from odradek.node.share.acquired import AcquiredBatches
-from odradek.node.share.partition import SharePartition
+from odradek.node.share.partition import SLOW_CONFIRMATION_MS, SharePartition
 from odradek.node.share.service import ShareService
 from odradek.node.share.sessions import CLOSING, OPENING, PartitionKey, ShareSession
 from odradek.node.share.store import LINGER_MS
@@ -79,7 +79,7 @@ class ShareRequest:
         self._session: ShareSession | None = None  # while this is its fetch
         self._sources: list[SharePartition] = []
         self._awaited = 1  # the answers of the coordinator, and the end of `_prepare`
-        self._is_parked = self._has_fetched = self._awaits_ownership = False
+        self._is_parked = self._awaits_ownership = False
         begin(self._prepare(), _UNPAUSED_STEPS)
 
     def _prepare(self) -> Steps[None]:
@@ -164,12 +164,10 @@ class ShareRequest:
     def _on_stored(self, error: ErrorCode, acknowledged: PartitionKey | None = None) -> None:
         if error and acknowledged is not None:
             self._remark(acknowledged).acknowledge_failure = ShareError(error)
-            for partition in self._sources:
-                if partition.queue is None and partition.key in self.answered:
-                    self.answered[partition.key] = None  # the locks have gone with the state
+            self._put_back()
         self._awaited -= 1
         if not self._awaited:
-            (self._finish if self._has_fetched else self._fetch)()
+            (self._finish if self._shares.unsent.pop(self._put_back, None) else self._fetch)()
 
     # -- fetching
 
@@ -233,13 +231,29 @@ class ShareRequest:
         """Give up fetching. The acknowledgements are still answered when they are stored."""
         assert self._session is not None
         self._session.end_fetch, self._session = None, None
+        self._put_back()
         if not self._awaited:
             self._finish()
 
     def _fetch_ahead(self, now_ms: int) -> None:
         """Acquire what is ready during the sync, so that only the response is left to do after it."""
-        if self._awaited and self._session is not None and not (self._has_fetched or self._awaits_ownership):
-            self._has_fetched = self._acquire(self._sources, now_ms, True)
+        unsent = self._shares.unsent
+        if not self._awaited or self._session is None or self._awaits_ownership or self._put_back in unsent:
+            return
+        if self._acquire(self._sources, now_ms, True) and self._awaited:  # a disk error ends the wait
+            unsent[self._put_back] = due_ms = now_ms + SLOW_CONFIRMATION_MS
+            if len(unsent) == 1:
+                self._shares.timer.schedule(due_ms)
+
+    def _put_back(self) -> None:
+        """Undo `_fetch_ahead`, so that records which the member has not seen lose no delivery and no lock time."""
+        for partition in self._sources if self._shares.unsent.pop(self._put_back, None) else ():
+            if acquired := self.answered.get(partition.key):
+                self.answered[partition.key] = None
+                if partition.queue is not None:
+                    for first, end, _ in acquired.ranges(None):
+                        partition.queue.put_back(first, end, self.request.member_id)
+                    partition.serve_soon()
 
     def _fetch(self) -> None:
         """Answer, or else park the request. Its timer calls this again."""
@@ -340,6 +354,7 @@ class ShareRequest:
     def abandon(self) -> None:
         """Stop waiting for records, because nobody waits for the response."""
         self.on_answer = None
+        self._put_back()
         self._finish()
 
 

@@ -34,7 +34,7 @@ from odradek.node.share.acknowledgements import (
     ShareError,
     parse_acknowledgements,
 )
-from odradek.node.share.acquired import AcquiredBatches
+from odradek.node.share.acquired import READ_BYTES_MAX, AcquiredBatches
 from odradek.node.share.dead_letters import DeadLetters
 from odradek.node.share.open_records import READY, Span
 from odradek.node.share.ports import SharePorts
@@ -54,7 +54,7 @@ from odradek.storage.log.timestamps import search_timestamp
 _IDLE_MS: Final = 300_000
 """A share partition that nobody has used for this long is unloaded."""
 _OWNED_MS: Final = 300
-_SLOW_CONFIRMATION_MS: Final = 100
+SLOW_CONFIRMATION_MS: Final = 100
 _CHECK_MS: Final = 10_000
 """How often a share partition without records asks whether its state was reset."""
 _UNLOCK_SLACK_MS: Final = 20
@@ -278,10 +278,9 @@ class SharePartition:
         return update
 
     def on_sent(self) -> None:
-        if self.while_storing:
-            due, self.while_storing, now_ms = self.while_storing, [], self._timer.monotonic_ms()
-            for work in due:
-                work(now_ms)
+        due, self.while_storing, now_ms = self.while_storing, [], self._timer.monotonic_ms()
+        for work in due:
+            work(now_ms)
 
     def on_stored(self) -> None:
         self._unconfirmed, sent, self._sent = None, self._sent, []
@@ -416,7 +415,7 @@ class SharePartition:
                 if self.fetches or self.watchers:
                     self._serve_rest()
                 return acquired
-            if acquired.has_read_enough:
+            if acquired.read_bytes > READ_BYTES_MAX:
                 break
             if not acquired.is_complete:
                 return None
@@ -425,7 +424,7 @@ class SharePartition:
 
     def _has_waited(self, arrived_ms: int, now_ms: int) -> bool:
         """Whether a fetch has waited for a slow confirmation. That still serves it, but only as it comes."""
-        return arrived_ms < self.owned_until_ms and now_ms < self._confirmed_ms + _SLOW_CONFIRMATION_MS
+        return arrived_ms < self.owned_until_ms and now_ms < self._confirmed_ms + SLOW_CONFIRMATION_MS
 
     def has_not_grown(self) -> bool:
         """Whether the last look has seen the whole log. `on_change` may come a turn later."""
@@ -529,21 +528,17 @@ class SharePartition:
         if self._waiting and not self.fetches:  # only lingering fetches are left to take the records
             self._request_store(self)
         for fetch in list(self.fetches):
-            if fetch.attempt(self) or not self._is_refusing:
+            if fetch.attempt(self) or self.queue is None or not self.queue.is_refusing:
                 return
         woken = 0
         for watcher in list(self.watchers):
             if watcher.attempt(self):
                 woken += 1
-            elif not self._is_refusing:
+            elif self.queue is None or not self.queue.is_refusing:
                 return
             if woken and self.queue is not None and woken >= self.queue.open.counts[READY]:
                 self._timer.schedule(self._used_ms + _WATCHER_MS)
                 return
-
-    @property
-    def _is_refusing(self) -> bool:
-        return self.queue is not None and self.queue.is_refusing
 
     def _expire_locks(self, now_ms: int) -> int | None:
         if (queue := self.queue) is None:
@@ -639,8 +634,7 @@ class SharePartition:
         if member_id not in self._streams:
             self._streams.add(member_id)
             self._note_streams()
-        if self.absent:
-            self.on_heard(member_id)
+        self.on_heard(member_id)
 
     def on_heard(self, member_id: str) -> None:
         # A request from before the load does not count: its node may have stopped before it could claim anything.

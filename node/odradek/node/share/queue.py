@@ -377,11 +377,12 @@ class ShareQueue:
             reached = self.lock(span, like.member_id, log.monotonic_ms, end).end
         return reached
 
-    def put_back(self, first: int, end: int) -> None:
-        """Undo the acquisition of records that were not sent."""
+    def put_back(self, first: int, end: int, holder: str | None = None) -> None:
+        """Undo the acquisition of records that were not sent. With `holder`, only of those that it still holds."""
         for span in self.open.isolate(first, end):
-            self.open.move(span, READY)
-            span.deliveries -= 1
+            if holder is None or (span.state == ACQUIRED and span.member_id == holder):
+                self.open.move(span, READY)
+                span.deliveries -= 1
 
     # -- acknowledging
 

@@ -37,6 +37,8 @@ class ShareService:
         self.sessions = ShareSessions(sessions_max, self.close_session)
         self.deadlines: Deadlines[Callable[[], None]] = Deadlines()
         """What the parked fetches want to have called, and when."""
+        self.unsent: dict[Callable[[], None], int] = {}
+        """The same for the fetches that hold records during a store. They are few, and rarely due."""
         self.timer = ports.new_timer(self._on_due)
         self._is_stopped = False
 
@@ -106,8 +108,9 @@ class ShareService:
             yield
 
     def _on_due(self, now_ms: int) -> int | None:
-        begin((expire() for expire in self.deadlines.pop_due(now_ms)), _UNPAUSED_STEPS)
-        return self.deadlines.next_deadline_ms()
+        late = [put_back for put_back, due_ms in self.unsent.items() if due_ms <= now_ms]
+        begin((expire() for expire in late + self.deadlines.pop_due(now_ms)), _UNPAUSED_STEPS)
+        return min(filter(None, [self.deadlines.next_deadline_ms(), *self.unsent.values()]), default=None)
 
     def stop(self) -> None:
         self._is_stopped = True

@@ -18,6 +18,7 @@ from tests.support.in_process.share_members import (
 )
 from tests.support.in_process.truncating import truncate
 from tests.support.security.kafka_permissions import AUTHORIZER, grant, revoke
+from tests.support.waiting import until
 from tests.unit.node.api.kafka.handlers.responses import error
 
 from odradek.common.slices import finish
@@ -87,6 +88,7 @@ async def test_a_record_is_indexed_during_its_sync_but_counts_only_after_it(inde
     index, expiries = indexed.node.replicas.by_key["t", 0].log.queue, ExpiryWatch()
     assert index.end_offset == 3
     finish(expiries.advance(index.runs, 1, 5))
+    assert finish(index.maintain(5)) == 505, "the upkeep must come back for the expired record"
     on_flushed(*report)
     await publishing
     assert await member.offsets() == [1]
@@ -618,19 +620,27 @@ async def test_a_fetch_behind_a_parked_one_stores_its_acknowledgements_later(
     assert all(one.first for one in states[0].ranges)
 
 
-@pytest.mark.parametrize("is_owner", [True, False])
-async def test_a_fetch_acquires_during_the_store_and_is_answered_after_it(any_topic, monkeypatch, is_owner):
+async def poll_during_a_store(kafka, monkeypatch, patience_ms=600_000):
+    """Accept offset 0 in a fetch, and hold the coordinator's response back."""
     monkeypatch.setattr(share_partition, "_OWNED_MS", 600_000)
-    await make_queue(any_topic)
-    await publish(any_topic, {}, {}, {})
-    a, b, held = ShareMember(any_topic), ShareMember(any_topic, "b"), asyncio.Queue()
-    assert await a.offsets(1) == [0]
+    monkeypatch.setattr("odradek.node.share.fetch.SLOW_CONFIRMATION_MS", patience_ms)
+    await make_queue(kafka)
+    await publish(kafka, {}, {}, {})
+    member, held = ShareMember(kafka), asyncio.Queue()
+    assert await member.offsets(1) == [0]
     accepting = {"partition_index": 0, "acknowledgement_batches": [{"acknowledge_types": [ACCEPT]}]}
     with monkeypatch.context() as patch:
         patch.setattr(store.GroupStore, "_on_response", lambda *answer: held.put_nowait(answer))
-        poll = asyncio.create_task(a.ask("SHARE_FETCH", [accepting], max_records=1, share_acquire_mode=1))
-        group, response = await held.get()
-    assert [span.first for span in group.partitions[a.topic_id, 0].queue.open.acquired] == [1]
+        poll = asyncio.create_task(
+            member.ask("SHARE_FETCH", [accepting], max_records=1, share_acquire_mode=1)
+        )
+        return member, poll, *await held.get()
+
+
+@pytest.mark.parametrize("is_owner", [True, False])
+async def test_a_fetch_acquires_during_the_store_and_is_answered_after_it(any_topic, monkeypatch, is_owner):
+    member, poll, group, response = await poll_during_a_store(any_topic, monkeypatch)
+    assert [span.first for span in group.partitions[member.topic_id, 0].held_by("a")] == [1]
     await asyncio.sleep(0.02)
     assert not poll.done()
     response.outcomes[0].is_owner = is_owner
@@ -638,7 +648,29 @@ async def test_a_fetch_acquires_during_the_store_and_is_answered_after_it(any_to
     (answer,) = (await poll).responses[0].partitions
     assert [one.first_offset for one in answer.acquired_records] == ([1] if is_owner else [])
     assert bool(answer.acknowledge_error_code) != is_owner
-    assert await b.offsets(1) == [2 if is_owner else 1]
+    assert await ShareMember(any_topic, "b").offsets(1) == [2 if is_owner else 1]
+    assert not any_topic.node.shares.unsent
+
+
+async def test_no_unsent_record_stays_locked_during_a_slow_store(indexed, monkeypatch):
+    member, poll, group, response = await poll_during_a_store(indexed, monkeypatch, patience_ms=10)
+    await until(lambda: not group.partitions[member.topic_id, 0].held_by("a"), timeout_s=5)
+    group._on_response(response)
+    (acquired,) = (await poll).responses[0].partitions[0].acquired_records
+    assert (acquired.first_offset, acquired.delivery_count) == (1, 1)
+
+
+@pytest.mark.parametrize("is_abandoned", [False, True])
+async def test_an_unsent_record_loses_no_delivery_with_its_session(indexed, monkeypatch, is_abandoned):
+    _, poll, group, response = await poll_during_a_store(indexed, monkeypatch)
+    (session,) = indexed.node.shares.sessions._sessions.values()
+    if is_abandoned:
+        session.end_fetch.__self__.abandon()
+        poll.cancel()
+    session.on_disconnect()
+    group._on_response(response)
+    assert await ShareMember(indexed, "b").fetch() == [(1, 1), (2, 1)]
+    assert is_abandoned or not (await poll).responses[0].partitions[0].acquired_records
 
 
 async def test_the_largest_session_gives_way_when_all_have_too_many_partitions(indexed, monkeypatch):
