@@ -99,7 +99,7 @@ class Records(Target):
         self.frames += 1
         for config in self.CONFIGS:
             result = validate(bytearray(data), config, 2**40, 5, EPOCH_MS)
-            if plain := join_plain([data], 2**40, 0, 5, EPOCH_MS, plain_limits(config)):
+            if plain := join_plain([data], 2**40, 5, EPOCH_MS, plain_limits(config)):
                 assert plain[0] == result.records
             if isinstance(result, Validated):
                 assert isinstance(validate_follower(result.records), ValidatedReplica)
