@@ -7,7 +7,7 @@ from tests.sim.month.rounds import DAY, NEVER
 
 from odradek.node.groups.cleanup import OffsetCleanup
 from odradek.storage.log import upkeep
-from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import LogSchedule
 
 
@@ -53,15 +53,15 @@ def month_deleted_logs_kept_by_the_schedule(patch):
     patch.setattr(LogSchedule, "forget", keeping)
 
 
-def month_deleted_logs_kept_by_a_cycle_through_on_flush(patch):
-    release = LocalLog.abandon
+def month_deleted_logs_kept_by_a_cycle_through_the_listener(patch):
+    release = PartitionLog.release
 
     def keeping(self):
-        on_flush = self.on_flush
+        listener = self.flush_listener  # refers to the partition, and so to this log
         release(self)
-        self.on_flush = on_flush
+        self.flush_listener = listener
 
-    patch.setattr(LocalLog, "abandon", keeping)
+    patch.setattr(PartitionLog, "release", keeping)
 
 
 def _move_expiry_of_offsets(patch, by_ms):

@@ -1,3 +1,4 @@
+import asyncio
 from contextlib import closing
 from dataclasses import replace
 
@@ -14,6 +15,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.consumer_group import (
     ConsumerGroupHeartbeatRequest,
 )
+from odradek.raft.store.wal import Wal
 from odradek.testing.clock import AdvancedServer
 from odradek.testing.kafka_faults import KafkaFaults
 from odradek.testing.one_replica import OneReplicaController
@@ -328,3 +330,18 @@ async def test_the_fast_path_answers_as_the_handler_and_leaves_all_news_to_it(st
             kafka, beat(CONSUMER, 5), {"is_node": True, "client_host": "127.0.0.1"}
         )  # takes in the new ACLs
         assert error_of((await ask(beat(CONSUMER, 5)))[1]) == "GROUP_AUTHORIZATION_FAILED"
+
+
+async def test_a_member_gets_its_epoch_only_when_that_is_on_disk(kafka, monkeypatch):
+    api, fields = join(CONSUMER)
+    assert not (await kafka.ask(api, **fields | {"group_id": "other"})).error_code
+    reports = asyncio.Queue()
+    with monkeypatch.context() as patch:
+        patch.setattr(Wal, "on_flushed", lambda *report: reports.put_nowait(report))
+        joining = asyncio.create_task(kafka.ask(api, **fields))
+        first = await reports.get()
+        is_early = (await asyncio.wait([joining], timeout=0.02))[0]
+    Wal.on_flushed(*first)
+    while not reports.empty():
+        Wal.on_flushed(*reports.get_nowait())
+    assert (await joining).member_epoch > 0 and not is_early
