@@ -142,6 +142,8 @@ class _SharePartition:
 
     def _ready(self, record: SharedRecord) -> int:
         due_ms = record.due_ms(record.arrivals(self._around)[0])
+        if Letter("expired", 0) in record.fates[self._group].letters:
+            due_ms = 0  # it can expire before it is due, and a redrive makes it ready at once
         due = self._around.reaches(due_ms, record.send.invoke.time) if due_ms else 0
         return max(due, self._history.visible_from(record, self._group))
 

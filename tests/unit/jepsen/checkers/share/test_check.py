@@ -150,6 +150,11 @@ LEGAL = {
     "accepted": sent().take("a"),
     "released": held().ack("a", "release").take("b", 2),
     "lock expired": held().wait(LOCK_MS).take("b", 2).stay("a"),
+    "redriven before it is due": Story(has_dead_letters=True)
+    .send(delay_ms=60_000, expires_at=1)
+    .letter("expired", 0)
+    .redrive()
+    .take("a"),
     "session closed": held().take("b", 2),
     "acknowledged in a later session": held().fetch("a", offsets=(), session="2").ack("a"),
     "late but still held": held().wait(3 * LOCK_MS).ack("a"),
@@ -243,6 +248,10 @@ ILLEGAL = [
     ("share-delivery-count", released_twice().take("b", 3)),
     ("share-early", sent(delay_ms=500).wait(400).take("a")),
     ("share-early", sent(deliver_at=20_000).take("a")),
+    (
+        "share-unexplained",
+        Story(has_dead_letters=True).send(delay_ms=60_000, expires_at=1).letter("expired", 0).take("a"),
+    ),
     ("share-early", Story().clock(9_000, 100).wait(200).send(delay_ms=500).take("a")),
     ("share-early-retry", backing_off().take("b", 2)),
     ("share-early-retry", backing_off().reload().take("b", 2)),
