@@ -10,6 +10,8 @@ Invariants:
 3. If the log fails, the leader state is dropped, and rebuilt once all entries in flight are committed. An entry that
     the log merely refuses fails only the requests that wait for it, if the state machine can undo it.
 4. Entries are proposed in the order in which their results were made, even if encoding one yields to the event loop.
+5. An error that expels a member from its group waits until a quorum has confirmed this leader. One that was replaced
+    without knowing it has not seen the members and epochs of its successor.
 
 Source: Kafka's `CoordinatorRuntime`, for the idea.
 """
@@ -50,6 +52,13 @@ R = TypeVar("R")
 Operation = Callable[[M, C, Token, MachineContext], Result[R] | Steps[Result[R]]]
 """An unbound command method of a state machine, such as `GroupShard.join`."""
 
+EXPELLING: Final = (
+    ErrorCode.UNKNOWN_MEMBER_ID,
+    ErrorCode.GROUP_ID_NOT_FOUND,
+    ErrorCode.ILLEGAL_GENERATION,
+    ErrorCode.FENCED_MEMBER_EPOCH,
+    ErrorCode.FENCED_INSTANCE_ID,
+)
 _CACHED_KEY_LENGTH_MAX: Final = 255
 _ANSWERS_AT_ONCE: Final = 8
 """More responses than this are sent with yields to the event loop, because each is encoded and written to a socket."""
@@ -360,12 +369,21 @@ class Shard:
     def _answer(self, replies: Sequence[tuple[Token, object]]) -> None:
         answers = []
         for token, value in replies:
-            answers.append((self._due.pop(token), value))
+            if self.log is not None and getattr(value, "error", None) in EXPELLING:
+                read = self.log.read_index(applied=False)
+                read.add_done_callback(partial(self._on_confirmed, token, value))
+            else:
+                answers.append((self._due.pop(token), value))
         if len(answers) > _ANSWERS_AT_ONCE and not self._runtime.is_stopped:
             spawn(step for step in starmap(Deferred.resolve, answers))
             return
         for answer, value in answers:
             answer.resolve(value)
+
+    def _on_confirmed(self, token: Token, value: object, read: asyncio.Future[int]) -> None:
+        value = ErrorCode.NOT_COORDINATOR if read.exception() else value
+        if token in self._due:  # else `_drop` has answered
+            self._due.pop(token).resolve(value)
 
     def _lead(self) -> None:
         self._drop()

@@ -206,6 +206,7 @@ class CommitResult(NamedTuple):
     """The response to an offset commit: one error code per offset, in the order of the request."""
 
     errors: tuple[ErrorCode, ...]
+    error: ErrorCode = ErrorCode.NONE  # if the group refuses the member
 
 
 class CommittedOffset(NamedTuple):

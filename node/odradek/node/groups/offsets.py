@@ -77,7 +77,7 @@ class GroupOffsets:
         group = self._groups.get(command.group_id)
         error = self._check_commit(group, command)
         if error is not ErrorCode.NONE:
-            out.reply(token, CommitResult((error,) * len(command.offsets)))
+            out.reply(token, CommitResult((error,) * len(command.offsets), error))
             return
         is_member = command.member_id != NO_MEMBER_ID and command.transaction is None
         if isinstance(group, ClassicGroup) and is_member and group.is_in(STABLE, PREPARING):

@@ -460,6 +460,17 @@ async def test_a_read_is_confirmed_by_the_log_and_not_by_what_this_node_believes
         assert await answer is (ErrorCode.NOT_COORDINATOR if replaced else ErrorCode.NONE)
 
 
+async def test_an_error_that_awaits_the_quorum_is_dropped_with_the_leadership(start):
+    runtime, log = start(auto=False)
+    answer = write(runtime, GroupShard.join, join("unknown"))
+    await turn()
+    assert not answer.done
+    log.lose_leadership()
+    log.asked_ahead.set_result(7)
+    await turn()
+    assert answer.value is ErrorCode.NOT_COORDINATOR
+
+
 @in_virtual_time
 async def test_a_former_leader_reads_as_a_follower_for_a_second(start):
     runtime, log = start()

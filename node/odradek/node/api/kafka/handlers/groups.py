@@ -14,6 +14,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, collect, release, run
 from odradek.node.api.kafka.handlers.queue_ends import find_ends
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
+from odradek.node.coordinator.runtime import EXPELLING
 from odradek.node.groups import commands
 from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
 from odradek.node.groups.records import RebalanceRecord
@@ -216,10 +217,12 @@ def _synced(result: SyncResult | ErrorCode) -> SyncGroupResponse:
     return SyncGroupResponse(error_code=error, protocol_type=kind, protocol_name=name, assignment=assignment)
 
 
-def heartbeat(
+async def heartbeat(
     node: Node, context: RequestContext, request: HeartbeatRequest, version: int
 ) -> HeartbeatResponse:
-    return HeartbeatResponse(error_code=_heartbeat_error(node, _heartbeat_of(request)))
+    if (error := _heartbeat_error(node, command := _heartbeat_of(request))) in EXPELLING:
+        error = await node.coordinators.shard(request.group_id).confirm() or _heartbeat_error(node, command)
+    return HeartbeatResponse(error_code=error)
 
 
 def _heartbeat_of(asked: HeartbeatRequest) -> commands.MemberHeartbeat:
@@ -417,8 +420,8 @@ def heartbeat_fast_path(node: Node, route: SessionRoute) -> FastPath:
         if access.is_enabled and not access.fast_path_allows(route.api, route.context, last[1].group_id):
             return None
         error = _heartbeat_error(node, last[1])
-        if error is ErrorCode.NOT_COORDINATOR:
-            return None  # a broker may pass it on to a coordinator that is only a controller
+        if error is ErrorCode.NOT_COORDINATOR or error in EXPELLING:
+            return None  # the general path forwards it to a controller, or asks the quorum
         reply = Reply(route, correlation_id)
         reply.buffers = (answer.pack(answer.size - 4, correlation_id, error),)
         return reply

@@ -12,9 +12,11 @@ from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.requests.context import Stamp
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.classic_group import HeartbeatRequest
 from odradek.proto.kafka.messages.consumer_group import (
     ConsumerGroupHeartbeatRequest,
 )
+from odradek.raft.ports import NotLeaderError
 from odradek.raft.store.wal import Wal
 from odradek.testing.clock import AdvancedServer
 from odradek.testing.kafka_faults import KafkaFaults
@@ -172,6 +174,37 @@ async def test_bad_input_gets_kafkas_code_and_changes_nothing(start):
     for request, expected in BAD_INPUT:
         assert error_of(await send(kafka, request)) == expected, repr(request)[:500]
         assert await state() == before, repr(request)[:500]
+
+
+async def test_a_replaced_coordinator_expels_no_member(start, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)  # it drops the fast paths
+    kafka = await start()
+    await kafka.create("t")
+    await send(kafka, join(CONSUMER, member_id="m", instance_id="i"))
+    classic = {"group_id": "k", "member_id": "m", "generation_id": 1}
+    refused = [
+        (beat(CONSUMER, 9), "FENCED_MEMBER_EPOCH"),
+        (beat(CONSUMER, 9, member_id="next", instance_id="i"), "FENCED_INSTANCE_ID"),
+        (beat(STREAMS, 9), "GROUP_ID_NOT_FOUND"),
+        (commit("OFFSET_COMMIT", 9, "c", 9, "next"), "UNKNOWN_MEMBER_ID"),
+        (("SYNC_GROUP", classic | {"version": 3}), "UNKNOWN_MEMBER_ID"),
+        (("HEARTBEAT", classic), "UNKNOWN_MEMBER_ID"),
+    ]
+
+    def no_quorum(**_):
+        read = asyncio.Future()
+        read.set_exception(NotLeaderError(None))
+        return read
+
+    for request, expected in refused:
+        assert error_of(await send(kafka, request)) == expected, request
+    for shard in kafka.node.coordinators.state_machines():
+        monkeypatch.setattr(shard.log, "read_index", no_quorum)
+    for request, _ in refused:
+        assert error_of(await send(kafka, request)) == "NOT_COORDINATOR", request
+    with closing(await KafkaStream.open(kafka.broker.bootstrap_servers)) as stream:
+        for _ in range(3):
+            assert error_of(await stream.ask(HeartbeatRequest(**classic))) == "NOT_COORDINATOR"
 
 
 async def test_groups_are_listed_by_type_and_state(kafka):
