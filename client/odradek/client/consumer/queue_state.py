@@ -114,7 +114,7 @@ class QueueConsumerState:
 
     @property
     def results(self) -> list[SettlementResult]:
-        """Those of the settlements that no node has answered."""
+        """The futures of the settlements that no node has answered."""
         return [lock.result for lock in self._locks.values() if lock.result is not None]
 
     @property

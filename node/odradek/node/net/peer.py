@@ -281,7 +281,7 @@ class Peers:
             self.give_back(node_id, connection)
 
     async def borrow(self, node_id: int) -> PeerConnection:
-        """Return a connection that nobody else uses until `give_back`. Raises PeerUnavailableError."""
+        """Take a connection out of the pool until `give_back`, or open one. Raises PeerUnavailableError."""
         address = self._resolve(node_id)
         if address is None:
             raise PeerNotReachedError(f"node {node_id} has not registered an address")

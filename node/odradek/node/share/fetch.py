@@ -64,13 +64,13 @@ class ShareRequest:
         self.on_answer: Callable[[], None] | None = None
         """Called when the request is over, unless it was abandoned."""
         self.failure: ShareError | None = None
-        """That of the whole request."""
+        """The top-level error of the response."""
         self.answered: dict[PartitionKey, AcquiredBatches | None] = {}
         """The partitions of the response, with their records."""
         self.remarks: dict[PartitionKey, ShareRemark] = {}
         self.lock_ms = 0
         self.batch_size: int | None = None
-        """That of a fetch which acquires whole batches."""
+        """The request's `BatchSize` in the mode `batch_optimized`, and None in `record_limit`."""
         self._shares = shares
         self._acls = shares.acls if shares.access.is_enabled else None
         self._readable = readable

@@ -194,19 +194,12 @@ class OpenRecords:
             for span in self.overlapping(first, end):
                 deliveries = span.deliveries - (span.state == ACQUIRED)
                 holder = span.member_id if span.state == ACQUIRED and span.lease else ""
-                fields = (
-                    span.lane,
-                    deliveries,
-                    span.due_ms,
-                    span.is_redriven,
-                    span.reason,
-                    holder,
-                    span.suspicion,
-                )
+                schedule = span.lane, deliveries, span.due_ms, span.is_redriven
+                fields = schedule, span.reason, holder, span.suspicion
                 if fields != before or ranges[-1].end != span.first:
                     ranges.append(one := ShareRange(first=max(span.first, first)))
-                    one.lane, one.deliveries, one.due_ms, one.is_redriven = fields[:4]
-                    one.reason, one.holder, one.suspicion = fields[4:]
+                    one.lane, one.deliveries, one.due_ms, one.is_redriven = schedule
+                    one.reason, one.holder, one.suspicion = fields[1:]
                 ranges[-1].end, before = min(span.end, end), fields
         return cleared, ranges
 

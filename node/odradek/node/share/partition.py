@@ -64,7 +64,7 @@ _BUSY_MS: Final = 20
 _KEPT_MS: Final = 1_000
 """How long batches stay in memory for the next fetch, at most."""
 _EMPTY_MS: Final = 100
-"""How long new fetches rely on an earlier look that found nothing. The wall clock may jump meanwhile."""
+"""How long a partition counts as empty after a fetch has found nothing. The wall clock may jump meanwhile."""
 _WATCHER_MS: Final = 10
 """How long a watcher that was woken has to fetch its record, before the next one is woken."""
 _ATTEMPTS: Final = range(4)
@@ -123,7 +123,7 @@ class SharePartition:
         self.owned_until_ms = 0
         """A fetch that arrives later gets no records before the coordinator has confirmed the owner again."""
         self.empty_until_ms = 0
-        """Until then a fetch may park here without a look. All that would wake a parked fetch resets it."""
+        """Until this time, a fetch parks without trying to acquire. Each event that wakes parked fetches resets it."""
         self.absent: set[str] = set()
         """The members with stored locks and no request since the load."""
         self.dead_letters = DeadLetters(ports, group_id, partition, self.stored)
@@ -139,7 +139,7 @@ class SharePartition:
         """Locks do not count the pauses of this node, but its ownership must."""
         self._used_ms = self._checked_ms = self._timer.monotonic_ms()
         self._view = self._now()  # the last result of `view`
-        self._seen: object = None  # what that was made of
+        self._seen: object = None  # the inputs of `_view`
         self._owner = self._version = 0
         self._streams: set[str] = set()
         self._accepted: AcceptedRecords  # set with `queue`
@@ -427,7 +427,7 @@ class SharePartition:
         return arrived_ms < self.owned_until_ms and now_ms < self._confirmed_ms + SLOW_CONFIRMATION_MS
 
     def has_not_grown(self) -> bool:
-        """Whether the last look has seen the whole log. `on_change` may come a turn later."""
+        """Whether the last `view` reaches the high watermark. `on_change` may come a turn later."""
         return self._view.end_offset == self.partition.log.offsets.high_watermark
 
     def has_records(self, member_id: str, now_ms: int, risk_max: int = FURTHER_RETRIAL) -> bool:

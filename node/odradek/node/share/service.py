@@ -36,9 +36,9 @@ class ShareService:
         sessions_max = int(str(ports.config().value("group.share.max.share.sessions")))
         self.sessions = ShareSessions(sessions_max, self.close_session)
         self.deadlines: Deadlines[Callable[[], None]] = Deadlines()
-        """What the parked fetches want to have called, and when."""
+        """The timeout callbacks of parked fetches."""
         self.unsent: dict[Callable[[], None], int] = {}
-        """The same for the fetches that hold records during a store. They are few, and rarely due."""
+        """Callbacks that release the records of a fetch whose acknowledgements are slow to store, with deadlines."""
         self.timer = ports.new_timer(self._on_due)
         self._is_stopped = False
 

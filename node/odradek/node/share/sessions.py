@@ -84,9 +84,8 @@ class ShareSessions:
         group_id, member_id, epoch = request.group_id, request.member_id, request.share_session_epoch
         session = self._sessions.get((group_id, member_id))
         if request.is_unordered:
-            if session is None and 0 < request.stream_number < self._last_streams.get(
-                (group_id, member_id), 0
-            ):
+            last_stream = self._last_streams.get((group_id, member_id), 0)
+            if session is None and 0 < request.stream_number < last_stream:
                 raise ShareError(ErrorCode.FENCED_INSTANCE_ID, "The worker has opened a later stream.")
             session = session or self._open(group_id, member_id, None, now_ms)
         elif session is not None and session.stream_number:

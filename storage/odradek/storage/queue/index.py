@@ -77,7 +77,7 @@ class QueueIndex:
         self.lanes: Mapping[int, int] = {}
         """The lanes in use, each with the offset after its last record."""
         self.has_expiries = False
-        """False if no indexed record ever expires. These three are those of `_runs`."""
+        """False if no indexed record ever expires. `_step` copies this and the two fields above from `_runs`."""
 
     @property
     def runs(self) -> Sequence[IndexRun]:

@@ -52,7 +52,7 @@ class Runs:
         self.all: list[IndexRun] = []
         self.lanes: dict[int, int] = {}
         self.gaps: dict[int, tuple[int, int]] = {}
-        """For each lane, offsets (first, end) without a record of it. All from there to its last record are its."""
+        """For each lane, the last range (first, end) without its records. Its later records are consecutive."""
         self.orders: dict[int, DueOrder] = {}
         self.has_expiries = False
         self.growing: IndexRun | None = None

@@ -59,9 +59,8 @@ def room_of(segment: Segment, config: LogConfig, jitter_ms: int) -> tuple[int, i
     first = segment.first_timestamp
     if first is None or first < 0:
         return 0, 0
-    entries_left = config.segment_index_bytes // TIME_ENTRY_SIZE - max(
-        len(segment.offsets), len(segment.times)
-    )
+    entries = max(len(segment.offsets), len(segment.times))
+    entries_left = config.segment_index_bytes // TIME_ENTRY_SIZE - entries
     room = min(
         config.segment_bytes - segment.size,
         MAX_RELATIVE_OFFSET - segment.next_offset + segment.base_offset,

@@ -75,7 +75,7 @@ class _LeaderSession:
     node_id: int
     partitions: list[PartitionId] = field(default_factory=list)
     topics: list[ShareFetchRequest.FetchTopic] = field(default_factory=list)
-    """The same partitions, as each request names them."""
+    """The partitions in the form of a ShareFetch, built once for all requests."""
     is_ready: bool = False
     """The leader has said that it has records, or has filled the last acquisition."""
     retry_at_s: float = 0.0
