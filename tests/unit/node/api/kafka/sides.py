@@ -28,7 +28,7 @@ class Side(World):
         self.topics.known["t"].partitions = [Place(replicas=(1, 2))] * 2
         self.topics.known[LONG_NAME] = Topic(LONG_NAME, b"n" * 16)
         self.written, self.handled = [], Counter()
-        shard = SimpleNamespace(heartbeat=lambda command, now_ms: len(repr(command)))
+        shard = SimpleNamespace(heartbeat=lambda command, now_ms: 1000 + len(repr(command)))  # no real error
         self.node.coordinators = SimpleNamespace(read=lambda *_: shard, monotonic_ms=int)
         self.routes = {
             api.key: Route(

@@ -217,12 +217,14 @@ def _synced(result: SyncResult | ErrorCode) -> SyncGroupResponse:
     return SyncGroupResponse(error_code=error, protocol_type=kind, protocol_name=name, assignment=assignment)
 
 
-async def heartbeat(
-    node: Node, context: RequestContext, request: HeartbeatRequest, version: int
-) -> HeartbeatResponse:
-    if (error := _heartbeat_error(node, command := _heartbeat_of(request))) in EXPELLING:
-        error = await node.coordinators.shard(request.group_id).confirm() or _heartbeat_error(node, command)
-    return HeartbeatResponse(error_code=error)
+def heartbeat(node: Node, context: RequestContext, request: HeartbeatRequest, version: int) -> Any:
+    async def confirmed() -> HeartbeatResponse:
+        if await node.coordinators.shard(request.group_id).confirm():
+            return HeartbeatResponse(error_code=ErrorCode.NOT_COORDINATOR)  # clients fail on LOAD_IN_PROGRESS
+        return HeartbeatResponse(error_code=_heartbeat_error(node, command))
+
+    error = _heartbeat_error(node, command := _heartbeat_of(request))
+    return confirmed() if error in EXPELLING else HeartbeatResponse(error_code=error)
 
 
 def _heartbeat_of(asked: HeartbeatRequest) -> commands.MemberHeartbeat:

@@ -178,13 +178,16 @@ async def test_bad_input_gets_kafkas_code_and_changes_nothing(start):
 
 async def test_a_replaced_coordinator_expels_no_member(start, monkeypatch):
     monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)  # it drops the fast paths
-    kafka = await start()
+    kafka = await start({"group.consumer.max.size": "1"})
     await kafka.create("t")
     await send(kafka, join(CONSUMER, member_id="m", instance_id="i"))
     classic = {"group_id": "k", "member_id": "m", "generation_id": 1}
     refused = [
         (beat(CONSUMER, 9), "FENCED_MEMBER_EPOCH"),
         (beat(CONSUMER, 9, member_id="next", instance_id="i"), "FENCED_INSTANCE_ID"),
+        (beat(CONSUMER, 9, member_id="next"), "GROUP_MAX_SIZE_REACHED"),
+        (join(CONSUMER, instance_id="i"), "UNRELEASED_INSTANCE_ID"),
+        (commit("OFFSET_COMMIT", 9, "c", 9), "STALE_MEMBER_EPOCH"),
         (beat(STREAMS, 9), "GROUP_ID_NOT_FOUND"),
         (commit("OFFSET_COMMIT", 9, "c", 9, "next"), "UNKNOWN_MEMBER_ID"),
         (("SYNC_GROUP", classic | {"version": 3}), "UNKNOWN_MEMBER_ID"),
