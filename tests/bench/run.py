@@ -51,7 +51,7 @@ SUITES = {
 _SYSTEMS = {"odradek": ODRADEK, "kafka": KAFKA, "flushing": FLUSHING, "nats": NATS, "rabbitmq": RABBITMQ}
 _QUEUE_RIVALS = {NATS: Nats, RABBITMQ: RabbitMq}
 _WARM_SHARE, _WARM_UP_STEP_S = 0.1, 10
-_LONGEST_WARM_UP_S = {1: 60, 3: 120}
+_LONGEST_WARM_UP_S = {1: 60, 3: 600}
 """By the number of JVMs, which share the cores."""
 _QUIET_SHARE, _QUIET_S, _LONGEST_WAIT_S = 0.7, 0.2, 2
 
