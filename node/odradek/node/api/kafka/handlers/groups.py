@@ -219,11 +219,11 @@ def _synced(result: SyncResult | ErrorCode) -> SyncGroupResponse:
 
 def heartbeat(node: Node, context: RequestContext, request: HeartbeatRequest, version: int) -> Any:
     async def confirmed() -> HeartbeatResponse:
-        if await node.coordinators.shard(request.group_id).confirm():
-            return HeartbeatResponse(error_code=ErrorCode.NOT_COORDINATOR)  # clients fail on LOAD_IN_PROGRESS
-        return HeartbeatResponse(error_code=_heartbeat_error(node, command))
+        shard = node.coordinators.shard(request.group_id)
+        failure = await shard.confirm() or shard.error  # may be LOAD_IN_PROGRESS, on which clients give up
+        return HeartbeatResponse(error_code=ErrorCode.NOT_COORDINATOR if failure else error)
 
-    error = _heartbeat_error(node, command := _heartbeat_of(request))
+    error = _heartbeat_error(node, _heartbeat_of(request))
     return confirmed() if error in EXPELLING else HeartbeatResponse(error_code=error)
 
 

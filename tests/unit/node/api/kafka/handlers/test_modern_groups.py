@@ -1,6 +1,7 @@
 import asyncio
 from contextlib import closing
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 from tests.support.clients.kafka_errors import errors_in
@@ -208,6 +209,9 @@ async def test_a_replaced_coordinator_expels_no_member(start, monkeypatch):
     with closing(await KafkaStream.open(kafka.broker.bootstrap_servers)) as stream:
         for _ in range(3):
             assert error_of(await stream.ask(HeartbeatRequest(**classic))) == "NOT_COORDINATOR"
+    reloading = AsyncMock(return_value=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    monkeypatch.setattr(kafka.node.coordinators.shard("k"), "confirm", reloading)
+    assert error_of(await kafka.ask("HEARTBEAT", **classic)) == "NOT_COORDINATOR"
 
 
 async def test_groups_are_listed_by_type_and_state(kafka):
