@@ -278,6 +278,8 @@ class SharePartition:
         return update
 
     def on_sent(self) -> None:
+        if self.error:  # closed since the update was sent, a turn ago
+            return
         due, self.while_storing, now_ms = self.while_storing, [], self._timer.monotonic_ms()
         for work in due:
             work(now_ms)

@@ -673,6 +673,18 @@ async def test_an_unsent_record_loses_no_delivery_with_its_session(indexed, monk
     assert is_abandoned or not (await poll).responses[0].partitions[0].acquired_records
 
 
+async def test_a_partition_may_close_in_the_turn_that_sends_its_update(indexed):
+    await make_queue(indexed)
+    await publish(indexed, {})
+    assert await ShareMember(indexed).offsets() == [0]
+    (led,) = indexed.node.shares.groups["q"].partitions.values()
+    loop, problems, stored = asyncio.get_running_loop(), [], led.stored()
+    loop.set_exception_handler(lambda _, problem: problems.append(problem))
+    loop.call_soon(led.close, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    assert await stored.wait() is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert not problems
+
+
 async def test_the_largest_session_gives_way_when_all_have_too_many_partitions(indexed, monkeypatch):
     monkeypatch.setattr(sessions, "_PARTITIONS_MAX", 10)
     await make_queue(indexed)
