@@ -82,8 +82,9 @@ bench-queues: $(VENV)/.installed-test ## the same as make bench SUITE=queues: be
 
 ### Maintenance
 
-generate: $(VENV)/.installed-test ## generate the Python modules from the .proto files
+generate: $(VENV)/.installed-test ## generate the Python modules from the .proto files, and the references of the manual
 	$(PY) proto/tools/compile_protos.py
+	$(PY) -m scripts.reference
 
 # It needs only uv, because the old versions may no longer fit pyproject.toml.
 upgrade: $(VENV)/.python ## renew the locked versions in constraints.txt (ARGS="-P ruff": of one package)

@@ -10,7 +10,7 @@ voters: 3
 # It cannot be changed later.
 separateRoles: false
 
-# Settings of all nodes, as in docs/reference/settings.md. A change restarts the pods one by one. They are in a
+# Settings of all nodes, as in docs/operate/configuration.md. A change restarts the pods one by one. They are in a
 # ConfigMap, so put no passwords here. Quote a number of more than 15 digits, which Helm would round.
 settings:
   default.replication.factor: 3

@@ -1,21 +1,17 @@
 """The documentation says what the code does."""
 
 import ast
-import importlib.util
 import re
 
+from scripts import reference
 from tests.support.places import ROOT
 
 from odradek.jepsen.nemesis.kinds import KINDS
 
 
-def test_the_tables_of_settings_and_apis_are_made_from_the_code() -> None:
-    spec = importlib.util.spec_from_file_location("doc_tables", ROOT / "node" / "tools" / "doc_tables.py")
-    assert spec is not None and spec.loader is not None
-    doc_tables = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(doc_tables)
-    for page, text in doc_tables.pages().items():
-        assert page.read_text(encoding="utf-8") == text, "run: python node/tools/doc_tables.py"
+def test_the_references_are_those_of_the_code() -> None:
+    stale = [page.name for page, text in reference.pages().items() if page.read_text("utf-8") != text]
+    assert not stale, "run: make generate"
 
 
 def test_every_kind_of_fault_is_in_the_readme_of_jepsen_lite() -> None:

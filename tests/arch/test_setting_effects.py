@@ -62,7 +62,7 @@ def test_a_test_that_is_referred_to_exists(test):
 
 
 def test_the_manual_lists_just_the_settings_without_effect():
-    page = (ROOT / "docs/reference/settings.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/operate/configuration.md").read_text(encoding="utf-8")
     rows = re.findall(r"^\| (topic|group|broker)s \|(.*?)\|", page, re.MULTILINE)
     patterns = [(kind, pattern) for kind, names in rows for pattern in re.findall("`(.*?)`", names)]
     listed = {

@@ -1,4 +1,4 @@
-"""Follows a page of the documentation as a reader would: `python -m tests.docs.follow docs/reference/cli.md`.
+"""Follows a page of the documentation as a reader would: `python -m tests.docs.follow docs/use/command-line.md`.
 
 The commands run as they stand, in a copy of the checkout, and with the ports that they name: on Linux the program gives
 itself a network of its own, so that they are free. The pages in `WHOLE` are followed to their end, others to
@@ -29,7 +29,7 @@ from pathlib import Path
 from tests.support.markdown import Block, blocks
 from tests.support.places import ROOT
 
-WHOLE = ("docs/use/schemas.md", "README.md", "docs/queues.md", "docs/secure/security.md")
+WHOLE = ("docs/use/schemas.md", "README.md", "docs/use/queues.md", "docs/secure/security.md")
 #: What the tests themselves run in.
 SKIPPED = "make test"
 STARTS_NODES = re.compile(r"(make start|make cluster|odradek start)\b")

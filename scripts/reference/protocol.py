@@ -1,21 +1,12 @@
-"""Writes the tables of docs/ that repeat the code: served APIs, and settings. `python node/tools/doc_tables.py`.
+"""Writes the tables of Kafka's APIs in docs/reference/protocol.md."""
 
-Not shipped. `tests/arch/test_documents.py` fails when a page has another table.
-"""
-
-from __future__ import annotations
-
-import re
-import sys
-from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from scripts.reference.markdown import DOCS, table, with_tables
+
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.config.definitions import broker_definition, broker_names
 from odradek.proto.kafka.api import APIS, ApiKey, request_class, versions
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
-_OF_KAFKA = r" \(Apache Kafka: (\d+)\)"
 _API_COLUMNS = 3
 _WHY_NOT_SERVED = {
     "Kafka's brokers store the state of share groups with them. Here the group's coordinator stores it, and there is no"
@@ -38,10 +29,6 @@ _WHY_NOT_SERVED = {
 """The keys of Kafka that clients cannot use, by reason."""
 
 
-def _table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    return "".join(f"| {' | '.join(row)} |\n" for row in (head, ["---"] * len(head), *rows))
-
-
 def api_table() -> str:
     """Key, name and versions, three APIs a row."""
     cells: list[tuple[str, str, str]] = []
@@ -53,7 +40,7 @@ def api_table() -> str:
     height = -(-len(cells) // _API_COLUMNS)
     cells += [("", "", "")] * (height * _API_COLUMNS - len(cells))
     rows = [[text for cell in cells[row::height] for text in cell] for row in range(height)]
-    return _table(["key", "API", "versions"] * _API_COLUMNS, rows)
+    return table(["key", "API", "versions"] * _API_COLUMNS, rows)
 
 
 def unserved_table() -> str:
@@ -74,50 +61,9 @@ def unserved_table() -> str:
         return f"{key} {APIS[key].name} ({high if low == high else f'{low}-{high}'})"
 
     rows = [(", ".join(map(named, keys)), reason) for reason, keys in _WHY_NOT_SERVED.items()]
-    return _table(("Key, API and versions", "Why"), rows)
-
-
-def _settings() -> Iterator[tuple[str, str, str]]:
-    """Name, default and description."""
-    for name in broker_names():
-        definition = broker_definition(name)
-        assert definition is not None
-        yield f"`{name}`", definition.value.default or "", definition.value.documentation
-
-
-def other_defaults() -> str:
-    rows = [
-        (name, default, match[1], re.sub(_OF_KAFKA, "", text))
-        for name, default, text in _settings()
-        if (match := re.search(_OF_KAFKA, text))
-    ]
-    return _table(("Setting", "Odradek", "Apache Kafka", "Meaning"), rows)
-
-
-def own_settings() -> str:
-    return _table(
-        ("Setting", "Default", "Meaning"), [row for row in _settings() if row[0].startswith("`odradek.")]
-    )
+    return table(("Key, API and versions", "Why"), rows)
 
 
 def pages() -> dict[Path, str]:
-    """The pages with the tables between their marks."""
-    made: dict[Path, str] = {}
-    for file, name, table in (
-        ("reference/protocol.md", "api-table", api_table()),
-        ("reference/protocol.md", "unserved-table", unserved_table()),
-        ("reference/settings.md", "other-defaults", other_defaults()),
-        ("reference/settings.md", "own-settings", own_settings()),
-    ):
-        page = DOCS / file
-        text = made.get(page) or page.read_text(encoding="utf-8")
-        begin, end = f"<!-- {name}:begin -->\n", f"<!-- {name}:end -->\n"
-        head, _, rest = text.partition(begin)
-        made[page] = f"{head}{begin}{table}{end}{rest.partition(end)[2]}"
-    return made
-
-
-if __name__ == "__main__":
-    for page, text in pages().items():
-        page.write_text(text, encoding="utf-8")
-    sys.stdout.write("the tables are up to date\n")
+    page = DOCS / "reference" / "protocol.md"
+    return {page: with_tables(page, {"api-table": api_table(), "unserved-table": unserved_table()})}
