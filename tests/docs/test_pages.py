@@ -38,6 +38,7 @@ FOR_READING = [
     "docs/benchmarks.md",
     "docs/operate/upgrades.md",
     "docs/reference/protocol.md",
+    "docs/reference/python.md",
     "docs/start/coming-from-kafka.md",
     "docs/start/concepts.md",
     "docs/use/workers.md",
