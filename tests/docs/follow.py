@@ -1,11 +1,12 @@
 """Follows a page of the documentation as a reader would: `python -m tests.docs.follow docs/use/command-line.md`.
 
 The commands run as they stand, in a copy of the checkout, and with the ports that they name: on Linux the program gives
-itself a network of its own, so that they are free. The pages in `WHOLE` are followed to their end, others to
-their second heading.
+itself a network of its own, so that they are free. The pages in `WHOLE` and those of the course are followed to their
+end, others to their second heading. Several pages are followed one after another, in one directory and on one node.
 
 * `sh`: bash runs the block, and every command has to succeed. A block that ends with the start of nodes leaves them
   running until the next start. `kill -9 PID` kills node 1 of `make cluster`, which clients ask by default.
+  `PID1` and `PID2` name a node by its number.
 * `text` directly behind it: the output of that block. `...` stands for any text, on a line of its own for any lines.
 * A block that ends with `odradek worker` gets Ctrl-C when it has printed the `text` behind it.
 * Any other block that begins with a comment such as `# orders.py` is saved under that name.
@@ -30,6 +31,7 @@ from tests.support.markdown import Block, blocks
 from tests.support.places import ROOT
 
 WHOLE = ("docs/use/schemas.md", "README.md", "docs/use/queues.md", "docs/secure/security.md")
+COURSE = "docs/course/"
 #: What the tests themselves run in.
 SKIPPED = "make test"
 STARTS_NODES = re.compile(r"(make start|make cluster|odradek start)\b")
@@ -80,14 +82,22 @@ class Reader:
 
     def run(self, script: str) -> str:
         """The output of a block of commands."""
-        if pid := self._nodes and re.search(r"\n  node1 .* pid (\d+)", self._log.read_text()):
-            script = script.replace("kill -9 PID", f"kill -9 {pid[1]}")
+        script = re.sub(r"(?<=kill -9 )PID(\d?)", lambda found: self._pid(found[1] or "1"), script)
         lines = [line for line in script.splitlines() if not line.startswith(SKIPPED)]
         start = lines.pop() if lines and STARTS_NODES.match(lines[-1]) else None
         output = self._bash("\n".join(lines)) if lines else ""
         if start is not None:
             self.start(start)
         return output
+
+    @property
+    def has_nodes(self) -> bool:
+        return self._nodes is not None
+
+    def _pid(self, node: str) -> str:
+        found = re.search(rf"\n  node{node} .* pid (\d+)", self._log.read_text())
+        assert found, f"`make cluster` has not started node {node}"
+        return found[1]
 
     def _bash(self, script: str) -> str:
         command = f"set -eo pipefail\n. ./.environment\n{script}\nexport -p > .environment"
@@ -145,7 +155,8 @@ class Reader:
 
 
 def first_blocks(page: str) -> list[Block]:
-    return list(blocks((ROOT / page).read_text(encoding="utf-8"), whole=page in WHOLE))
+    whole = page in WHOLE or page.startswith(COURSE)
+    return list(blocks((ROOT / page).read_text(encoding="utf-8"), whole=whole))
 
 
 def follow(page: str, reader: Reader) -> None:
@@ -155,8 +166,8 @@ def follow(page: str, reader: Reader) -> None:
         raise AssertionError(f"{page} has no command where its reader begins")
     if page not in ("README.md", "docs/start/install.md"):  # the others rely on these two
         reader.run(". .venv/bin/activate")
-        if not STARTS_NODES.match(commands[0].splitlines()[-1]):
-            reader.start("make start")
+        if not reader.has_nodes and not STARTS_NODES.match(commands[0].splitlines()[-1]):
+            reader.start("make start DATA=data/course" if page.startswith(COURSE) else "make start")
     output = ""
     for at, (language, text) in enumerate(found):
         name = FILE_NAME.match(text)
@@ -170,7 +181,7 @@ def follow(page: str, reader: Reader) -> None:
             (reader.folder / name[1]).write_text(text, encoding="utf-8")
 
 
-def main(page: str) -> None:
+def main(pages: list[str]) -> None:
     # Else the page's own `make start` would install the copy, which is deleted afterwards.
     subprocess.run(["make", "--silent", ".venv/.installed"], cwd=ROOT, check=True)
     # A child tries first: Ubuntu lets a user enter a namespace, but not bring its interface up.
@@ -182,10 +193,11 @@ def main(page: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
         reader = Reader(Path(folder) / "odradek")
         try:
-            follow(page, reader)
+            for page in pages:
+                follow(page, reader)
         finally:
             reader.stop()
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(sys.argv[1:])
