@@ -2,9 +2,11 @@
 
 from pathlib import Path
 
-from scripts.reference import protocol, python, settings
+from scripts.reference import cli, grpc, protocol, python, settings
 
 
 def pages() -> dict[Path, str]:
     """The text that each page should have."""
-    return {page: text for part in (protocol, python, settings) for page, text in part.pages().items()}
+    return {
+        page: text for part in (cli, grpc, protocol, python, settings) for page, text in part.pages().items()
+    }

@@ -37,6 +37,8 @@ FOR_READING = [
     "docs/README.md",
     "docs/benchmarks.md",
     "docs/operate/upgrades.md",
+    "docs/reference/cli.md",
+    "docs/reference/grpc.md",
     "docs/reference/protocol.md",
     "docs/reference/python.md",
     "docs/start/coming-from-kafka.md",

@@ -1,0 +1,140 @@
+"""Writes docs/reference/grpc.md from the .proto files of `odradek.v1` and their comments."""
+
+import re
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from google.protobuf.descriptor_pb2 import (
+    DescriptorProto,
+    EnumDescriptorProto,
+    FieldDescriptorProto,
+    FileDescriptorProto,
+    FileDescriptorSet,
+    ServiceDescriptorProto,
+)
+from grpc_tools import protoc
+from scripts.reference.markdown import DOCS, escaped, table, title
+
+_PROTO = DOCS.parent / "proto"
+_INTRODUCTION = """\
+This page describes every service and message of the package `odradek.v1`. [gRPC](../use/grpc.md) shows how to generate
+a client and use it, and [Concepts](../start/concepts.md) explains terms such as partition, offset and replica.
+
+Errors are written as the gRPC status code, followed by Odradek's more specific reason in parentheses. Fields whose names
+end in `_ms` are in milliseconds. Unix time counts from 1970-01-01 UTC.
+"""
+_FIRST = ("RecordService", "QueueService", "TopicService", "GroupService")
+
+#: The compiler locates a comment by the field numbers and indexes that lead to its element in the file's descriptor.
+Location = tuple[int, ...]
+
+
+def _compile() -> list[FileDescriptorProto]:
+    sources = sorted(path.relative_to(_PROTO).as_posix() for path in _PROTO.glob("odradek/v1/*.proto"))
+    with tempfile.TemporaryDirectory() as directory:
+        output = Path(directory, "descriptors")
+        if protoc.main(["protoc", f"-I{_PROTO}", "--include_source_info", f"-o{output}", *sources]):
+            raise SystemExit("protoc rejected the .proto files")
+        return list(FileDescriptorSet.FromString(output.read_bytes()).file)
+
+
+def _link(type_name: str) -> str:
+    name = type_name.removeprefix(".odradek.v1.")
+    return f"[{name}](#{name.lower().replace('.', '')})"
+
+
+def _type(field: FieldDescriptorProto, message: DescriptorProto) -> str:
+    for entry in message.nested_type:
+        if entry.options.map_entry and field.type_name.endswith(f".{entry.name}"):
+            return f"map from {' to '.join(_type(part, entry) for part in entry.field)}"
+    scalar = FieldDescriptorProto.Type.Name(field.type).removeprefix("TYPE_").lower()
+    name = _link(field.type_name) if field.type_name else scalar
+    if field.proto3_optional:
+        return f"optional {name}"
+    if field.HasField("oneof_index"):
+        return f"{name} (oneof `{message.oneof_decl[field.oneof_index].name}`)"
+    return f"repeated {name}" if field.label == field.LABEL_REPEATED else name
+
+
+class _File:
+    """Formats the definitions of one .proto file, as blocks of Markdown."""
+
+    def __init__(self, file: FileDescriptorProto) -> None:
+        self._file = file
+        self._comments = {
+            tuple(one.path): "\n".join(
+                [*one.leading_detached_comments, one.leading_comments, one.trailing_comments]
+            )
+            for one in file.source_code_info.location
+        }
+
+    def comment(self, at: Location) -> str:
+        text = re.sub(r"(?m)^ ", "", self._comments.get(at, "")).strip()
+        text = re.sub(r"(`[^`]*`)|\b[A-Z]+(?:_[A-Z0-9]+)+\b", lambda found: found[1] or f"`{found[0]}`", text)
+        return re.sub(r"docs/([\w/-]+\.md(?:#[\w-]+)?)", r"[\g<0>](../\1)", escaped(text))
+
+    def blocks(self) -> Iterator[str]:
+        for index, service in enumerate(self._file.service):
+            yield from self._service(service, (self._file.SERVICE_FIELD_NUMBER, index))
+        yield f"## Messages in {Path(self._file.name).name}"
+        for index, message in enumerate(self._file.message_type):
+            yield from self._message(message, "", (self._file.MESSAGE_TYPE_FIELD_NUMBER, index))
+        for index, enum in enumerate(self._file.enum_type):
+            yield from self._enum(enum, "", (self._file.ENUM_TYPE_FIELD_NUMBER, index))
+
+    def _service(self, service: ServiceDescriptorProto, at: Location) -> Iterator[str]:
+        yield from (f"## {service.name}", self.comment(at))
+        for index, method in enumerate(service.method):
+            request = "a stream of " * method.client_streaming + _link(method.input_type)
+            response = "a stream of " * method.server_streaming + _link(method.output_type)
+            yield f"### {service.name}.{method.name}"
+            yield self.comment((*at, service.METHOD_FIELD_NUMBER, index))
+            yield f"`{method.name}` takes {request} and returns {response}."
+
+    def _message(self, message: DescriptorProto, scope: str, at: Location) -> Iterator[str]:
+        name = scope + message.name
+        yield from (f"### {name}", self.comment(at))
+        for index in range(len(message.oneof_decl)):
+            yield self.comment((*at, message.ONEOF_DECL_FIELD_NUMBER, index))
+        rows = [
+            (f"`{field.name}`", _type(field, message), self.comment((*at, message.FIELD_FIELD_NUMBER, index)))
+            for index, field in enumerate(message.field)
+        ]
+        yield table(("Field", "Type", "Meaning"), rows) if rows else "This message has no fields."
+        for index, nested in enumerate(message.nested_type):
+            if not nested.options.map_entry:
+                yield from self._message(nested, f"{name}.", (*at, message.NESTED_TYPE_FIELD_NUMBER, index))
+        for index, enum in enumerate(message.enum_type):
+            yield from self._enum(enum, f"{name}.", (*at, message.ENUM_TYPE_FIELD_NUMBER, index))
+
+    def _enum(self, enum: EnumDescriptorProto, scope: str, at: Location) -> Iterator[str]:
+        rows = [
+            (f"`{value.name}`", str(value.number), self.comment((*at, enum.VALUE_FIELD_NUMBER, index)))
+            for index, value in enumerate(enum.value)
+        ]
+        yield from (f"### {scope}{enum.name}", self.comment(at), table(("Value", "Number", "Meaning"), rows))
+
+
+def _rank(file: FileDescriptorProto) -> tuple[bool, int, str]:
+    """The services that most programs use come first, and the shared messages last."""
+    name = file.service[0].name if file.service else ""
+    return not name, _FIRST.index(name) if name in _FIRST else len(_FIRST), file.name
+
+
+def pages() -> dict[Path, str]:
+    files = sorted(_compile(), key=_rank)
+    services = [
+        (
+            _link(service.name),
+            re.split(r"(?<=\.)\s", _File(file).comment((file.SERVICE_FIELD_NUMBER, index)))[0],
+        )
+        for file in files
+        for index, service in enumerate(file.service)
+    ]
+    blocks = [
+        title("gRPC reference", "proto/odradek/v1/*.proto") + _INTRODUCTION,
+        table(("Service", "What it does"), services),
+        *(block for file in files for block in _File(file).blocks()),
+    ]
+    return {DOCS / "reference" / "grpc.md": "\n".join(f"{block.rstrip()}\n" for block in blocks if block)}
