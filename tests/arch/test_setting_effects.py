@@ -1,7 +1,6 @@
 """Each setting that can be changed at runtime has a test of its effect, or tells its user that it has none."""
 
 import re
-from fnmatch import fnmatch
 
 import pytest
 from tests.sim.settings.cases import CASES
@@ -62,13 +61,10 @@ def test_a_test_that_is_referred_to_exists(test):
 
 
 def test_the_manual_lists_just_the_settings_without_effect():
-    page = (ROOT / "docs/operate/configuration.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| (topic|group|broker)s \|(.*?)\|", page, re.MULTILINE)
-    patterns = [(kind, pattern) for kind, names in rows for pattern in re.findall("`(.*?)`", names)]
-    listed = {
-        key
-        for key in DEFINITIONS
-        for kind, pattern in patterns
-        if key[0] == kind and fnmatch(key[1], pattern)
+    page = (ROOT / "docs/reference/settings.md").read_text(encoding="utf-8")
+    lists = re.findall(r"<!-- ignored-(topic|group|broker)\S*:begin -->(.*?)<!--", page, re.DOTALL)
+    listed = {(kind, name) for kind, names in lists for name in re.findall("`(.*?)`", names)}
+    needs_restart = {
+        ("broker", name) for name in re.findall(r"^\| `(.*?)`.* restart \|$", page, re.MULTILINE)
     }
-    assert listed == IGNORED
+    assert (listed | needs_restart) & DEFINITIONS.keys() == IGNORED

@@ -2,7 +2,7 @@
 
 import json
 import re
-from contextlib import closing
+from contextlib import closing, contextmanager
 from http.client import HTTPSConnection
 
 import pytest
@@ -22,6 +22,16 @@ NOT_EVERYWHERE = re.compile(r"^process_|^python_|_linux_")
 
 
 def routes_and_metrics(folder):
+    with used_node(folder) as (page, get):
+        yield from metrics(page)
+        yield from ((f"route {path}", ["get"]) for path in PAGES if get(path))
+        for path, methods in json.loads(get("/openapi.json"))["paths"].items():
+            yield f"route {path}", methods
+
+
+@contextmanager
+def used_node(folder):
+    """Run a node until it has every metric. Yields its `/metrics` page, and a function that gets any path."""
     ca = Authority(folder)
     http_port, grpc_port = quiet_ports(2)
     grpc = f"{HOST}:{grpc_port}"
@@ -42,10 +52,7 @@ def routes_and_metrics(folder):
         page = wait_until(
             lambda: all(map((text := get("/metrics")).count, late)) and text, 30, f"metrics with {late}"
         )
-        yield from metrics(page)
-        yield from ((f"route {path}", ["get"]) for path in PAGES if get(path))
-        for path, methods in json.loads(get("/openapi.json"))["paths"].items():
-            yield f"route {path}", methods
+        yield page, get
 
 
 def use(grpc, ca):
