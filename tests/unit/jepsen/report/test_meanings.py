@@ -19,6 +19,6 @@ def test_every_kind_that_a_policy_names_has_a_meaning(kind):
     assert meaning_of(kind)
 
 
-def test_the_readme_has_every_kind_with_its_meaning():
-    text = (ROOT / "jepsen-lite" / "README.md").read_text()
+def test_the_reference_has_every_kind_with_its_meaning():
+    text = (ROOT / "docs/reference/anomalies.md").read_text()
     assert [kind for kind, meaning in MEANINGS.items() if f"| `{kind}` | {meaning} |" not in text] == []

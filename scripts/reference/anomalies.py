@@ -1,0 +1,23 @@
+"""Generates the list of the anomalies that the fault tests report."""
+
+from pathlib import Path
+
+from scripts.reference.markdown import DOCS, table, title
+
+from odradek.jepsen.report.meanings import MEANINGS
+
+_INTRODUCTION = """\
+The [fault tests](../../jepsen-lite/README.md) report their findings under these names. Most anomalies make a run
+invalid, but [some are allowed](../../jepsen-lite/README.md#allowed-anomalies). `realtime-lag` and `consume-counts` are
+only measurements, and `gave-up` makes the verdict unknown.
+
+A partition's *log start offset* is the offset of its oldest record. Its *high watermark* is the offset up to which
+consumers may read. [Concepts](../start/concepts.md) explains the other terms.
+
+"""
+
+
+def pages() -> dict[Path, str]:
+    rows = [(f"`{kind}`", MEANINGS[kind]) for kind in sorted(MEANINGS, key=str.lower)]
+    head = title("Anomalies of the fault tests", "jepsen-lite/odradek/jepsen/report/meanings.py")
+    return {DOCS / "reference/anomalies.md": head + _INTRODUCTION + table(("Anomaly", "Meaning"), rows)}
