@@ -1,4 +1,10 @@
-"""`make bench-queues ARGS="--only amqp"`: the same AMQP clients on Odradek and on RabbitMQ's quorum queues."""
+"""`make bench-queues ARGS="--only amqp"`: the same AMQP clients on Odradek and on RabbitMQ's quorum queues.
+
+To load a node that you have started yourself, for example under a profiler, run the built Go program:
+
+    .cache/bench/queue_load -protocol amqp -address 127.0.0.1:5672 -queue bench -eachack -consumers 10 \\
+        -poll 100 -messages 200000 drain
+"""
 
 import sys
 from functools import partial
@@ -66,6 +72,7 @@ def _publish_load(window):
 
 
 def _flow_load(prefetch):
+    """Publishers wait while too many messages are unacknowledged, so that no backlog grows."""
     words = f"10 publishers and 10 consumers, {prefetch} in flight and prefetch {prefetch}"
     flags = {"publishers": 10, "window": prefetch, "consumers": 10, "poll": prefetch}
     return _rate_load(f"flow-{prefetch}", words, "flow", _TIMES_RABBITMQ[prefetch], **flags)

@@ -2,6 +2,9 @@
 
 It sends the tasks, and then lets a worker run them. It prints the tasks a second of both, without their first and last
 tenth. It fails unless each task runs once and the queue ends empty.
+
+Celery runs without a result backend, remote control, gossip, mingle and heartbeat events. Its own processes use most of
+the CPU time, so the brokers differ less than in other loads.
 """
 
 import os

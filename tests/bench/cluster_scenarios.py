@@ -41,7 +41,11 @@ def _start_again(stage, node):
 
 
 def _leader_kill(stage):
-    """The gaps of clients with their default settings. A client whose toolchain is missing has none."""
+    """The gaps of clients with their default settings. A client whose toolchain is missing has none.
+
+    librdkafka, Java and franz-go write for 10 s before the leader gets SIGKILL. The next round waits until three
+    replicas are in sync again.
+    """
     cluster, topic = stage.cluster, kept_topic(stage, 1)
     with contextlib.ExitStack() as stack:
         writers = {"librdkafka": stack.enter_context(SteadyWriter(cluster.bootstrap, topic, settings={}))}
@@ -115,6 +119,7 @@ def _controller_kill(stage):
 
 
 def _kill_all(stage):
+    """Kills all nodes at once and restarts them, while a producer writes to 6 partitions."""
     with SteadyWriter(stage.cluster.bootstrap, stage.new_topic(), PARTITIONS) as writer:
         stage.cluster.kill_all()
         killed = time.monotonic()

@@ -1,4 +1,7 @@
-"""What a benchmark is made of. A scenario has loads, and a load measures one or more lines of the tables."""
+"""What a benchmark is made of. A scenario has loads, and a load measures one or more lines of the tables.
+
+A target such as "2 x other" applies to a run with `--beside` a checkout of release 0.3.0.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum, auto

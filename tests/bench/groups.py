@@ -1,4 +1,10 @@
-"""`make bench SUITE=groups`: how long a group takes to settle, how many partitions move, and how long others wait."""
+"""`make bench SUITE=groups`: how long a group takes to settle, how many partitions move, and how long others wait.
+
+All members run in one Python process, subscribe to the same ten topics with the `uniform` assignor, and fetch nothing.
+The time runs from the first join, the leave, or the killed member's last heartbeat, to the last response that changes a
+member. At least 4 partitions must move for the join, and 5 for the other changes. A turn fails if a member gets an
+error, or if a partition has two owners.
+"""
 
 import asyncio
 import contextlib

@@ -1,6 +1,9 @@
 """The loads of `make bench SUITE=growth`. A scenario gets a `Run` with fresh nodes, and measures one row at a time.
 
 Requests are encoded before a row begins. Responses are checked after it ends.
+
+The targets are a stop in under 3 s and a start in under 2 s. Other clients should wait at most 50 ms, or 20 ms beside
+pure CPU work.
 """
 
 import contextlib

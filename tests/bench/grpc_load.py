@@ -70,7 +70,10 @@ async def _repeat(stage, call, request, records_of):
 
 @_turn
 async def batches(stage, channel, topic):
-    """MB a second of Produce and of Fetch, which carry record batches."""
+    """MB a second of Produce and of Fetch, which carry record batches.
+
+    The same batch of 4,000 records is sent repeatedly.
+    """
     batch = wire.record_batch([_VALUE] * _BATCH_RECORDS)
     request = log_service_pb2.ProduceRequest(partitions=[{"topic": topic, "record_batch": batch}])
 
@@ -109,7 +112,10 @@ async def _subscribe(channel, **fields):
 
 @_turn
 async def records(stage, channel, topic):
-    """Records a second of Publish, and of Consume in a group without the time to join it."""
+    """Records a second of Publish, and of Consume in a group without the time to join it.
+
+    Four Publish calls of 1,000 records are in flight. One stream then reads and acknowledges the records.
+    """
     request = record_service_pb2.PublishRequest(
         topic=topic, records=[record_pb2.Record(value=_VALUE)] * _PUBLISH_RECORDS
     )

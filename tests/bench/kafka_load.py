@@ -66,7 +66,11 @@ def _producer_id(connection):
 
 
 def small_requests(stage, partitions, *, idempotent=False, in_a_request=(1, 1)):
-    """Requests a second, and their p99 in ms."""
+    """Requests a second, and their p99 in ms.
+
+    50 connections each keep one Produce in flight for 1.5 s, with one record for each randomly chosen partition. Every
+    sample is kept, so the quantiles are exact.
+    """
     ids = [-1] * CONNECTIONS
     if idempotent:
         with stage.server.connect() as connection:
@@ -78,7 +82,11 @@ def small_requests(stage, partitions, *, idempotent=False, in_a_request=(1, 1)):
 
 
 def end_to_end(stage, rate):
-    """p50 and p99 in ms."""
+    """p50 and p99 in ms.
+
+    One connection produces on a fixed schedule without linger, and another fetches with `min_bytes=1`. The time runs
+    from when a record was due. Like Kafka's producer, the sender batches records while five requests are in flight.
+    """
     topic = kept_topic(stage, 1)
     return _generate(stage, "latency", topic, topic, stage.records_in(topic), rate)[1:]
 
@@ -137,6 +145,9 @@ def bulk(stage, size, *, consume=False):
     """Records a second and CPU seconds for each GB: of producing, and then of consuming in a group.
 
     The tool takes a count and not a time. So a turn has the records that the rate of the one before allows in `BULK_S`.
+
+    `ProducerPerformance` writes to 6 partitions, idempotent and uncompressed, and `ConsumerPerformance` reads the
+    records back. Joining the group is not timed. Both tools stay in one JVM for all turns, so they are warm too.
     """
     key, fewest = (stage, size, stage.is_flushing), 20_000_000 // size
     if key not in _bulk_rates:
@@ -159,7 +170,10 @@ def _filled_topic(stage):
 
 
 def discarded_fetches(stage, megabytes):
-    """MB a second of a consumer that reads a partition again and again, and looks only at the batch headers."""
+    """MB a second of a consumer that reads a partition again and again, and looks only at the batch headers.
+
+    The partition has 200 MB in batches of 100 KB, all in the page cache.
+    """
     topic, batch_bytes, end_offset = _filled_topic(stage)
     max_bytes = 10 * megabytes * batch_bytes
     buffer, offset, fetched = memoryview(bytearray(max_bytes + 1000)), 0, 0

@@ -111,6 +111,7 @@ def copy_turn(topic, target):
 
 
 def mirror_turn(topic, target):
+    """Runs MirrorMaker in a new JVM, without heartbeats, checkpoints or offset syncs. Its topic exists already."""
     artifacts = ["org.apache.kafka:connect-mirror", "org.slf4j:slf4j-simple:1.7.36"]
     jars = maven_jars("mirror-maker", MIRROR_VERSION, artifacts)
     settings = _MIRROR_SETTINGS | {
@@ -162,6 +163,7 @@ def commit_offsets(topic):
 
 
 def finish_turn(topic, target):
+    """Times `migrate finish` after a copy of 1,000 partitions, in each of which 20 groups have an offset."""
     migrate(topic, target, "copy", "--once")
     values = migrate(topic, target, "finish")
     asked = [{"group_id": f"group-{number}", "topics": None} for number in range(GROUPS)]

@@ -33,6 +33,7 @@ def _elections_and_fencings(cluster):
 
 
 def pauses(stage):
+    """Freezes the active controller, another node, and all nodes, while a producer writes with `acks=0`."""
     cluster, topic = stage.cluster, stage.new_topic()
     cluster.create_topic("singles", 3, 1)
     cluster.await_in_sync({"singles": 3}, 1)
@@ -56,6 +57,7 @@ def pauses(stage):
 
 
 def slow_disk(stage):
+    """Delays each fsync of one node by 2 s for 15 s, under an idempotent producer. Kafka syncs none of its records."""
     cluster = stage.cluster
     library, switch = cluster.folder / "slow_sync.so", cluster.folder / "slow"
     source = Path(__file__).with_name("slow_sync.c")

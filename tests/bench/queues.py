@@ -1,4 +1,13 @@
-"""`make bench-queues`: acknowledged messages a second, delivery latency, and a million delayed messages."""
+"""`make bench-queues`: acknowledged messages a second, delivery latency, and a million delayed messages.
+
+Share groups read batches of 16 KiB, with a heartbeat interval of 1 s and no assignment interval. One message per poll
+uses `record_limit`, for which Kafka still sends a whole batch, and 500 use `batch_optimized`. `fetch.max.bytes` is 16
+KiB or 125 KiB, because Kafka reads that much for each fetch. On three nodes, a consumer can hold a message from each
+broker.
+
+NATS allows twice the prefetch of all consumers as `MaxAckPending`, and at least 1,000. With a prefetch of 500, only
+every 100th acknowledgement asks for a reply.
+"""
 
 import math
 import time
@@ -145,7 +154,12 @@ def _worker_load(concurrency, backlog, times_other):
 
 
 def _drain(stage, consumers, poll):
-    """The rates differ a thousandfold, so a backlog is sized by the rate of the same system's last turn."""
+    """The rates differ a thousandfold, so a backlog is sized by the rate of the same system's last turn.
+
+    Consumers join before timing starts. With share groups, timing stops before the last 2.5 polls of each consumer,
+    because the last acknowledgement is confirmed only when its fetch times out. A `--scale` below 1 can make the
+    backlog too small for a true rate.
+    """
     key = stage, stage.is_flushing, consumers, poll
     wanted = min(_last_rates.get(key, 0) * _DRAIN_S, _LARGEST_BACKLOG)
     polls_each = 4 if stage.cluster.flavour.name in _PROTOCOLS else 10  # a share group's last are not timed
@@ -155,6 +169,7 @@ def _drain(stage, consumers, poll):
 
 
 def _latency(stage):
+    """Sends 1,000 messages per second for 3 s to ten waiting consumers. The first fifth is not measured."""
     messages = max(100, stage.scaled(_RATE * _LATENCY_S))
     return _on_new_queue(stage, "latency", consumers=10, poll=500, rate=_RATE, messages=messages)
 
@@ -188,7 +203,11 @@ def _until_all_ready(stage, group_id, messages, due_ms):
 
 
 def _delayed(stage, millions):
-    """One group is only counted, and another consumes."""
+    """One group is only counted, and another consumes.
+
+    All messages are due within the same second. The node is killed and restarted before that second. Memory is the
+    growth of the resident set since the queue was empty.
+    """
     messages, queue = stage.scaled(millions * 1_000_000), _new_queue(stage)
     _new_group(stage, "counted", queue)
     _counts(stage, "counted")

@@ -1,4 +1,8 @@
-"""Loads of Java's client, librdkafka and franz-go with their default settings. They run only on request."""
+"""Loads of Java's client, librdkafka and franz-go with their default settings. They run only on request.
+
+In the queue loads each message is a batch of its own, because a poll is rounded up to whole batches by default. The
+default linger is a large part of the latency, so the latency loads have a second pass without it.
+"""
 
 import time
 from concurrent.futures import ThreadPoolExecutor

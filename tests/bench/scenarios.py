@@ -45,7 +45,11 @@ def _fetches(megabytes):
 
 
 def first_start(stage):
-    """Seconds from the start on empty folders until the nodes serve, and the MB of an idle node."""
+    """Seconds from the start on empty folders until the nodes serve, and the MB of an idle node.
+
+    A node serves when its Metadata response names a live broker. Formatting Kafka's directory is not timed. Memory is
+    the resident set two seconds later.
+    """
     stage.cluster.kill_all()
     for server in stage.cluster.nodes.values():
         shutil.rmtree(server.folder / "data")
@@ -61,6 +65,8 @@ def _restart(stage):
 
 
 def _idle_connections(stage):
+    """The growth of the resident set for 5,000 connections, each after an ApiVersions and a Metadata request. Kafka's
+    heap already has room for them."""
     before = stage.server.resident_bytes()
     with contextlib.ExitStack() as held:
         for _ in range(stage.scaled(5000)):
@@ -132,6 +138,7 @@ def _write_to_partitions(stage):
 
 
 def _recover_partitions(stage):
+    """Seconds from the start after `kill -9` until every partition has its end offset, and every topic was read."""
     _create_partitions(stage)
     before = _end_offsets(stage)
     stage.cluster.kill_all()

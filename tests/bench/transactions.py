@@ -1,4 +1,8 @@
-"""Transactions of one producer, one after the other. Each deals records of 100 B to all partitions."""
+"""Transactions of one producer, one after the other. Each deals records of 100 B to all partitions.
+
+Java uses protocol V2, and librdkafka V1. The commit time is that of the client's call. It includes sending buffered
+records, and any wait for the end of the previous transaction.
+"""
 
 import json
 import time

@@ -1,7 +1,10 @@
 """Client telemetry (KIP-714): which metrics each client should push, and what it pushed last.
 
 Subscriptions are configs of the resource type CLIENT_METRICS. The id of a client's subscription is a checksum of its
-content, so any node accepts a push, also after a restart."""
+content, so any node accepts a push, also after a restart.
+
+Metrics are parsed with protobuf messages of our own, because OpenTelemetry's exporters pin the version of its package.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,8 @@ Each group keeps its own term, election timer and quorum check, and its own few 
 changes nothing does not run the group, and neither does its response. The responses to a peer wait for the batch that
 this node sends it anyway, so that they need none of their own. That delays them by less than one interval, and they
 still come once per interval. The response to a round of reads does not wait.
+
+Idle groups do not go to sleep, because each way to wake them would be another way to miss a failure.
 """
 
 from collections.abc import Mapping

@@ -2,6 +2,8 @@
 
 Groups with work run once per turn of the event loop, and all that they write in that turn is one write and one sync.
 After a disk failure the host stops: nothing is sent, acknowledged or retried.
+
+A node reads the whole write-ahead log before it serves, so snapshots keep that log short.
 """
 
 import asyncio

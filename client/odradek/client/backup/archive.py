@@ -5,6 +5,9 @@
 
 A chunk is named by its content, so backups share it. A manifest names all chunks that its backup needs, and is written
 twice: empty when the backup begins, and whole when the chunks are durable. So a backup that was cut off shows as such.
+
+A backup that leaves out a topic has manifest format 2, because release 0.3.0 would take it for complete and prune the
+topic's last copy. Other backups keep format 1, so that they remain usable after a rollback.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Finds where a message goes, and checks that its publisher may write there."""
+"""Finds where a message goes, and checks that its publisher may write there.
+
+A message is copied to each of its queues when it is published. A declaration therefore waits until all live brokers
+know it, and a node without its lease routes nothing.
+"""
 
 from __future__ import annotations
 

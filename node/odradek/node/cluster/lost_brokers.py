@@ -6,6 +6,9 @@ second, franz-go for five. So Metadata and FindCoordinator hold such a response 
 
 Only clients on Kafka connections are treated so: nodes and gRPC clients retry soon by themselves. Nothing here decides
 who leads. A held response is built anew from the metadata, and at worst it comes later.
+
+The dead broker stays in the list of brokers for a while. librdkafka loses a second if one response both moves a
+partition and drops its old leader.
 """
 
 from __future__ import annotations

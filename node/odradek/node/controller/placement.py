@@ -6,6 +6,9 @@ racks as possible. A broker that is fenced or shutting down is chosen only when 
 as the preferred leader. Two replicas of a partition are on processes of one host only if no other host has a broker.
 
 Brokers without a rack share one rack. Partitions with equal replica lists share one tuple, to save memory.
+
+A broker registers its host separately from `broker.rack`, which users need for zones.
+
 Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
 """
 

@@ -5,7 +5,12 @@ follower. A follower reads up to the leader's log end, and its fetch offset repo
 
 Compaction leaves empty batches (`storage/segment/gaps`). A consumer gets one only if no record follows, to advance its
 position. If a follower refetches an offset, it may have rejected corrupt batches, so the leader verifies its own copy.
-Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs)."""
+
+A node without a lease returns NOT_LEADER_OR_FOLLOWER instead of OFFSET_OUT_OF_RANGE. Another node may lead by now with
+a longer log, and the second error would reset the consumer's position.
+
+Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs).
+"""
 
 from __future__ import annotations
 

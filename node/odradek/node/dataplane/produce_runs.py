@@ -6,6 +6,8 @@ appended alone, by the same rules, to find its own result.
 
 Invariant: a connection's batches for a partition are appended in the order of their arrival. So the Produce handler
 calls `append_all` before it appends anything.
+
+Under load, waiting for the current fsync would collect no more batches, so a run is appended at once.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A copy has the setting `internal.restore.id` until `finish`, so it takes no other records and Kafka's clients do not see
 it. That id names the source's cluster and topic, and the first producer id that was set aside.
+
+Retention is suspended in a copy, which follows Kafka's log start offset instead. Segments end at different offsets on
+each side, so the same retention limit would delete different records.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Sends Kafka requests to the controller listener of another node, over the connection that Raft has to it."""
+"""Sends Kafka requests to the controller listener of another node, over the connection that Raft has to it.
+
+That connection is used because `advertised.listeners` may be reachable only for clients.
+"""
 
 from __future__ import annotations
 

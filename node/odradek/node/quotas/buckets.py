@@ -1,7 +1,11 @@
 """Counts what clients use of their quotas on this node, and computes their throttle times.
 
 Kafka measures a rate over windows, so a client above its quota alternates between bursts and long pauses. Here each
-quota is a token bucket, which spreads the same rate evenly. Its capacity is the quota for all windows together."""
+quota is a token bucket, which spreads the same rate evenly. Its capacity is the quota for all windows together.
+
+A broker proves its exemption with its incarnation id, which clients cannot learn. A client id or a replica id therefore
+exempts nobody, even on an open listener.
+"""
 
 from __future__ import annotations
 

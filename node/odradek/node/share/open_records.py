@@ -1,6 +1,8 @@
 """Keeps the *open* records of a share partition: those that the group has taken from the log and not finished.
 
 They are held as spans of offsets, independent of record batches, so the cost is by span and not by record.
+
+The lock limit counts locks, not the distance from the oldest lock, so one slow record does not stop the others.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 A redrive opens the record's own offset in the one group. That and the new place of the remaining letters are stored in
 one write, so no letter is redriven twice.
+
+A consumer group on the dead-letter topic could not guarantee that, because its commit would be a second write.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Queues the snapshot writes of all Raft groups of a node. It is the only snapshot code that handles a full disk."""
+"""Queues the snapshot writes of all Raft groups of a node. It is the only snapshot code that handles a full disk.
+
+Encoding a large state can take longer than an election timeout, so state machines return their snapshots in pieces. A
+thread would compete for the interpreter lock, and a fork would copy the node's memory.
+"""
 
 import logging
 from collections import deque

@@ -6,6 +6,9 @@ batch, the payload's CRC-32C, and its own CRC-32C, so that the group of a corrup
 
 A bad frame is corruption if a later frame says that its batch was synced. Otherwise it is a write torn by a crash,
 or the zeros that the writer keeps ahead.
+
+Limit: frames have no random marker, because earlier releases could not read one. If a power cut or damage destroys a
+header and leaves its payload, recovery accepts a frame that a client has forged inside that payload.
 """
 
 import struct

@@ -1,6 +1,9 @@
 """The per-record work of compaction: reading keys, finding the latest record of each key, and copying records.
 
 Each record has a one-byte *mark*: drop, value or tombstone. There is no I/O. What is marked `twin` is also in `loop.c`.
+
+Kafka keeps an MD5 of each key, so two keys with the same MD5 delete each other. Here the key map holds a short key
+whole, and a long key as its SHA-384. Its slots come from Python's hash, whose secret a producer does not know.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The flusher does them, a few in each round of group commit, so that the appends of that round are hardly delayed. All
 generators that wait for the same file share one sync of it.
+
+Only three cases sync on the event loop: a node that is shutting down, a voter with an empty Raft log that stores its
+cluster's history, and a journal that finds no room even in the reserve.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ log changes before the journal is durably gone. `recovery` then checks the logs 
 
 Bytes that a segment seems to have are written too. After a failed sync the page cache shows bytes that the disk lacks,
 and the last process may have ended before it could record that failure.
+
+A corrupt frame keeps the directory offline, because the lost frame may have revoked earlier entries.
 """
 
 from __future__ import annotations

@@ -10,6 +10,9 @@ them. Deletion and compaction leave these pages as they are. A truncation zeroes
 append would fill it with other records. So only records below the high watermark are sent that way, and a log that is
 truncated below it, as after an unclean election, goes on in a new segment. The client then finds zeros where a batch
 should begin, and never a mix of two records.
+
+Limit: if the node has restarted with an older high watermark, or repairs a damaged log, only the CRC protects such a
+client, as in Kafka.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ A clean close writes a log's indexes, producer snapshot and epochs, which takes 
 when many have changed, only those with the most new bytes get these files. The marker, `.kafka_cleanshutdown`, names
 the others, which are recovered at their first use. A second line for each says that it is synced, so that a reboot does
 not count as a loss of records.
+
+The shutdown must be quick, because container runtimes kill a process after about 10 s.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Each replica derives it from its own log. It is never replicated or synced: what is missing or wrong is built again.
 Lanes and due times depend only on the records, so a cursor is valid on every replica.
+
+On a full disk, finished runs stay in memory. Damage in records that are not yet indexed stops the index until the log
+is repaired or starts after the damage. Retention then assumes the longest delay that the topic allows.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Sets the cluster's throttle for the moves of a task, and puts the operator's value back afterwards."""
+"""Sets the cluster's throttle for the moves of a task, and puts the operator's value back afterwards.
+
+The throttle is a setting of its own, because Kafka's lists of throttled replicas would have to be saved and restored.
+"""
 
 from __future__ import annotations
 

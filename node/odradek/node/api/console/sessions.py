@@ -2,6 +2,9 @@
 
 A session stands for the `Authorization` header that began it, which is checked again at every call. So it ends with
 the password or the token. It is known only to this node, and only in memory.
+
+The session travels in a header, not a cookie. Browsers share cookies between the ports of a host, and send them with
+requests that other sites cause.
 """
 
 from __future__ import annotations

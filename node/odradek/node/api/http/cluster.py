@@ -4,6 +4,8 @@ Dashboards select one instance and sum over partitions, so a page has all partit
 would look like a smaller lag. The metadata comes from this node's image. The offsets come from the leaders of the
 partitions and of the coordinator shards, which each scrape asks with ReportOffsets.
 
+At `/metrics`, only one node reports each of these series, so that sums over all nodes are correct.
+
 Source: kafka_exporter's `collect`, for names, labels and meanings.
 """
 

@@ -1,4 +1,7 @@
-"""Holds where a reader is in each partition of a topic, and packs that into the bytes of a page token. Pure."""
+"""Holds where a reader is in each partition of a topic, and packs that into the bytes of a page token. Pure.
+
+The node therefore keeps no state for a search, and a client stops a search by not asking for the next page.
+"""
 
 from __future__ import annotations
 

@@ -9,6 +9,9 @@ Why no partition has two readers:
 * Commits carry the epoch in which the consumer took its partitions. The coordinator accepts that epoch for as long as
   the member owns them, so a commit cannot lose a race with a heartbeat.
 
+A member whose node has died cannot leave, and would block its instance id until it times out. So the next stream with
+that instance id leaves in the old member's name. The newest stream wins, as in the classic protocol.
+
 Source: KIP-848, KIP-1251 (assignment epochs); Kafka's ConsumerMembershipManager.
 """
 

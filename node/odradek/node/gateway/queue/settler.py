@@ -6,6 +6,9 @@ a partition's acknowledgements or none, so those that it refuses together are se
 
 An acknowledgement goes to whoever leads the partition at that time. If that leader has not confirmed the lock to this
 stream, it carries a claim (`share/claims`).
+
+With `Pipelining`, an accept also frees its credit before it is stored. The cost is that more finished messages are
+redelivered if the worker and its node both die.
 """
 
 from __future__ import annotations

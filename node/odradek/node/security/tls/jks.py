@@ -1,4 +1,7 @@
-"""Reads Java's key store format JKS: a list of entries and a SHA-1 digest. Keys and certificates stay in DER."""
+"""Reads Java's key store format JKS: a list of entries and a SHA-1 digest. Keys and certificates stay in DER.
+
+The library `pyjks` is not used, because it needs a compiler to install.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Reads the key and certificates of a PKCS12 file, as Java does. Keys stay encrypted, and certificates in DER.
 
-Source: RFC 7292; the JDK's keytool, observed."""
+`cryptography` is not enough: it opens such a file with only one password, and does not say which entries are trusted.
+
+Source: RFC 7292; the JDK's keytool, observed.
+"""
 
 from __future__ import annotations
 

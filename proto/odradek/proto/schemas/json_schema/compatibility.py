@@ -1,6 +1,9 @@
 """Whether one JSON Schema accepts all that another allows. What cannot be shown counts as incompatible.
 
-The writer is split into cases without alternatives. In each, every keyword of the reader must follow."""
+The writer is split into cases without alternatives. In each, every keyword of the reader must follow.
+
+The libraries `jsonsubschema` and `jsoncompat` are not used, because they often disagree with Confluent's registry.
+"""
 
 import json
 from collections.abc import Iterator
