@@ -2,13 +2,13 @@
 
 from pathlib import Path
 
-from scripts.reference import cli, grpc, metrics, protocol, python, settings
+from scripts.reference import anomalies, cli, grpc, metrics, protocol, python, settings
 
 
 def pages() -> dict[Path, str]:
     """The text that each page should have."""
     return {
         page: text
-        for part in (cli, grpc, metrics, protocol, python, settings)
+        for part in (anomalies, cli, grpc, metrics, protocol, python, settings)
         for page, text in part.pages().items()
     }

@@ -37,6 +37,7 @@ FOR_READING = [
     "docs/README.md",
     "docs/benchmarks.md",
     "docs/operate/upgrades.md",
+    "docs/reference/anomalies.md",
     "docs/reference/cli.md",
     "docs/reference/grpc.md",
     "docs/reference/metrics.md",
