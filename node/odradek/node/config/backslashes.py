@@ -2,7 +2,7 @@ r"""Decides whether the backslashes in a `KAFKA_*` environment variable are esca
 
 Kafka's images write a variable into a properties file, so compose files have `\\w` for `\w`. Other users mean a
 backslash literally. The whole value is read in the one way that is plausible for its setting, and unescaped if both
-are. docs/operate/configuration.md has the rule for operators."""
+are. docs/reference/settings.md has the rule for operators."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
         for kind in _GROUP_TYPES
         for row in (
             (f"{kind}.assignment.interval.ms", "INT", ..., ">=0",
-             f"Shortest time between two assignments of a {kind} group."),
+             f"Minimum time before a {kind} group redistributes work among its members again."),
             (f"{kind}.assignor.offload.enable", "BOOLEAN", ..., "",
              "Has no effect: assignments are computed in slices, between other requests."),
             (f"{kind}.heartbeat.interval.ms", "INT", ..., ">=1",
@@ -53,47 +53,58 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
         )
     ),
     ("errors.deadletterqueue.copy.record.enable", "BOOLEAN", "false", "",
-     "Whether a share group copies the whole record to its dead-letter topic, or only headers that name it."),
+     "Whether a dead letter contains a copy of the failed record. If false, the dead letter has only headers that"
+     " identify the record."),
     (DEAD_LETTER_TOPIC, "STRING", "", "",
-     "The dead-letter topic of a share group; empty for none."),
+     "Topic that receives records which were rejected or reached the delivery limit. By default, its name must begin"
+     " with `dlq.`. The topic needs errors.deadletterqueue.group.enable=true."),
     ("odradek.share.backoff.max.ms", "INT", "900000", ">=0",
-     "Longest time between two deliveries of a record."),
+     "Maximum delay before a failed record is redelivered."),
     ("odradek.share.backoff.ms", "INT", "0", ">=0",
-     "Time before the second delivery of a record. It doubles with each further delivery."),
+     "Delay before a failed record is redelivered for the first time. The delay doubles with each further attempt."),
     (BINDINGS, "LIST", "", "",
-     "Entries topic:pattern. Of a topic that has any, a share group gets only the records whose route matches one."),
+     "Routing filters, each as `topic:pattern`. If a topic has filters, the group receives only the records whose"
+     " route matches one of the patterns."),
     (DELETING, "BOOLEAN", "false", "",
-     "Set by a node before it deletes a queue. A new queue of that name takes none of the group's settings."),
+     "Set automatically while a queue is being deleted, so that a new queue with the same name does not inherit its"
+     " settings."),
     ("odradek.share.max.deliveries", "INT", "0", "0..32767",
-     "Replaces share.delivery.count.limit and its bounds, unless it is 0."),
+     "Maximum number of times that a record is delivered. Any value except 0 overrides share.delivery.count.limit,"
+     " which has a narrower range."),
     ("odradek.share.max.open.records", "INT", "20000", "100..100000",
-     "Unfinished records of one partition, acquired or backing off, at which a share group takes no new ones."),
+     "Maximum number of records per partition that are in progress or waiting for a retry. At the limit, delivery of"
+     " new records pauses."),
     ("share.auto.offset.reset", "STRING", "latest", "",
-     "Where a share group starts: earliest, latest, or by_duration: with an ISO 8601 duration back."),
+     "Where a new share group starts reading: `earliest`, `latest`, or a time in the past such as `by_duration:PT1H`"
+     " (one hour ago)."),
     ("share.delivery.count.limit", "INT", ..., ">=2",
-     "How often a record is delivered before the share group gives it up."),
+     "Maximum number of times that a record is delivered. After the last failed attempt, the record goes to the"
+     " dead-letter topic, if the group has one."),
     ("share.isolation.level", "STRING", "read_uncommitted", "read_committed|read_uncommitted",
-     "Whether a share group sees records of transactions that are not committed."),
+     "With read_committed, the group receives no records from open or aborted transactions."),
     ("share.partition.max.record.locks", "INT", ..., ">=100",
-     "Records of one partition that a share group may hold acquired."),
+     "Maximum number of records per partition that the group's consumers can have in progress at once."),
     (_LOCK, "INT", ..., ">=1000",
-     "How long a record stays acquired by one consumer."),
+     "How long a consumer has to acknowledge a record, or renew its lock, before the record is redelivered. A queue"
+     " may exceed the usual maximum, up to 12 hours."),
     ("share.renew.acknowledge.enable", "BOOLEAN", "true", "",
-     "Whether a consumer may extend the time for which it has acquired a record."),
+     "Whether a consumer may renew its lock on a record to get more processing time."),
     ("streams.acceptable.recovery.lag", "LONG", ..., ">=0",
-     "Lag of a state store, in records, that members are told to treat as caught up."),
+     "Number of records by which a member's local state may be behind and still count as up to date. The node only"
+     " passes this value on to the members."),
     (ASSIGNOR_NAME, "STRING", None, "",
-     "The assignor of a streams group: one of group.streams.assignors, by default the first."),
+     "Strategy for dividing tasks among the members. The default is the first entry of group.streams.assignors."),
     ("streams.initial.rebalance.delay.ms", "INT", ..., ">=0",
-     "How long the first assignment of a streams group waits for more members."),
+     "How long an empty streams group waits for more members to join before it assigns tasks."),
     ("streams.num.standby.replicas", "INT", ..., ">=0",
-     "Standby copies of each stateful task."),
+     "Number of other members that keep a copy of each task's state, so that they can take over quickly."),
     ("streams.num.warmup.replicas", "INT", ..., ">=0",
      "Has no effect: no warm-up tasks are assigned."),
     (_TAGS, "LIST", ..., "",
-     "Client tags that each member of a streams group should have. They do not affect the assignment."),
+     "Names of tags, such as a zone, that each member should report. The node tells a member if a tag is missing,"
+     " but does not use tags to assign tasks."),
     ("streams.task.offset.interval.ms", "INT", ..., ">=1",
-     "How often a member of a streams group reports its task offsets."),
+     "How often a member of a streams group reports the progress of its tasks."),
 )  # fmt: skip
 _DURATION: Final = re.compile(r"by_duration:P(?!$)(\d+D)?(T(?=\d)(\d+H)?(\d+M)?(\d+(\.\d+)?S)?)?", re.ASCII)
 

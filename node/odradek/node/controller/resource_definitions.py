@@ -16,9 +16,10 @@ _CLIENT_METRICS_CONFIGS: Final = (
     ("interval.ms", "INT", "300000", "100..3600000",
      "How often the clients of a subscription push their metrics."),
     ("match", "LIST", "", "",
-     "Which clients: selectors such as client_id=REGEX, all of which must match."),
+     "Selects the clients that send metrics. A client must match every selector in the list, such as"
+     " client_id=REGEX."),
     ("metrics", "LIST", "", "",
-     "Which metrics: prefixes of names, or * for all."),
+     "Metrics that the clients send. Give prefixes of metric names, or `*` for all metrics."),
 )  # fmt: skip
 
 _SELECTORS: Final = frozenset(

@@ -126,14 +126,14 @@ def write_cluster(page: Page, node: Node, offsets: ClusterOffsets) -> Iterator[N
     yield from _write_lag(page, offsets, per_partition)
     page.gauge(
         "odradek_cluster_unknown_shards",
-        "Coordinator shards whose groups are left out, because no leader answered",
+        "Coordinator shards that did not respond. The groups that they store are missing from this scrape",
     ).add(offsets.unknown_shards)
 
 
 def _write_brokers(page: Page, image: MetadataImage) -> None:
     # Only live brokers, because kafka_exporter counts the brokers that it can reach.
     page.gauge("kafka_brokers", "Brokers that serve clients").add(len(image.live_brokers))
-    info = page.family(Metric("kafka_broker", "A broker's node id and address", "info"))
+    info = page.family(Metric("kafka_broker", "Always 1. The labels give a broker's ID and address", "info"))
     for node_id, broker in sorted(image.brokers.items()):
         endpoint = next(iter(broker.endpoints.values()), None)
         address = "" if endpoint is None else format_address(endpoint.host, endpoint.port)
@@ -170,11 +170,14 @@ def _write_offsets(
     page: Page, image: MetadataImage, held: Mapping[bytes, HeldOffsets], per_partition: bool
 ) -> Iterator[None]:
     """Write the offsets of the topics whose leaders have all answered."""
-    current = page.gauge("kafka_topic_partition_current_offset", "High watermark of a partition")
-    oldest = page.gauge("kafka_topic_partition_oldest_offset", "Log start offset of a partition")
+    current = page.gauge(
+        "kafka_topic_partition_current_offset",
+        "Offset after the last readable record of a partition (the high watermark)",
+    )
+    oldest = page.gauge("kafka_topic_partition_oldest_offset", "Oldest offset that a partition still stores")
     unknown = page.gauge(
         "odradek_cluster_unknown_partitions",
-        "Partitions for which no leader answered. While a topic has some, its offsets and lag are left out",
+        "Partitions whose leader did not respond. Their topic's offsets and lag are missing from this scrape",
     )
     for topic_id, topic in image.topics_by_id.items():
         known = held[topic_id].partitions
@@ -190,14 +193,15 @@ def _write_offsets(
 def _write_lag(page: Page, offsets: ClusterOffsets, per_partition: bool) -> Iterator[None]:
     records = page.gauge(
         "odradek_group_lag_records",
-        "Lag of a group in a topic that it reads, with the partitions without a commit",
+        "Consumer lag of a group in a topic, including partitions in which the group has never committed",
     )
     uncertain = page.gauge(
-        "odradek_group_lag_uncertain_records", "The part of that lag in partitions without a commit"
+        "odradek_group_lag_uncertain_records",
+        "The part of odradek_group_lag_records from partitions in which the group has never committed",
     )
     has_unread = page.gauge(
         "odradek_group_has_unread",
-        "1 if a partition has a record that a group must read and has not committed",
+        "1 if a partition has a record that the group still has to read and commit",
     )
     for progress in offsets.read:
         of_topic = labels(consumergroup=progress.group_id, topic=progress.topic.name)
@@ -226,9 +230,11 @@ class _GroupFamilies:
     ) -> None:
         prefix = "kafka_consumergroup_"
         self._image, self._held, self._per_partition = image, held, per_partition
-        self._members = page.gauge(prefix + "members", "Members of a group")
+        self._members = page.gauge(prefix + "members", "Number of members of a group")
         self._offsets = page.gauge(prefix + "current_offset", "Committed offset of a group in a partition")
-        self._lags = page.gauge(prefix + "lag", "Records between the committed offset and the high watermark")
+        self._lags = page.gauge(
+            prefix + "lag", "End offset of a partition minus the group's committed offset"
+        )
         # The type is "unknown", because linters reserve the suffix _sum for histograms.
         self._offset_sums = page.family(
             Metric(prefix + "current_offset_sum", "Sum of a group's committed offsets in a topic", "unknown")

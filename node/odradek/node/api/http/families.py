@@ -40,7 +40,7 @@ _AMQP_MESSAGES: Final = {
     "published": "Messages that AMQP clients have published",
     "unroutable": "Published messages that reached no queue",
     "failed": "Published messages that could not be stored",
-    "delivered": "Messages sent to AMQP clients, repeated deliveries included",
+    "delivered": "Messages sent to AMQP clients, including redeliveries",
 }
 
 
@@ -70,15 +70,20 @@ def write_node(page: Page, sources: Sources) -> Iterator[None]:
 
 def _process(page: Page, sources: Sources) -> None:
     info = page.family(
-        Metric("odradek_node", "This node, its release, and whether its core is compiled", "info")
+        Metric(
+            "odradek_node",
+            "Always 1. The labels give the node's ID, its version, and whether it runs compiled code",
+            "info",
+        )
     )
     info.add(1, labels(node_id=sources.node.node_id, version=VERSION, core="c" if COMPILED else "python"))
     page.gauge("odradek_node_ready", "1 if the node serves clients").add(int(not sources.why_not_ready()))
-    lag = page.histogram("odradek_event_loop_lag_seconds", "Delay of timers on the event loop")
-    lag.add_durations(sources.loop_lag.durations)
-    turns = page.counter(
-        "odradek_event_loop_long_turns", "Turns of the event loop above 100 ms, by their cause"
+    lag = page.histogram(
+        "odradek_event_loop_lag_seconds",
+        "How late the event loop runs its timers. High values mean that the node is overloaded",
     )
+    lag.add_durations(sources.loop_lag.durations)
+    turns = page.counter("odradek_event_loop_long_turns", "Event loop stalls longer than 100 ms")
     for cause, count in {"unknown": 0, **long_turns.COUNTS}.items():
         turns.add(count, labels(cause=cause))
     pauses = page.histogram("odradek_gc_pause_seconds", "Duration of one garbage collection")
@@ -95,7 +100,9 @@ def _load(page: Page, sources: Sources) -> None:
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
     ):
-        page.gauge(name, "Share of the last 15 s in which the event loop used no CPU, from 0 to 1").add(idle)
+        page.gauge(name, "Fraction of the last 15 s in which the event loop used no CPU, from 0 to 1").add(
+            idle
+        )
     with suppress(OSError):  # only Linux has this file
         counts = dict(line.split(": ") for line in text_files.read("/proc/self/io").splitlines())
         for what, verb in ("read", "read from"), ("write", "written to"):
@@ -106,10 +113,12 @@ def _load(page: Page, sources: Sources) -> None:
 
 
 def _requests(page: Page, sources: Sources) -> None:
-    counts = page.counter("kafka_network_requestmetrics_requests", "Requests answered")
+    counts = page.counter(
+        "kafka_network_requestmetrics_requests", "Kafka requests completed, by request type"
+    )
     times = page.histogram(
         "kafka_network_requestmetrics_totaltimems",
-        "Time from the arrival of a request to its answer, waits included, in milliseconds",
+        "Milliseconds from the arrival of a request to its response, including time spent waiting",
     )
     for key, durations in sorted(sources.node.router.durations.items()):
         name = "".join(part.capitalize() for part in ApiKey(key).name.split("_"))
@@ -124,10 +133,12 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
     received = page.counter(_TOPICS + "bytesin", "Bytes of record batches that clients produced to this node")
     sent = page.counter(_TOPICS + "bytesout", "Bytes of record batches that this node sent to consumers")
     records = page.counter(_TOPICS + "messagesin", "Records that clients produced to this node")
-    text = "{} requests answered. With a topic, each of its partitions in a request counts"
-    produces = page.counter(_TOPICS + "totalproducerequests", text.format("Produce"))
-    fetches = page.counter(_TOPICS + "totalfetchrequests", text.format("Fetch"))
-    failed_produces = page.counter(_TOPICS + "failedproducerequests", "Batches that their leader rejected")
+    text = "{} requests completed. The series of a topic counts a request once per partition"
+    produces = page.counter(_TOPICS + "totalproducerequests", text.format("Produce (write)"))
+    fetches = page.counter(_TOPICS + "totalfetchrequests", text.format("Fetch (read)"))
+    failed_produces = page.counter(
+        _TOPICS + "failedproducerequests", "Record batches that this node rejected"
+    )
     failed_fetches = page.counter(_TOPICS + "failedfetchrequests", "Reads of a partition that failed")
     traffic, durations = sources.node.replicas.traffic, sources.node.router.durations
     total = traffic.total()
@@ -148,8 +159,12 @@ def _replication(page: Page, sources: Sources) -> None:
     replicas, prefix = sources.node.replicas, "kafka_server_replicamanager_isr"
     fetched = page.counter(_TOPICS + "replicationbytesin", "Bytes of record batches fetched from leaders")
     sent = page.counter(_TOPICS + "replicationbytesout", "Bytes of record batches sent to followers")
-    joined = page.counter(prefix + "expands", "Replicas that joined the ISR of a partition led by this node")
-    left = page.counter(prefix + "shrinks", "Replicas that left the ISR of a partition led by this node")
+    joined = page.counter(
+        prefix + "expands", "Times that a replica got back in sync, in partitions that this node leads"
+    )
+    left = page.counter(
+        prefix + "shrinks", "Times that a replica fell out of sync, in partitions that this node leads"
+    )
     total = replicas.traffic.total()
     fetched.add(total.replication_bytes_in)
     sent.add(total.replication_bytes_out)
@@ -186,26 +201,31 @@ def _amqp(page: Page, sources: Sources) -> None:
         ("channels", sum(len(one.channels) for one in clients)),
         ("consumers", sum(one.consumer_count for one in clients)),
     ):
-        page.gauge(prefix + name, f"AMQP {name} at this node").add(count)
+        page.gauge(prefix + name, f"Current number of AMQP {name} on this node").add(count)
     for name, text in _AMQP_MESSAGES.items():
         page.counter(f"{prefix}{name}_messages", text).add(counts[name])
     if node.controller.is_active:  # so that sums are right
         for name in "queues", "exchanges", "bindings":
-            page.gauge(prefix + name, f"AMQP {name} of the cluster").add(
+            page.gauge(prefix + name, f"Number of AMQP {name} in the cluster").add(
                 len(getattr(node.image, f"amqp_{name}"))
             )
 
 
 def _security(page: Page, sources: Sources) -> None:
     node = sources.node
-    logins = page.counter("odradek_logins", "Successful logins")
-    failures = page.counter("odradek_failed_logins", "Refused logins")
+    logins = page.counter(
+        "odradek_logins", "Successful authentications. Each gRPC or HTTP call counts as one"
+    )
+    failures = page.counter("odradek_failed_logins", "Failed authentication attempts")
     for family, counts in (logins, node.authenticator.successes), (failures, node.authenticator.failures):
         for (listener, mechanism), count in counts.items():
             family.add(count, labels(listener=listener, mechanism=mechanism))
-    handshakes = page.counter("odradek_tls_failed_handshakes", "TLS handshakes that failed")
+    handshakes = page.counter(
+        "odradek_tls_failed_handshakes", "Failed TLS handshakes, except on the gRPC listener"
+    )
     expiry = page.gauge(
-        "odradek_tls_certificate_expiry_timestamp_seconds", "When the certificate of a listener expires"
+        "odradek_tls_certificate_expiry_timestamp_seconds",
+        "Unix time at which a listener's certificate expires",
     )
     for listener, tls in list(node.certificates.loaded.items()):
         if listener != GRPC_LISTENER:  # gRPC does not report its handshakes
@@ -215,17 +235,21 @@ def _security(page: Page, sources: Sources) -> None:
     denials = page.counter("odradek_denials", "Operations that the ACLs denied")
     for resource, count in node.access.denials.items():
         denials.add(count, labels(resource_type=resource))
-    throttled = page.counter("odradek_throttle_seconds", "Throttle time that clients got")
+    throttled = page.counter(
+        "odradek_throttle_seconds", "Time by which clients were delayed for exceeding a quota"
+    )
     for quota in QuotaType:
         throttled.add(node.quotas.throttled_ms[quota] / 1000, labels(quota=quota.value))
 
 
 def _memory(page: Page, sources: Sources) -> None:
     memory, prefix = sources.node.memory, "odradek_request_memory_"
-    page.gauge(prefix + "limit_bytes", "Limit for requests and responses on their way").add(
+    page.gauge(prefix + "limit_bytes", "Memory limit for requests and responses in progress").add(
         memory.limit_bytes
     )
-    page.gauge(prefix + "used_bytes", "Memory of requests and responses on their way").add(memory.used_bytes)
+    page.gauge(prefix + "used_bytes", "Memory used by requests and responses in progress").add(
+        memory.used_bytes
+    )
     page.gauge(prefix + "waiters", "Requests and responses that wait for memory").add(memory.waiters)
     stalls = page.counter(prefix + "stalls", "Connections closed because they stalled while memory was short")
     stalls.add(memory.stalls)
@@ -237,12 +261,12 @@ def _log_dirs(page: Page, sources: Sources) -> None:
     )
     writable = page.gauge(
         "odradek_log_directory_writable",
-        "1 while a log directory takes writes, 0 while it is full, hangs or has failed",
+        "1 while a log directory accepts writes, 0 while it is full, hangs or has failed",
     )
     size = page.gauge("odradek_log_directory_size_bytes", "Size of the file system of a log directory")
-    free = page.gauge("odradek_log_directory_free_bytes", "Bytes that a log directory can still use")
-    files = page.counter("odradek_fsync_files", "Files and directories synced")
-    times = page.histogram("odradek_fsync_seconds", "Duration of one sync of a log directory")
+    free = page.gauge("odradek_log_directory_free_bytes", "Free disk space of a log directory")
+    files = page.counter("odradek_fsync_files", "Files and directories flushed to disk with fsync")
+    times = page.histogram("odradek_fsync_seconds", "Time to flush a log directory's writes to disk")
     log_dirs = sources.node.log_dirs.dirs
     for log_dir in log_dirs:
         series = labels(directory=log_dir.path)
@@ -268,13 +292,15 @@ def _log_dirs(page: Page, sources: Sources) -> None:
 
 def _compaction(page: Page, sources: Sources) -> None:
     cleaner, prefix = sources.cleaner, "odradek_compaction_"
-    page.counter(prefix + "runs", "Compactions of a log that have ended").add(cleaner.compactions)
-    page.counter(prefix + "failures", "Compactions that ended at a full disk or at damage").add(
+    page.counter(prefix + "runs", "Completed compactions of a partition").add(cleaner.compactions)
+    page.counter(prefix + "failures", "Compactions that failed because of a full disk or a damaged file").add(
         cleaner.failures
     )
     page.counter(prefix + "read_bytes", "Bytes that compaction has read").add(cleaner.read_bytes)
-    page.counter(prefix + "written_bytes", "Bytes that compaction has kept").add(cleaner.written_bytes)
-    dirty = page.gauge(prefix + "max_dirty_ratio", "Largest share of a log that waits for compaction")
+    page.counter(prefix + "written_bytes", "Bytes that compaction has written").add(cleaner.written_bytes)
+    dirty = page.gauge(
+        prefix + "max_dirty_ratio", "Highest fraction of any partition that is waiting for compaction"
+    )
     dirty.add(cleaner.max_dirty_ratio)
 
 
@@ -292,7 +318,7 @@ def _raft(page: Page, sources: Sources) -> None:
     applied = page.gauge(prefix + "applied_index", "Index of the last entry that this node has applied")
     match = page.gauge(
         prefix + "match_index",
-        "Index up to which the durable log of a member equals that of the leader, reported by the leader",
+        "Index of the last entry that a member has copied to its disk. Only the leader reports this metric",
     )
     for group in sources.node.quorum.groups:
         status = group.status()
@@ -305,7 +331,7 @@ def _raft(page: Page, sources: Sources) -> None:
         applied.add(status.applied_index, series)
         for member in status.members:
             match.add(member.match_index, labels(group=group.group_id, node=member.node_id))
-    times = page.histogram(prefix + "fsync_seconds", "Duration of one sync of the Raft log")
+    times = page.histogram(prefix + "fsync_seconds", "Duration of one fsync of the Raft log")
     for name, durations in sources.node.quorum.sync_durations.items():
         times.add_durations(durations, labels(file=name))
 
@@ -318,22 +344,27 @@ def _metadata_quorum(page: Page, sources: Sources) -> None:
         status = node.quorum.metadata.status()
         state = _STATES[status.role] if node.node_id in status.configuration.voters else state
         values = {
-            "current_epoch": ("Term of the metadata quorum", status.term),
-            "high_watermark": ("End of the committed metadata", status.commit_index + 1),
-            "log_end_offset": ("End of the metadata log on this node", status.last_index + 1),
+            "current_epoch": ("Current term of the metadata Raft group", status.term),
+            "high_watermark": ("Index of the last committed metadata entry, plus 1", status.commit_index + 1),
+            "log_end_offset": (
+                "Index of the last metadata entry on this node, plus 1",
+                status.last_index + 1,
+            ),
         }
-        up = page.gauge("odradek_voter_up", "1 if a voter answers the leader of the metadata quorum")
+        up = page.gauge("odradek_voter_up", "1 if a voting controller responds to the active controller")
         for member in status.members:
             if member.is_voter:
                 up.add(int(member.answers), labels(node_id=member.node_id))
     leader_id = node.controller.active_controller_id
     values["current_leader"] = (
-        "Node id of the active controller, or -1",
+        "Node id of the active controller, or -1 if it is not known",
         -1 if leader_id is None else leader_id,
     )
     for name, (documentation, value) in values.items():
         page.gauge(prefix + name, documentation).add(value)
-    page.gauge(prefix + "current_state", "Role in the metadata quorum").add(1, labels(current_state=state))
+    page.gauge(
+        prefix + "current_state", "Always 1. The label gives this node's role in the metadata Raft group"
+    ).add(1, labels(current_state=state))
 
 
 def _clients(page: Page, sources: Sources) -> Iterator[None]:

@@ -35,12 +35,14 @@ def write_groups(page: Page, node: Node) -> Iterator[None]:
     for (kind, state), count in counts.items():
         states.add(count, labels(type=kind, state=state))
     prefix, totals = "odradek_group_", node.group_ports.totals
-    ended = page.counter(prefix + "rebalances", "Rebalances that have ended, by what began them")
-    took = page.counter(prefix + "rebalance_seconds", "Duration of the rebalances that have ended")
+    ended = page.counter(prefix + "rebalances", "Completed rebalances")
+    took = page.counter(prefix + "rebalance_seconds", "Total duration of completed rebalances")
     waited = page.counter(
         prefix + "rebalance_wait_seconds", "Time that rebalances waited for their slowest member"
     )
-    moved = page.counter(prefix + "rebalance_moves", "Partitions or active tasks that changed their owner")
+    moved = page.counter(
+        prefix + "rebalance_moves", "Partitions or Kafka Streams tasks moved to another member"
+    )
     oldest = page.gauge(prefix + "oldest_rebalance_seconds", "Age of the oldest rebalance in progress")
     for kind in _STATES:
         for cause in RebalanceCause:

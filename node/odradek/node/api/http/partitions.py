@@ -44,10 +44,17 @@ class ReplicaMetrics:
         node, counts, prefix = self._node, Counter[str](), "kafka_cluster_partition_"
         if not node.config.is_broker:  # dashboards count the nodes with these series as brokers
             return
-        replicas = page.gauge(prefix + "replicascount", "Replicas of a partition; 0 on a follower")
-        at_min = page.gauge(prefix + "atminisr", "1 if the ISR has exactly min.insync.replicas replicas")
-        under_min = page.gauge(prefix + "underminisr", "1 if the ISR has fewer than min.insync.replicas")
-        sizes = page.gauge("kafka_log_log_size", "Bytes of a replica's log on this node")
+        replicas = page.gauge(
+            prefix + "replicascount",
+            "Number of replicas of a partition. Only its leader reports the number; followers report 0",
+        )
+        at_min = page.gauge(
+            prefix + "atminisr", "1 if a partition has exactly min.insync.replicas in-sync replicas"
+        )
+        under_min = page.gauge(
+            prefix + "underminisr", "1 if a partition has fewer in-sync replicas than min.insync.replicas"
+        )
+        sizes = page.gauge("kafka_log_log_size", "Size of a partition on this node, in bytes")
         same_sizes = page.gauge("kafka_log_size", "The same as kafka_log_log_size")
         per_partition, image = node.config.http_metrics_partitions, node.image
         for name, topic in image.topics_by_name.items():
@@ -104,7 +111,7 @@ def write_controller(page: Page, node: Node) -> Iterator[None]:
     if node.config.is_controller:
         page.counter(
             "kafka_controller_controllerstats_uncleanleaderelections",
-            "Leaders that this node elected as the active controller, although they may lack committed records",
+            "Times that this controller made an out-of-sync replica the leader, which can lose records",
         ).add(node.unclean_elections)
     if is_active:
         yield from _write_counts(page, image)
@@ -122,8 +129,8 @@ def _write_counts(page: Page, image: MetadataImage) -> Iterator[None]:
     for name, documentation, value in (
         ("activebrokercount", "Brokers that serve clients", active),
         ("fencedbrokercount", "Brokers that are registered and fenced", len(image.brokers) - active),
-        ("globaltopiccount", "Topics of the cluster", len(image.topics_by_name)),
-        ("globalpartitioncount", "Partitions of all topics of the cluster", image.partition_count),
+        ("globaltopiccount", "Number of topics in the cluster", len(image.topics_by_name)),
+        ("globalpartitioncount", "Number of partitions in the cluster", image.partition_count),
         ("offlinepartitionscount", "Partitions without a leader", offline),
         (
             "preferredreplicaimbalancecount",

@@ -36,9 +36,9 @@ _STATES: Final = {
     "dead_pending": "archiving",
 }
 _TOTALS: Final = {
-    "expired": "Messages that expired, with or without a dead letter",
-    "discarded": "Dead messages that were dropped, because the queue had no dead-letter topic",
-    "lost": "Unfinished messages and dead letters that retention or DeleteRecords removed",
+    "expired": "Messages whose time to live (TTL) expired",
+    "discarded": "Failed messages that were dropped because the queue had no dead-letter topic",
+    "lost": "Unfinished messages and dead letters that were deleted by retention or by trimming the topic",
 }
 
 
@@ -87,17 +87,18 @@ class _QueueFamilies:
         prefix = "odradek_queue_"
         self._per_partition, self._now_ms = node.config.http_metrics_partitions, node.wall_ms()
         self._image = node.image
-        self._messages = page.gauge(prefix + "messages", "Messages of a queue, by their state")
+        self._messages = page.gauge(prefix + "messages", "Number of messages in a queue, by state")
         self._oldest = page.gauge(
-            prefix + "oldest_ready_seconds", "How long the oldest ready message has been ready"
+            prefix + "oldest_ready_seconds", "How long the oldest ready message has waited for a worker"
         )
         self._held = page.gauge(
-            prefix + "held_bytes", "Bytes beyond retention.ms that unfinished messages keep"
+            prefix + "held_bytes",
+            "Bytes older than retention.ms that the topic keeps because the queue still needs them",
         )
         self._totals = {name: page.counter(prefix + name, text) for name, text in _TOTALS.items()}
         self._unknown = page.gauge(
             prefix + "unknown_partitions",
-            "Partitions of a queue that are left out, because no leader answered",
+            "Partitions of a queue that are missing from this scrape because their leader did not respond",
         )
 
     def write(self, group: Any) -> Iterator[None]:

@@ -4,14 +4,15 @@ from odradek.node.config.row import SUPPORTED, Row
 
 ROWS = (
     Row("allow.everyone.if.no.acl.found", "BOOLEAN", "false", "", SUPPORTED, is_internal=True,
-        doc="Whether everyone may use a resource that no ACL applies to."),
+        doc="Whether every user may access a resource, such as a topic, that has no ACLs."),
     Row("authorizer.class.name", "STRING", "", "", SUPPORTED,
-        doc="With org.apache.kafka.metadata.authorizer.StandardAuthorizer, ACLs decide what clients may do."),
+        doc="Set this to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs. If it is empty,"
+        " every client may do everything."),
     Row("super.users", "STRING", "", "", SUPPORTED, is_internal=True,
-        doc="The principals that may do everything, separated by semicolons."),
+        doc="Users who may do everything regardless of ACLs, separated by semicolons, as in `User:admin;User:node`."),
     Row("odradek.audit.events", "LIST", "denied,change,login_failed", "denied|change|login_failed|login|allowed",
         SUPPORTED,
-        doc="The kinds of events in the audit log."),
+        doc="Kinds of events that the node writes to the audit log."),
     Row("odradek.audit.log", "STRING", "", "", SUPPORTED,
-        doc="The path of the audit log, or stdout. If empty, there is none."),
+        doc="Path of the audit log file, or `stdout`. If it is empty, the node writes no audit log."),
 )  # fmt: skip

@@ -12,53 +12,57 @@ from odradek.node.config.row import (
 ROWS = (
     Row("alter.config.policy.class.name", "CLASS", None, "", ONLY_DEFAULT),
     Row("auto.create.topics.enable", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether a metadata request for a missing topic creates the topic."),
+        doc="Whether the cluster creates a missing topic automatically when a Kafka client asks for it."),
     Row("auto.leader.rebalance.enable", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether the controller moves leadership back to the preferred replicas."),
+        doc="Whether the controller moves each partition's leadership back to its preferred replica, the first in"
+        " its list of replicas."),
     Row("broker.heartbeat.interval.ms", "INT", "250", ">=1", SUPPORTED,
-        doc="Milliseconds between two heartbeats to the controller (Apache Kafka: 2000)."),
+        doc="How often a broker sends a heartbeat to the controller (Apache Kafka: 2000)."),
     Row("broker.id", "INT", "-1", "", SUPPORTED,
         doc="Older name of node.id. If both are set, they must be equal."),
     Row("broker.rack", "STRING", None, "", SUPPORTED,
         doc="Rack or zone of this node. The replicas of a partition are spread over racks."),
     Row("broker.session.timeout.ms", "INT", "6500", ">=1", SUPPORTED,
-        doc="Milliseconds without a heartbeat after which the controller fences a broker (Apache Kafka: 9000)."),
+        doc="Time without a heartbeat after which the controller takes a broker out of service (Apache Kafka: 9000)."),
     Row("config.providers", "LIST", "", "", SUPPORTED, CLUSTER_WIDE,
-        doc="Names of the providers that fill in ${NAME:PATH:KEY} in the settings at the start."),
+        doc="Names of config providers. At startup, a provider replaces `${NAME:PATH:KEY}` in other settings with a"
+        " secret from a file or an environment variable."),
     Row("controlled.shutdown.enable", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether a node that stops first hands the leadership of its partitions to other nodes."),
+        doc="Whether a node hands the leadership of its partitions to other nodes before it shuts down."),
     Row("controller.listener.names", "LIST", None, "nonempty", SUPPORTED,
-        doc="Names of the listeners that only controllers use."),
+        doc="Names of the listeners on which controllers accept connections from other nodes."),
     Row("controller.performance.always.log.threshold.ms", "LONG", "2000", ">=0", NOT_APPLICABLE, is_internal=True),
     Row("controller.performance.sample.period.ms", "LONG", "60000", ">=100", NOT_APPLICABLE, is_internal=True),
     Row("controller.quorum.append.linger.ms", "INT", "25", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.auto.join.enable", "BOOLEAN", "false", "", SUPPORTED,
-        doc="Whether a controller that finds its cluster by the bootstrap servers becomes a voter by itself."),
+        doc="Whether a controller that joins through controller.quorum.bootstrap.servers automatically becomes a"
+        " voter."),
     Row("controller.quorum.bootstrap.servers", "LIST", "", "", SUPPORTED,
-        doc="Addresses of controllers, as host:port, at which a node finds its cluster."),
+        doc="Addresses of controllers, as `host:port`, that a node contacts to find its cluster."),
     Row("controller.quorum.election.backoff.max.ms", "INT", "1000", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.election.timeout.ms", "INT", "1000", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.fetch.max.bytes", "INT", "1048576", ">=1", NOT_IMPLEMENTED),
     Row("controller.quorum.fetch.snapshot.max.bytes", "INT", "1048576", ">=1", NOT_IMPLEMENTED),
     Row("controller.quorum.fetch.timeout.ms", "INT", "2000", ">=10", SUPPORTED,
-        doc="Milliseconds without a message from the active controller before the voters elect another. The leader of"
-        " a coordinator shard gets three times as long."),
+        doc="Time without a message from the active controller after which the voters elect a new one. For the"
+        " leader of a coordinator shard, the timeout is three times as long."),
     Row("controller.quorum.request.timeout.ms", "INT", "2000", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.retry.backoff.ms", "INT", "20", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.voters", "LIST", "", "", SUPPORTED,
-        doc="The controllers, as id@host:port."),
+        doc="The voting controllers of the cluster, each as `id@host:port`."),
     Row("controller.quota.window.num", "INT", "11", ">=1", SUPPORTED,
-        doc="Number of windows whose unused controller_mutation_rate a client can save up for a burst."),
+        doc="Number of time windows over which a client can save unused controller_mutation_rate quota for a burst."
+        " That quota limits how fast a client creates and deletes partitions."),
     Row("controller.quota.window.size.seconds", "INT", "1", ">=1", SUPPORTED,
-        doc="Seconds in one window of controller_mutation_rate."),
+        doc="Length of each time window that controller.quota.window.num counts."),
     Row("controller.socket.timeout.ms", "INT", "30000", "", NOT_IMPLEMENTED),
     Row("create.topic.policy.class.name", "CLASS", None, "", ONLY_DEFAULT),
     Row("default.replication.factor", "INT", "1", "", SUPPORTED,
-        doc="Replicas of a new topic whose request names no number."),
+        doc="Number of replicas (copies) of each partition of a new topic, unless the client specifies a number."),
     Row("delete.topic.enable", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether topics can be deleted."),
     Row("initial.broker.registration.timeout.ms", "INT", "60000", "", SUPPORTED,
-        doc="Milliseconds after which a node stops if the controller has not registered it."),
+        doc="How long a starting node tries to register with the controller before it exits."),
     Row("inter.broker.listener.name", "STRING", None, "", SUPPORTED,
         doc="Name of the listener that brokers use to reach each other."),
     Row("internal.metadata.delete.delay.millis", "LONG", "60000", "", NOT_APPLICABLE, is_internal=True),
@@ -67,7 +71,7 @@ ROWS = (
     Row("kafka.metrics.polling.interval.secs", "INT", "10", ">=1", NOT_APPLICABLE),
     Row("kafka.metrics.reporters", "LIST", "", "", NOT_APPLICABLE),
     Row("leader.imbalance.check.interval.seconds", "LONG", "300", ">=1", SUPPORTED,
-        doc="Seconds between two checks whether leadership can move back to the preferred replicas."),
+        doc="How often the controller checks whether it can move leadership back to the preferred replicas."),
     Row("metadata.log.max.record.bytes.between.snapshots", "LONG", "20971520", ">=1", NOT_IMPLEMENTED,
         doc="Bytes of metadata records after which the node takes a snapshot."),
     Row("metadata.log.max.snapshot.interval.ms", "LONG", "3600000", ">=0", NOT_IMPLEMENTED),
@@ -81,72 +85,79 @@ ROWS = (
     Row("metrics.recording.level", "STRING", "INFO", "", NOT_APPLICABLE),
     Row("metrics.sample.window.ms", "LONG", "30000", ">=1", NOT_APPLICABLE),
     Row("node.id", "INT", None, ">=0", SUPPORTED,
-        doc="Number of this node, unique in the cluster."),
+        doc="ID of this node, which must be unique in the cluster."),
     Row("num.partitions", "INT", "1", ">=1", SUPPORTED,
-        doc="Partitions of a new topic whose request names no number."),
+        doc="Number of partitions of a new topic, unless the client specifies a number."),
     Row("odradek.amqp.listener", "STRING", "", "", SUPPORTED,
-        doc="Address for AMQP 0-9-1, the protocol of RabbitMQ's clients, as host:port. Empty means none. A node without"
-        " any settings listens on 127.0.0.1:5672."),
+        doc="Address for RabbitMQ clients (AMQP 0-9-1), as `host:port`. An empty value disables AMQP. A node started"
+        " without any settings listens on 127.0.0.1:5672."),
     Row("odradek.amqp.max.bindings", "INT", "100000", ">=0", SUPPORTED,
-        doc="Number of AMQP bindings in the cluster at which this node refuses further ones."),
+        doc="Maximum number of AMQP bindings in the cluster. At the limit, this node rejects new bindings."),
     Row("odradek.amqp.max.queues", "INT", "20000", ">=0", SUPPORTED,
-        doc="Number of AMQP queues in the cluster at which this node refuses further ones. Likewise for exchanges."),
+        doc="Maximum number of AMQP queues in the cluster. The same limit applies separately to exchanges."),
     Row("odradek.amqp.required", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether the node stops when it cannot open odradek.amqp.listener. If false, as for the default address,"
-        " it takes a free port or else starts without AMQP."),
+        doc="Whether the node exits if it cannot open the configured odradek.amqp.listener. If false, the node uses"
+        " a free port instead, or starts without AMQP."),
     Row("odradek.cluster.id", "STRING", None, "", SUPPORTED,
-        doc="Id of a new cluster; random if not set. A node whose data has another id does not start."),
+        doc="ID to give a new cluster, random by default. A node does not start if its data belongs to a cluster"
+        " with a different ID."),
     Row("odradek.coordinator.shards", "INT", "8", "1..1024", SUPPORTED,
-        doc="Number of Raft groups that store groups, offsets and transactions. Cannot change once the cluster"
-        " exists. If not set, a node takes the number of its cluster."),
+        doc="Number of shards over which the controllers spread groups, committed offsets and transactions. Give all"
+        " controllers the same value. The number is fixed once the cluster exists."),
     Row("odradek.grpc.advertised.listener", "STRING", "", "", SUPPORTED,
-        doc="Address that the node advertises to gRPC clients, as host:port. If not set, odradek.grpc.listener."),
+        doc="Address that gRPC clients are told to use for this node, as `host:port`. The default is"
+        " odradek.grpc.listener."),
     Row("odradek.grpc.internal.listener", "STRING", "", "", SUPPORTED,
-        doc="Address of a second gRPC listener, as host:port, for clients in the network of the nodes. They are told"
-        " this address of each node, with the machine's name in place of 0.0.0.0. It is secured like the first."),
+        doc="Address of a second gRPC listener, as `host:port`, for clients inside the cluster's network. Those"
+        " clients are told each node's internal address, with the host name in place of 0.0.0.0. Both gRPC"
+        " listeners have the same security settings."),
     Row("odradek.grpc.listener", "STRING", "", "", SUPPORTED,
-        doc="Address of the gRPC listener, as host:port. Empty means no gRPC. A node without process.roles listens on"
-        " port 50051."),
+        doc="Address of the gRPC listener, as `host:port`. An empty value disables gRPC. A node without"
+        " process.roles uses port 50051 by default."),
     Row("odradek.grpc.required", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether the node stops when the address of odradek.grpc.listener is taken. If false, it starts without"
-        " gRPC."),
+        doc="Whether the node exits if the address in odradek.grpc.listener is already in use. If false, the node"
+        " starts without gRPC."),
     Row("odradek.http.advertised.port", "INT", "0", "0..65535", SUPPORTED,
-        doc="Port at which the odradek command finds the schema registry, if a container publishes"
-        " odradek.http.listener under another one. It is not told to clients of odradek.grpc.internal.listener."),
+        doc="Port that the `odradek` command uses to reach the schema registry. Set it if a container publishes the"
+        " HTTP listener on a different port. It does not apply to clients of odradek.grpc.internal.listener."),
     Row("odradek.http.api", "STRING", "auto", "auto|off|read-only|read-write", SUPPORTED,
-        doc="What the console and the HTTP API may do. With auto and no logins, they can change something only on a"
-        " loopback address. In a cluster that began before 0.3.0, a configured listener has neither until this"
-        " is set."),
+        doc="Access that the console and the HTTP API allow. With `auto` and no authentication, they allow changes"
+        " only if the listener has a loopback address. In a cluster created before 0.3.0, you must set this to"
+        " enable them on a configured listener."),
     Row("odradek.http.api.default", "STRING", "auto", "auto|read-only|read-write", SUPPORTED,
-        doc="Applies while odradek.http.api is not set, but opens nothing in a cluster that began before 0.3.0. It is"
-        " for files that old and new clusters share."),
+        doc="Value to use if odradek.http.api is not set. A cluster created before 0.3.0 ignores this fallback, so a"
+        " shared settings file cannot expose its console by accident."),
     Row("odradek.http.hosts", "LIST", "", "", SUPPORTED,
-        doc="Host names under which the console and the HTTP API are reached, besides IP addresses, localhost and the"
-        " node's own names."),
+        doc="Additional host names that clients may use in URLs of the console and the HTTP API. IP addresses,"
+        " localhost and the node's own names are always allowed."),
     Row("odradek.http.listener", "STRING", "", "", SUPPORTED,
-        doc="Address for the console, the HTTP API, metrics and health checks, as host:port. Empty means none. A node"
-        " without process.roles listens on 127.0.0.1:9644."),
+        doc="Address for the console, the HTTP API, metrics and health checks, as `host:port`. An empty value"
+        " disables HTTP. A node without process.roles uses 127.0.0.1:9644 by default."),
     Row("odradek.http.metrics.clients", "LIST", "", "", SUPPORTED,
-        doc="Metrics that all clients should push to this node every 30 s: prefixes of their names, or * for all."),
+        doc="Metrics that the node asks Kafka clients to send every 30 seconds. Give prefixes of metric names, or"
+        " `*` for all metrics."),
     Row("odradek.http.metrics.partitions", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether /metrics has series for every partition. Without them the response stays small."),
+        doc="Whether the metrics include series for individual partitions. Set it to false to make scrapes smaller."),
     Row("odradek.http.required", "BOOLEAN", "true", "", SUPPORTED,
-        doc="Whether the node stops when it cannot open odradek.http.listener. If false, as for the default address,"
-        " it takes a free port or else starts without HTTP, and only the first of several processes listens."),
+        doc="Whether the node exits if it cannot open the configured odradek.http.listener. If false, the node uses"
+        " a free port instead, or starts without HTTP. With false and `--processes`, only the first process"
+        " serves HTTP."),
     Row("odradek.log.format", "STRING", "text", "text|json", SUPPORTED,
-        doc="Format of the node's log: text, or json for one object a line."),
+        doc="Format of the node's log messages. With `json`, each line is one JSON object."),
     Row("odradek.processes", "STRING", "1", "", SUPPORTED,
-        doc="Number of broker processes that `odradek start` runs on this host, or auto for one on each core."),
+        doc="Number of broker processes that `odradek start` runs on this host, or `auto` for one per CPU core."),
     Row("odradek.processes.port.step", "INT", "10", "1..10000", SUPPORTED,
-        doc="How much higher the ports of each process are than those of the one before it."),
+        doc="Distance between the port numbers of consecutive processes, if a host runs several."),
     Row("odradek.reassignment.throttled.rate", "LONG", "9223372036854775807", ">=1", SUPPORTED, CLUSTER_WIDE,
-        doc="Bytes per second that a node sends, and that it fetches, for the replicas that reassignments add."),
+        doc="Maximum bytes per second that a node sends when partitions move between nodes. The same limit applies"
+        " to the bytes that it receives."),
     Row("odradek.schema.registry", "STRING", "auto", "auto|auto-write|off|read-only|read-write", SUPPORTED,
-        doc="What the schema registry on the HTTP listener may do. With auto it follows odradek.http.api. So does"
-        " auto-write, but where that is auto, it also takes changes on a network address without logins."),
+        doc="Access that the schema registry allows. With `auto`, the registry follows odradek.http.api."
+        " `auto-write` also allows unauthenticated changes from the network, as long as odradek.http.api is"
+        " `auto`."),
     Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,
-        doc="Most partition files kept open at once, limited to a quarter of ulimit -n. Other files are opened when"
-        " they are used."),
+        doc="Maximum number of partition files that the node keeps open, capped at a quarter of `ulimit -n`. The"
+        " node opens other files on demand."),
     Row("process.roles", "LIST", None, "n:broker|controller", SUPPORTED,
         doc="Roles of this node: broker, controller or both."),
     Row("producer.purgatory.purge.interval.requests", "INT", "1000", "", NOT_APPLICABLE),
