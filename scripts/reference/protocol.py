@@ -7,30 +7,18 @@ from scripts.reference.markdown import DOCS, table, with_tables
 from odradek.node.api.kafka.table import TABLE
 from odradek.proto.kafka.api import APIS, ApiKey, request_class, versions
 
-_API_COLUMNS = 3
+_API_COLUMNS = 2
 _WHY_NOT_SERVED = {
-    "Kafka's brokers store the state of share groups with them. Here the group's coordinator stores it, and there is no"
-    " topic `__share_group_state`.": (83, 84, 85, 86, 87),
-    "In Kafka it needs a Java plug-in that stores descriptions of topologies. Without one, no member sends it.": (
-        93,
-    ),
-    "Only Kafka's controllers send them. Odradek's have their own Raft protocol, and do not form a quorum with"
-    " Kafka's.": (52, 53, 54, 59, 70),
-    "Served only between the nodes of a cluster, and not advertised to clients.": (
-        56,
-        58,
-        62,
-        63,
-        67,
-        73,
-        82,
-    ),
+    "Kafka uses these APIs internally to store share groups. Odradek uses coordinator shards.": range(83, 88),
+    "Clients use this API only with a Java broker plug-in, which Odradek cannot load.": (93,),
+    "Only Kafka's controllers use these APIs. Odradek's have their own protocol.": (52, 53, 54, 59, 70),
+    "Odradek serves these APIs only between the nodes of a cluster.": (56, 58, 62, 63, 67, 73, 82),
 }
 """The keys of Kafka that clients cannot use, by reason."""
 
 
 def api_table() -> str:
-    """Key, name and versions, three APIs a row."""
+    """Key, name and versions, two APIs a row."""
     cells: list[tuple[str, str, str]] = []
     for api in sorted(TABLE):
         if not api.is_inter_broker and api.key < ApiKey.OPEN_RAFT_STREAM:  # higher keys are Odradek's own
@@ -40,7 +28,7 @@ def api_table() -> str:
     height = -(-len(cells) // _API_COLUMNS)
     cells += [("", "", "")] * (height * _API_COLUMNS - len(cells))
     rows = [[text for cell in cells[row::height] for text in cell] for row in range(height)]
-    return table(["key", "API", "versions"] * _API_COLUMNS, rows)
+    return table(["Key", "API", "Versions"] * _API_COLUMNS, rows)
 
 
 def unserved_table() -> str:
