@@ -46,7 +46,6 @@ FOR_READING = [
     "docs/reference/python.md",
     "docs/start/coming-from-kafka.md",
     "docs/start/concepts.md",
-    "docs/use/workers.md",
 ]
 
 

@@ -1,7 +1,12 @@
 """Copies another schema registry into that of the cluster, with the same ids and versions.
 
 Each run compares both sides and sends what is missing, so it keeps no state. Its requests have `?import=true` instead
-of setting the IMPORT mode: an interrupted run leaves nothing behind, and applications can register meanwhile."""
+of setting the IMPORT mode: an interrupted run leaves nothing behind, and applications can register meanwhile.
+
+If both sides have different schemas under one version number, the subject and its references use the cluster's.
+Registering the source's schema again gives it a version of its own. The import fails if the source references that
+version. Contexts, the global mode, and the settings of subjects without a version are not copied.
+"""
 
 from __future__ import annotations
 

@@ -7,4 +7,29 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 * Publishing: `routing` finds the queues, `messages` makes a record for each, and `writer` stores it.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
 * Without a client: `upkeep`, `dead_lettering` and `orphans`.
+
+docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the smaller ones:
+
+* The mechanism `ANONYMOUS` is not offered, the server's `product` is Odradek, and `amq.rabbitmq.trace` does not exist.
+* A confirm usually arrives before its message is delivered. A requeued message keeps its place in the queue.
+* Classic and quorum queues accept each other's flags, arguments and methods. In a quorum queue without
+  `x-max-priority`, priorities above 4 always come first.
+* A redeclaration may differ in `x-queue-type`, `x-queue-mode`, `x-queue-version`, `x-overflow` and
+  `x-dead-letter-strategy`. The first declaration stays in effect.
+* A declaration waits until all nodes know it, which takes up to 9 s while a node hangs.
+* A TTL of 0 lasts 100 ms. A TTL includes the time to store the message, except for 100 ms if a consumer is waiting.
+* The TTL of a delayed message starts when it is due. A purge, or the end of a temporary queue, drops delayed messages.
+* Dead letters are written at least once, in queue order if they were rejected together. They wait while their
+  destination is down, even beyond `x-expires`, and count as unacknowledged. Only `odradek queue purge --dead` drops
+  them.
+* A dead letter's delivery count restarts, and the count in a publisher's own `x-death` continues. `BCC` does not route
+  dead letters, and `x-dead-letter-routing-key` removes `CC`.
+* A global prefetch does not limit `no_ack` consumers. For py-amqp, a new prefetch also applies to running consumers.
+* A client that holds a message from `basic.get` is not counted as a consumer.
+* A mandatory direct reply is returned if its receiver has gone.
+* A transaction commits even if a message's queue has been deleted meanwhile.
+* Names keep their line breaks, a void argument counts as missing, and an expiration with a sign gets 406. If a method
+  has two mistakes, the error may name either.
+* A frame has at most 131,072 bytes, tables nest 32 levels deep, and a declaration has 4,096 bytes of arguments. A
+  connection has at most 10,000 consumers.
 """

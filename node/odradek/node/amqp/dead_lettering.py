@@ -3,6 +3,10 @@
 `share/dead_letters` finishes a message only after that. The letters are written with the permissions of the client that
 has declared the queue, or its arguments could reach any other.
 
+If letters go to the default exchange, the declaring user needs Write on the queue in `x-dead-letter-routing-key`, or
+without that argument on the new queue. Without it letters can reach any queue, so no other user can take over by
+redeclaring.
+
 Source: RabbitMQ's "Dead Letter Exchanges", and RabbitMQ 4.2, observed.
 """
 

@@ -1,4 +1,7 @@
-"""Takes one waiting message out of a queue. An untaken one is only noted as skipped, so it never becomes open."""
+"""Takes one waiting message out of a queue. An untaken one is only noted as skipped, so it never becomes open.
+
+A partition has room for at least 100,000 cancelled messages that its cursors have not reached.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 A record is finished only when its letter is written. Unlike in Kafka, a letter that cannot be written is tried again
 without end, and keeps the record's own headers. A crash between the two steps doubles a letter, but only the second
 counts for a redrive.
+
+A letter may exceed `max.message.bytes` by 16 KiB, for its headers. A larger letter is compressed with zstd. It loses
+its value if it still does not fit, or if the record is damaged.
 """
 
 from __future__ import annotations

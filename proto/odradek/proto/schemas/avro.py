@@ -1,6 +1,11 @@
 """Avro schemas: their normal form, and the specification's rules of schema resolution.
 
-The library's own printing changes between its releases, and its comparison names no field inside a union."""
+The library's own printing changes between its releases, and its comparison names no field inside a union.
+
+The normal form ignores spacing, comments, the order of keys, and short or full names. It keeps the order of fields,
+defaults, `doc` and custom properties. Beyond the specification, a reader may not have an alias that makes a field
+ambiguous, change a decimal's scale, or lower its precision.
+"""
 
 import re
 import warnings

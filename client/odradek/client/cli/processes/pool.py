@@ -1,6 +1,10 @@
 """Runs a `WorkQueue` with its handler in child processes, and replaces those that end.
 
 The queue's credit is the number of processes that have loaded the program, so no message waits for one that starts.
+
+A process is killed together with its process group. The third failure to load the program ends a worker that is
+starting. A running worker keeps trying, at most 10 s apart. All children use the main process's store of an
+`IdempotentHandler`.
 """
 
 from __future__ import annotations

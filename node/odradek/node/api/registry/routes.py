@@ -1,4 +1,19 @@
-"""The table of the registry's routes, each with its handler and the permission that it needs on its subject."""
+"""The table of the registry's routes, each with its handler and the permission that it needs on its subject.
+
+Query parameters:
+
+* Lists take `offset` and `limit`. `/subjects` and `/schemas` also take `subjectPrefix`, `deletedOnly` and `latestOnly`.
+* `deleted=true` includes soft-deleted versions. `others=true` adds to `/schemas` the extra ids from an import.
+* `normalize=true` stores a schema's normal form instead of its text.
+* `format=serialized` returns Protobuf as a descriptor in base64, and `format=resolved` inlines Avro's references.
+* `defaultToGlobal=true` returns the global level or mode for a subject that has none.
+* `force=true` allows the mode IMPORT although there are schemas. In that mode a registration names its `id`, `version`
+  and optionally `guid`, and skips the compatibility check. A schema that does not parse is kept, with a `warning`.
+* `import=true` imports one schema in any mode, and reserves the next 100,000 ids. `import=check` only finds conflicts.
+
+Responses have the `guid` if the request has the header `Confluent-Accept-Unknown-Properties`. After error 50002 the
+change may have been stored.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 The writer is split into cases without alternatives. In each, every keyword of the reader must follow.
 
+There are three exceptions. A property with a `default` may become required, and `format` is not compared. When a
+`oneOf` gains a kind of object, old records are assumed to have only their declared properties.
+
 The libraries `jsonsubschema` and `jsoncompat` are not used, because they often disagree with Confluent's registry.
 """
 

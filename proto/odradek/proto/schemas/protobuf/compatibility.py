@@ -1,4 +1,8 @@
-"""Whether one Protobuf schema reads the data of another. Messages are matched by name, and fields by number."""
+"""Whether one Protobuf schema reads the data of another. Messages are matched by name, and fields by number.
+
+The reader may not change the package, omit a message or part of a `oneof`, join fields in a `oneof`, add or omit a
+`required` field, or switch a numeric field between single and `repeated`.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import Any

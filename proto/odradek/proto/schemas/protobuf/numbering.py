@@ -1,6 +1,11 @@
 """The indexes by which a record names its message, on which clients disagree.
 
-A map declares a nested message, its entry. A descriptor counts it, and Java counts only what a text spells out."""
+A map declares a nested message, its entry. A descriptor counts it, and Java counts only what a text spells out.
+
+So a nested message after a map has two indexes. If no field has it as its type, text and descriptor are two schemas,
+and readers count as the writer did. `normalize=true` merges them, which is safe if no client is in Java, or if all are
+and normalize. If a field has it, they are one schema, and a reader without the class may pick a neighbouring message.
+"""
 
 from collections.abc import Iterator
 from typing import Any, NamedTuple
