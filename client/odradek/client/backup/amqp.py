@@ -2,6 +2,8 @@
 
 A queue comes back exactly if its topic does. Its group's settings belong to it, also if the group's state is left out:
 without them it would skip its messages, and without the queue they would keep clients from declaring its name.
+
+An exchange that already exists keeps its type and arguments, and gains the backup's bindings.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The retries are made here. Those of obstore are silent, cannot be interrupted, include a refused certificate, and leave
 out a DELETE that hangs.
+
+Uploads carry a SHA-256 checksum, which Object Lock requires. The checksum is left out if the server rejects it, or with
+`AWS_REQUEST_CHECKSUM_CALCULATION=when_required`. The timeouts assume an upload speed of at least 1 Mbit/s.
 """
 
 from __future__ import annotations

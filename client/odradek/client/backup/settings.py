@@ -1,4 +1,8 @@
-"""Reads the settings in a snapshot, and derives those of a restored topic: while it is being filled, and for good."""
+"""Reads the settings in a snapshot, and derives those of a restored topic: while it is being filled, and for good.
+
+If the new cluster has different defaults for retention, compaction, message size or timestamps, or a lower
+`min.insync.replicas`, the old values become settings of the topic. So the topic behaves as it did before.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,12 @@ New voters are added once all of them are reachable. Until then those that run a
 as brokers. The active controller adds them only if its own setting names them, as it needs their addresses. To remove
 voters, a node with the new setting makes itself the active controller, because the current one may have the old
 setting. It first gives a newly elected one time to do the removal. The module `voters` performs the change itself.
+
+This is the alternative to `odradek cluster voters` for clusters in which every node has that setting:
+
+* To add voters, put the full list into all settings files. Then restart the old nodes and start the new, empty ones.
+* To shrink to one voter, move all partitions to it, list it alone in its own file, and restart it while the others
+  run. Stop and unregister the others only after it has logged that the change is complete.
 """
 
 from __future__ import annotations
