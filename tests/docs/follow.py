@@ -35,7 +35,7 @@ COURSE = "docs/course/"
 #: What the tests themselves run in.
 SKIPPED = "make test"
 STARTS_NODES = re.compile(r"(make start|make cluster|odradek start)\b")
-STARTS_WORKER = "odradek worker "
+STARTS_WORKER = re.compile(r"(\w+=\w+ )*odradek worker ")
 #: What a started node prints when it serves.
 READY = "Try it"
 COMMAND_TIMEOUT_S = 60
@@ -122,7 +122,7 @@ class Reader:
         *before, last = script.splitlines()
         log, output = self.folder / ".worker.log", self._bash("\n".join(before))
         with log.open("wb") as file:
-            command = ["bash", "-c", f". ./.environment\nexec {last}"]
+            command = ["bash", "-c", f". ./.environment\nexec env {last}"]
             worker = subprocess.Popen(command, cwd=self.folder, stdout=file, stderr=file)
         deadline = time.monotonic() + COMMAND_TIMEOUT_S
         while not matches(expected, printed := output + log.read_text()):
@@ -172,7 +172,7 @@ def follow(page: str, reader: Reader) -> None:
     for at, (language, text) in enumerate(found):
         name = FILE_NAME.match(text)
         if language == "sh":
-            has_worker = text.splitlines()[-1].startswith(STARTS_WORKER)
+            has_worker = STARTS_WORKER.match(text.splitlines()[-1])
             output = reader.work(text, found[at + 1].text) if has_worker else reader.run(text)
             sys.stdout.write(f"{text}{output}\n")
         elif language == "text":
