@@ -30,7 +30,13 @@ from pathlib import Path
 from tests.support.markdown import Block, blocks
 from tests.support.places import ROOT
 
-WHOLE = ("docs/use/schemas.md", "README.md", "docs/use/queues.md", "docs/secure/security.md")
+WHOLE = (
+    "docs/use/groups.md",
+    "docs/use/schemas.md",
+    "README.md",
+    "docs/use/queues.md",
+    "docs/secure/security.md",
+)
 COURSE = "docs/course/"
 #: What the tests themselves run in.
 SKIPPED = "make test"

@@ -2,7 +2,7 @@
 
 Each is a small module on top of `Producer` and `Consumer`. Its docstring says when to use it, what it guarantees, and
 what not. Start with `pubsub`, then `work_queue`. Names are imported at first use. Guide: docs/use/patterns.md. Programs
-to run: client/examples/patterns.
+to run: docs/course/README.md.
 """
 
 from __future__ import annotations
