@@ -24,11 +24,18 @@ This page describes the classes and functions of [`odradek.client`](#odradekclie
 
 A name that ends in `_ms` is a duration in milliseconds, or a time in milliseconds since 1970-01-01 UTC. `K` and `V` are
 the types of a record's key and value: `bytes`, unless you set a serializer or deserializer. In a list of options, the
-default is in parentheses."""
+default is in parentheses. A class without a constructor signature, such as `RetryPolicy`, takes its attributes as
+arguments."""
 #: The names that begin their section. The others follow by module.
 _FIRST = ("Producer", "Consumer", "QueueConsumer", "Admin", "WorkQueue", "RetryPolicy", "Reject")
 #: Members without an underscore that only Odradek's own modules use.
-_INTERNAL = {"to_proto"}
+_INTERNAL = re.compile(
+    r"(Log|Reader|Writer)\..*|(.*Error|Faults?)\.__init__|Faults\.(is_armed|take|has|remove)|Position\.to_proto"
+    r"|Security\.(metadata|open_channel|authority_of|why_.*)|RetryPolicy\.(delay_ms|on_failure)|.*Handler\.attempt"
+)
+_OTHER_TYPES = (
+    "The signatures above use the following types. Read the fields of a result by name, not by position."
+)
 
 
 def _code(text: str) -> str:
@@ -46,15 +53,21 @@ def _prose(doc: str) -> Iterator[str]:
 def _shown(value: Any) -> list[Definition]:
     if not isinstance(value, type):
         return [definition(value)]
-    return [one for name, one in members(value).items() if not {name, f"{value.__name__}.{name}"} & _INTERNAL]
+    return [
+        one for name, one in members(value).items() if not _INTERNAL.fullmatch(f"{value.__name__}.{name}")
+    ]
 
 
-def _field(one: Definition) -> tuple[str, str, str]:
+def _field(one: Definition) -> tuple[str, str, str, str]:
     kind = ast.unparse(one.annotations()[0]).replace("'", '"')
-    text = escaped(one.doc)
-    if isinstance(one.node, ast.AnnAssign) and isinstance(one.node.target, ast.Name) and one.node.value:
-        text += f" Default: `{ast.unparse(one.default(one.node.value))}`.".replace("'", '"')
-    return f"`{one.name}`", f"`{kind.replace(' | ', ' or ')}`", text
+    given = one.node.value if isinstance(one.node, ast.AnnAssign) else None
+    default = f"`{ast.unparse(one.default(given))}`".replace("'", '"') if given else ""
+    return (
+        f"`{one.name}`",
+        f"`{kind.replace(' | ', ' or ')}`",
+        "" if default.startswith("`_") else default,
+        escaped(one.doc),
+    )
 
 
 def _entry(value: Any, home: str, prefix: str = "", known: type = object) -> Iterator[str]:
@@ -66,15 +79,20 @@ def _entry(value: Any, home: str, prefix: str = "", known: type = object) -> Ite
     yield f"### `{prefix}{name}`"
     yield _code("\n\n".join([f"from {home} import {name}", *(one.signature(name) for one in heads)]))
     yield from _prose(whole.doc)
-    if issubclass(known, Exception):
-        yield f"Base class: {', '.join(f'`{base.__name__}`' for base in value.__bases__)}."
+    if issubclass(known, client.OdradekError) and known is not client.OdradekError:
+        yield f"This error is a subclass of `{known.__name__}`."
     if fields := [_field(one) for one in shown if one not in calls]:
-        width = 3 if any(text for _, _, text in fields) else 2
-        yield table(("Attribute", "Type", "Meaning")[:width], (row[:width] for row in fields)).rstrip()
+        columns = zip(("Attribute", "Type", "Default", "Meaning"), *fields, strict=True)
+        head, *rows = zip(*(column for column in columns if any(column[1:])), strict=True)
+        yield table(head, rows).rstrip()
     for one in calls:
         if one not in heads:
             yield f"#### `{prefix}{name}.{one.name}`"
-            yield _code("".join(f"@{mark}\n" for mark in one.decorators) + one.signature(one.name))
+            assert one.doc, f"{name}.{one.name} needs a docstring"
+            marks = [
+                f"@{mark}\n" for mark in one.decorators if mark in ("classmethod", "asynccontextmanager")
+            ]
+            yield _code("".join(marks) + one.signature(one.name))
             yield from _prose(one.doc)
 
 
@@ -92,8 +110,12 @@ def _public(module: ModuleType) -> list[Any]:
 def _section(module: ModuleType, values: list[Any], seen: set[Any]) -> Iterator[str]:
     """The entries of these values, and of the classes in their signatures that have no entry yet."""
     seen.update(_public(module))
-    for value in values:  # grows in the loop
-        yield from _entry(value, module.__name__ if value.__name__ in module.__all__ else value.__module__)
+    public_count = len(values)
+    for at, value in enumerate(values):  # grows in the loop
+        if at == public_count:
+            yield from (f"## Other types of `{module.__name__}`", _OTHER_TYPES)
+        known = testing.Broker if value is testing.BrokerThread else object
+        yield from _entry(value, module.__name__ if at < public_count else value.__module__, known=known)
         for one in _shown(value):
             for name in re.findall(r"[\w.]+", " ".join(map(ast.unparse, one.annotations()))):
                 if is_own_class(used := one.value_of(name)) and used not in seen:
@@ -110,7 +132,7 @@ def _parts() -> Iterator[str]:
     for error in errors:
         yield from _entry(error, client.__name__, known=error.__base__)
     yield "## `odradek.client.sync`"
-    yield "These clients have the options, methods and errors of the asyncio clients above, without `async` and `await`."
+    yield "These clients have the options, methods and errors of the asyncio clients, without `async` and `await`."
     for value in _public(sync):
         yield from _entry(value, sync.__name__, "sync.", getattr(client, value.__name__))
     for module in (patterns, testing):

@@ -4,7 +4,7 @@ import ast
 import copy
 import inspect
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import cache
 from itertools import takewhile
 from typing import Any, NamedTuple
@@ -49,7 +49,12 @@ class Definition(NamedTuple):
 
     def default(self, node: ast.expr) -> ast.expr:
         """A default, with the value of a constant in place of its name."""
+        if isinstance(node, ast.Call) and node.keywords:  # dataclasses.field
+            given = node.keywords[0]
+            return ast.Call(given.value, [], []) if given.arg == "default_factory" else given.value
         value = self.value_of(ast.unparse(node))
+        if isinstance(value, Mapping) and not value:
+            return ast.Dict([], [])
         return ast.Constant(value) if isinstance(value, int | float | str) else node
 
     def signature(self, name: str) -> str:
@@ -89,7 +94,7 @@ def top_level(module: str) -> dict[str, Definition]:
 def _definitions(module: str, body: list[ast.stmt]) -> Iterator[Definition]:
     for node in body:
         if isinstance(node, ast.AnnAssign):
-            yield Definition(module, ast.unparse(node.target).removeprefix("self."), node)
+            yield Definition(module, ast.unparse(node.target), node)
         elif isinstance(node, ast.ClassDef | Function):
             yield Definition(module, node.name, node)
 
@@ -105,13 +110,9 @@ def is_own_class(value: object) -> bool:
 
 
 def members(owner: type) -> dict[str, Definition]:
-    """The constructor and the public members, also inherited ones. `__init__` publishes an attribute with `#:`."""
+    """The constructor and the public members, also inherited ones."""
     found: dict[str, Definition] = {}
     for base in map(definition, filter(is_own_class, reversed(owner.__mro__))):
         assert isinstance(base.node, ast.ClassDef)
-        for one in _definitions(base.module, base.node.body):
-            if one.doc or one.name == "__init__" or one.name not in found:
-                found[one.name] = one
-            if one.name == "__init__" and isinstance(one.node, Function):
-                found |= {own.name: own for own in _definitions(base.module, one.node.body) if own.doc}
+        found |= {one.name: one for one in _definitions(base.module, base.node.body)}
     return {name: one for name, one in found.items() if name == "__init__" or name[0] != "_"}

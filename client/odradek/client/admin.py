@@ -9,7 +9,6 @@ hold."""
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Final
@@ -51,8 +50,9 @@ from odradek.client.descriptions import (
     transaction_of,
     value_of,
 )
-from odradek.client.errors import OdradekError, from_proto, from_reason
+from odradek.client.errors import OdradekError, from_proto
 from odradek.client.lag import GroupLag, group_lag_of, lag_of_commits
+from odradek.client.offset_lookup import ask_leaders
 from odradek.client.queue_descriptions import (
     AmqpExchange,
     BoundQueue,
@@ -71,7 +71,6 @@ from odradek.common.addresses import format_address
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import group_service_pb2 as group_pb
-from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import queue_service_pb2 as queue_pb
 from odradek.v1 import record_pb2
 from odradek.v1 import security_service_pb2 as security_pb
@@ -86,9 +85,14 @@ the calls that any node can answer and that may be repeated."""
 
 
 class Admin:
-    """Administers a cluster: `async with Admin("host:port,host:port") as admin`.
+    """Manages topics, groups, queues, nodes and users: `async with Admin("localhost:50051") as admin`.
 
-    `timeout_ms` limits each call with all its retries. An instance belongs to one event loop."""
+    `bootstrap` has the gRPC addresses of one or more nodes. `timeout_ms` limits each call, including its retries.
+    `client_id` names your program to the cluster, and `security` has the TLS settings and credentials.
+
+    Read the result of a method that returns an `AsyncIterator` with `async for`. With `validate_only=True`, a method
+    checks the request and changes nothing. An `Admin` works on only one event loop.
+    """
 
     def __init__(
         self,
@@ -114,6 +118,7 @@ class Admin:
         await self.close()
 
     async def close(self) -> None:
+        """Close the connections, if you do not use `async with`."""
         if isinstance(self._transport, ClusterConnection):
             await self._transport.close()
 
@@ -122,7 +127,7 @@ class Admin:
     async def list_topics(
         self, name_pattern: str = "", *, include_configs: bool = False
     ) -> AsyncIterator[Topic]:
-        """Yield the topics by name; with `name_pattern`, those whose whole name matches."""
+        """Yield the topics, sorted by name. `name_pattern` is a regular expression that must match the whole name."""
         request = topic_pb.ListTopicsRequest(name_pattern=name_pattern, include_configs=include_configs)
         async for page in self._pages(request):
             for message in page.topics:
@@ -142,7 +147,10 @@ class Admin:
         assignments: Sequence[Sequence[int]] = (),
         validate_only: bool = False,
     ) -> Topic:
-        """Create a topic. `assignments` (the node ids of partitions 0, 1, 2, ...) replaces count and factor."""
+        """Create a topic with the settings in `configs`. Raises TopicExistsError if the name is taken.
+
+        The partition count and the replication factor default to the cluster's settings. To place the replicas
+        yourself, pass `assignments` instead: a list of node ids for each partition."""
         request = topic_pb.CreateTopicRequest(
             name=name,
             partition_count=partition_count,
@@ -154,13 +162,14 @@ class Admin:
         return topic_of((await self._call_once(request)).topic)
 
     async def delete_topic(self, name: str) -> None:
+        """Delete a topic and all its records. This cannot be undone."""
         await self._call_once(topic_pb.DeleteTopicRequest(name=name))
 
     async def list_partitions(
         self, topic: str = "", *, only_unhealthy: bool = False
     ) -> AsyncIterator[Partition]:
-        """Yield the partitions of a topic, or of all topics. `only_unhealthy` selects those that have no leader or have
-        replicas outside the ISR."""
+        """Yield the partitions of a topic, or of all topics. `only_unhealthy` selects the partitions that have no
+        leader or have a replica that is out of sync."""
         request = topic_pb.ListPartitionsRequest(topic=topic, only_unhealthy=only_unhealthy)
         async for page in self._pages(request):
             for message in page.partitions:
@@ -199,7 +208,7 @@ class Admin:
     async def list_configs(
         self, resource: ConfigResource, names: Iterable[str] = ()
     ) -> AsyncIterator[Config]:
-        """Yield the configs of a resource in order of name; only `names`, if any are given."""
+        """Yield the settings of a topic, group or node, sorted by name. Pass `names` to get only those settings."""
         request = config_pb.ListConfigsRequest(resource=_resource(resource), names=list(names))
         async for page in self._pages(request):
             for message in page.configs:
@@ -208,7 +217,7 @@ class Admin:
     async def update_configs(
         self, resource: ConfigResource, changes: Iterable[ConfigChange], *, validate_only: bool = False
     ) -> None:
-        """Change settings of one resource: all of the changes, or none."""
+        """Change the settings of a topic, group or node. If one change is invalid, no change is applied."""
         messages = [
             config_pb.ConfigChange(
                 name=change.name,
@@ -256,9 +265,9 @@ class Admin:
     async def list_group_offsets(
         self, group_id: str, *, include_lag_ms: bool = False
     ) -> AsyncIterator[GroupOffset]:
-        """The committed offsets of a group by topic and partition. Empty for a group that does not exist.
+        """Yield a group's committed offset and consumer lag for each partition. An unknown group yields nothing.
 
-        With `include_lag_ms`, the leaders also look up how old the first unread record of each partition is."""
+        With `include_lag_ms`, each result also has the age of the partition's first unread record."""
         request = group_pb.ListGroupOffsetsRequest(group_id=group_id, include_lag_ms=include_lag_ms)
         async for page in self._pages(request):
             for message in page.offsets:
@@ -267,9 +276,10 @@ class Admin:
     async def list_group_lags(
         self, *group_ids: str, topic: str = "", include_partitions: bool = False, include_ages: bool = False
     ) -> AsyncIterator[GroupLag]:
-        """Yield the lag of these groups or else of all, by name. Partitions and ages need `group_ids`.
+        """Yield the consumer lag of the named groups, or of all groups. `topic` limits the result to one topic.
 
-        `topic` selects its groups, and their lag in it. Nodes before 0.4.0 need `group_ids`, and no `topic`."""
+        If you name groups, `include_partitions` adds the lag of each partition, and `include_ages` adds the age of the
+        first unread record. A node without the `ListGroupLags` call needs `group_ids` and rejects `topic`."""
         request = group_pb.ListGroupLagsRequest(
             group_ids=group_ids, topic=topic, include_partitions=include_partitions, include_ages=include_ages
         )
@@ -289,7 +299,7 @@ class Admin:
     async def set_group_offsets(
         self, group_id: str, positions: Mapping[TopicPartition, Position | int]
     ) -> dict[TopicPartition, int]:
-        """Set the committed offsets of a group without members. Returns the new offsets."""
+        """Reset a group's committed offsets, and return the new offsets. Stop the group's consumers first."""
         request = group_pb.SetGroupOffsetsRequest(
             group_id=group_id,
             positions=[
@@ -338,12 +348,22 @@ class Admin:
         configs: Mapping[str, str | int] | None = None,
         topic_configs: Mapping[str, str | int] | None = None,
     ) -> CreatedQueue:
-        """Create what is missing of a queue: its topic, its dead-letter topic and its share group.
+        """Create a queue with its topic and dead-letter topic, or change the given settings of an existing queue.
 
-        The topics are `name` and "dlq." + `name` by default; with `dead_letter_topic=""`, dead messages are dropped.
-        A new queue begins at `start` ("earliest" or "latest"), and in single partitions at `start_offsets`. By default
-        it begins where the deleted queue of its name ended, else at the start of the topic `name` and at the end of any
-        other. For a queue that exists, the call changes the settings that are given."""
+        * `topic` (the queue's name): the topic that the queue takes its messages from.
+        * `bindings`: patterns such as `order.*`. The queue gets only messages whose `route` matches a pattern.
+        * `partition_count`, `replication_factor`, `topic_configs`: the settings of the topic, if the call creates it.
+        * `max_deliveries` (5): how many times a message is delivered before it becomes a dead letter.
+        * `backoff_ms` (0): the delay before the first retry. The delay doubles up to `backoff_max_ms` (900000).
+        * `lock_duration_ms` (30000): how long a delivered message stays reserved for its worker without a renewal.
+        * `dead_letter_topic` (`dlq.<name>`): the topic for dead letters. With "", dead letters are discarded.
+        * `start`: "earliest" includes the messages that the topic already has, and "latest" skips them.
+        * `start_offsets`: the offset at which a new queue starts, by partition number.
+        * `configs`: further settings of the share group, the kind of group that tracks a queue's messages.
+
+        Without `start`, a queue that was deleted resumes where it ended. A new queue that is named after its topic gets
+        the existing messages that no other group has read. Any other new queue gets only new messages.
+        """
         if isinstance(bindings, str):
             raise TypeError("bindings must be a list of patterns, not one str")
         if start not in (None, "earliest", "latest"):
@@ -377,10 +397,10 @@ class Admin:
         topic: str = "",
         validate_only: bool = False,
     ) -> BoundQueue:
-        """Add and remove bindings, or with `replace` keep only those of `add`. At least one must be left.
+        """Add or remove a queue's bindings, the patterns that select messages by `route`. One binding must remain.
 
-        Waiting messages that no longer match are dropped, and earlier ones that now match may be added.
-        `validate_only` counts both, and changes nothing."""
+        With `replace`, the queue keeps only the patterns in `add`. The queue drops waiting messages that no longer
+        match, and may gain older messages that now match. Use `validate_only` to count both beforehand."""
         if isinstance(add, str) or isinstance(remove, str):
             raise TypeError("add and remove must be lists of patterns, not one str")
         request = queue_pb.BindQueueRequest(
@@ -395,7 +415,7 @@ class Admin:
         return value_of(BoundQueue, done, **binding_counts(done))
 
     async def list_queues(self) -> AsyncIterator[str]:
-        """Yield the names of the queues in order. A coordinator's error is raised last."""
+        """Yield the queue names in order. If some queues could not be listed, an error is raised at the end."""
         failed = []
         async for page in self._pages(queue_pb.ListQueuesRequest()):
             for name in page.queues:
@@ -422,38 +442,41 @@ class Admin:
         return [peeked_of(one) for one in (await self._call(request)).messages]
 
     async def purge_queue(self, name: str, *, dead: bool = False) -> int:
-        """Drop the messages that are ready, backing off or delayed, or instead the `dead` ones. Returns how many."""
+        """Delete a queue's waiting messages, including delayed messages and retries, and return their number. With
+        `dead=True`, delete the dead letters instead."""
         request = queue_pb.PurgeQueueRequest(queue=name, states=[queue_pb.MESSAGE_STATE_DEAD] if dead else [])
         return int((await self._call_once(request)).purged)
 
     async def redrive_queue(
         self, name: str, *, limit: int | None = None, copy: bool = False
     ) -> RedriveOutcome:
-        """Make all dead messages, or `limit` of them, ready again in this queue only. With `copy`, one that its topic
-        no longer has is published again from its dead letter, and then every group of the topic gets it."""
+        """Return all dead letters, or at most `limit`, to this queue for another attempt.
+
+        A dead letter whose original record has been deleted needs `copy=True`. The message is then published again, so
+        every group and queue that reads the topic receives it."""
         most = 0 if limit is None else check_int("limit", limit, 1)
         request = queue_pb.RedriveQueueRequest(queue=name, limit=most, copy=copy)
         return value_of(RedriveOutcome, await self._call_once(request))
 
     async def cancel_message(self, queue: str, message_id: str) -> None:
-        """Take a message that is delayed, ready or backing off out of this queue only.
+        """Remove one waiting or delayed message from this queue. Other readers of the topic still get the message.
 
-        The results of `publish` and `peek_queue` have the `message_id`. The error's reason is INVALID_RECORD_STATE if a
-        worker has the message, and RESOURCE_NOT_FOUND if it does not wait in the queue."""
+        The results of `publish` and `peek_queue` have the `message_id`. The call fails with the reason
+        INVALID_RECORD_STATE if a worker holds the message, and RESOURCE_NOT_FOUND if the message is not waiting."""
         await self._call_once(queue_pb.CancelMessageRequest(queue=queue, message_id=message_id))
 
     async def redrive_message(self, queue: str, message_id: str, *, copy: bool = False) -> None:
-        """Like `redrive_queue`, for one message. If it is not dead, the error has reason RESOURCE_NOT_FOUND."""
+        """Return one dead letter to its queue, like `redrive_queue`. Other messages fail with RESOURCE_NOT_FOUND."""
         await self._call_once(queue_pb.RedriveMessageRequest(queue=queue, message_id=message_id, copy=copy))
 
     async def drop_message(self, queue: str, message_id: str) -> None:
-        """Drop one dead message. If it is not dead, the error has reason RESOURCE_NOT_FOUND."""
+        """Delete one dead letter. Fails with the reason RESOURCE_NOT_FOUND if the message is not a dead letter."""
         await self._call_once(queue_pb.DropMessageRequest(queue=queue, message_id=message_id))
 
     async def delete_queue(self, name: str) -> Queue:
-        """Delete a queue that has no workers, with its settings, and return what it was. Its topics stay.
+        """Delete a queue that has no workers, and return its last description. The queue's topics are kept.
 
-        An AMQP queue goes with its topic and its bindings, also if it has consumers."""
+        An AMQP queue is deleted together with its topic and bindings, even if it has consumers."""
         queue = await self.describe_queue(name)  # also refuses a group of another type
         await (self.delete_topic if queue.amqp else self.delete_group)(name)
         return queue
@@ -461,7 +484,8 @@ class Admin:
     # -- transactions
 
     async def list_transactions(self, states: Iterable[str] = ()) -> AsyncIterator[Transaction]:
-        """Yield transactional ids in order of name, filtered by `states`. A coordinator's error is raised last."""
+        """Yield the latest transaction of each transactional id, optionally only those in `states`. If some
+        transactions could not be listed, an error is raised at the end."""
         request = transaction_pb.ListTransactionsRequest(
             states=[f"TRANSACTION_STATE_{one.upper()}" for one in states]
         )
@@ -474,11 +498,13 @@ class Admin:
             raise from_proto(failed[0])
 
     async def get_transaction(self, transactional_id: str) -> Transaction:
+        """Return the latest transaction of a transactional id, including its partitions."""
         request = transaction_pb.GetTransactionRequest(transactional_id=transactional_id)
         return transaction_of((await self._call(request)).transaction)
 
     async def terminate_transaction(self, transactional_id: str) -> None:
-        """Abort the open transaction and fence its producer. Without one, the error has reason INVALID_TXN_STATE."""
+        """Abort a producer's open transaction. The producer then gets FencedError. The call fails with the reason
+        INVALID_TXN_STATE if no transaction is open."""
         request = transaction_pb.TerminateTransactionRequest(transactional_id=transactional_id)
         await self._call_once(request)
 
@@ -490,7 +516,7 @@ class Admin:
         return cluster_of(await (self._call(request) if address is None else self._call_at(address, request)))
 
     async def get_quorum(self) -> Quorum:
-        """Describe the metadata quorum: its leader and voters."""
+        """Describe the metadata quorum: the controllers (voters) that replicate the cluster's metadata."""
         return quorum_of(await self._call(cluster_pb.GetQuorumRequest()))
 
     async def probe_quorum(self) -> QuorumProbe:
@@ -507,8 +533,9 @@ class Admin:
     async def alter_reassignments(
         self, changes: Mapping[TopicPartition, Sequence[int] | None], *, keep_replication_factor: bool = False
     ) -> list[PartitionOutcome]:
-        """Move partitions to these nodes, the preferred leader first. None cancels a move. With
-        `keep_replication_factor`, a move to another number of replicas fails."""
+        """Start moving partitions to other nodes. `changes` maps each partition to its new node ids, with the preferred
+        leader first, or to None to cancel a move. `keep_replication_factor` rejects a move that would change the number
+        of replicas."""
         request = cluster_pb.AlterReassignmentsRequest(
             changes=[
                 cluster_pb.ReassignmentChange(topic=topic, partition=partition, node_ids=nodes or ())
@@ -521,13 +548,16 @@ class Admin:
     async def elect_leaders(
         self, partitions: Iterable[TopicPartition] = (), *, unclean: bool = False
     ) -> list[PartitionOutcome]:
-        """Make the preferred replica the leader of these partitions, or of all. `unclean`: if no in-sync replica is
-        left, make any live replica the leader. Records that it does not have are lost."""
+        """Make the preferred (first) replica the leader of each of these partitions, by default of all partitions.
+
+        With `unclean=True`, a partition without an in-sync replica gets any live replica as its leader. Records that
+        this replica lacks are lost."""
         kind = cluster_pb.ELECTION_TYPE_UNCLEAN if unclean else cluster_pb.ELECTION_TYPE_PREFERRED
         request = cluster_pb.ElectLeadersRequest(type=kind, partitions=_partitions(partitions))
         return [outcome_of(one) for one in (await self._call(request)).outcomes]
 
     async def list_log_dirs(self, node_id: int, *, omit_partitions: bool = False) -> AsyncIterator[LogDir]:
+        """Yield a node's data directories with their disk space. `omit_partitions` leaves out the replicas' sizes."""
         request = cluster_pb.ListLogDirsRequest(node_id=node_id, omit_partitions=omit_partitions)
         answer = await self._call(request)
         for message in answer.log_dirs:
@@ -538,11 +568,11 @@ class Admin:
         await self._call_once(cluster_pb.UnregisterNodeRequest(node_id=node_id))
 
     async def list_nodes(self) -> list[NodeStatus]:
-        """Return all brokers and controllers, with their roles and releases. Each of them is asked."""
+        """Contact every broker and controller, and return each node's roles, version and reachability."""
         return [value_of(NodeStatus, one) for one in (await self._call(cluster_pb.ListNodesRequest())).nodes]
 
     async def discover_nodes(self) -> None:
-        """Let later calls also go to the live nodes that the cluster advertises, if the given ones do not answer."""
+        """Learn the addresses of all live nodes, so that later calls work even if the `bootstrap` nodes are down."""
         nodes = (await self.get_cluster()).nodes
         listeners = [one for node in nodes if node.alive for one in node.listeners if one.name == "GRPC"]
         self._connection.learn(format_address(one.host, one.port) for one in listeners)
@@ -552,16 +582,17 @@ class Admin:
         await self._call_once(cluster_pb.AddVoterRequest(node_id=node_id))
 
     async def remove_voter(self, node_id: int) -> None:
-        """Make a voter an observer. Needs `kraft.version` too, and a running majority of the other voters."""
+        """Make a voter an observer, a controller that does not vote. Needs level 1 of the feature `kraft.version`, and
+        a majority of the other voters must be running."""
         await self._call_once(cluster_pb.RemoveVoterRequest(node_id=node_id))
 
     async def retire_node(self, node_id: int) -> None:
-        """Stop a node that has no replicas and is no voter. A broker must be cordoned. The node starts again only with
-        empty directories."""
+        """Shut a node down permanently. The node must have no replicas and must not be a voter. A broker must also be
+        cordoned (closed to new replicas). A retired node can start again only with empty data directories."""
         await self._call_once(cluster_pb.RetireNodeRequest(node_id=node_id))
 
     async def unregister_controller(self, node_id: int) -> None:
-        """Remove the registration of a controller that is no voter, and is gone for good."""
+        """Remove the registration of a controller that is permanently gone. The controller must not be a voter."""
         await self._call_once(cluster_pb.UnregisterControllerRequest(node_id=node_id))
 
     async def list_features(self) -> list[Feature]:
@@ -572,9 +603,10 @@ class Admin:
     async def upgrade_features(
         self, levels: Mapping[str, int] | None = None, *, validate_only: bool = False
     ) -> list[FeatureUpgrade]:
-        """Raise features to `levels`, where 0 is the highest, or all to those of a new cluster. Return what changed.
+        """Raise the cluster's feature levels, by default to those of a new cluster, and return the changes.
 
-        All nodes must be running and support the levels. Afterwards none can go back to a release without them."""
+        `levels` maps feature names to levels, where 0 means the highest level. All nodes must be running and support
+        the new levels. Afterwards you cannot downgrade to a release that lacks these levels."""
         request = cluster_pb.UpgradeFeaturesRequest(levels=levels, validate_only=validate_only)
         response = await self._call(request)
         return [value_of(FeatureUpgrade, one) for one in response.upgrades]
@@ -584,15 +616,16 @@ class Admin:
     async def list_offsets(
         self, positions: Mapping[TopicPartition, Position | int], *, isolation_level: str = "read_uncommitted"
     ) -> dict[TopicPartition, int]:
-        """Resolve positions to offsets at the partition leaders, with retries while leaders change. A time after the
-        newest record gives -1. With "read_committed", a partition ends at its last stable offset."""
+        """Look up the offset of a `Position` in each partition. A time after the newest record gives -1.
+
+        With "read_committed", the latest position is before the partition's oldest open transaction."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._timeout_ms / 1000
         left = {TopicPartition(*tp): Position.of(place) for tp, place in positions.items()}
         found: dict[TopicPartition, int] = {}
         attempt = 0
         while left:
-            error = await self._ask_leaders(left, found, isolation_of(isolation_level))
+            error = await ask_leaders(self._call, self._call_at, left, found, isolation_of(isolation_level))
             left = {tp: place for tp, place in left.items() if tp not in found}
             pause = self._connection.backoff_ms(attempt) / 1000
             if error is not None and (not error.is_retriable or loop.time() + pause >= deadline):
@@ -601,57 +634,6 @@ class Admin:
                 attempt += 1
                 await asyncio.sleep(pause)
         return found
-
-    async def _ask_leaders(
-        self,
-        positions: Mapping[TopicPartition, Position],
-        found: dict[TopicPartition, int],
-        isolation: record_pb2.IsolationLevel,
-    ) -> OdradekError | None:
-        """Request offsets from each partition leader once, and add them to `found`. Returns one error, if any."""
-        topics = sorted({tp.topic for tp in positions})
-        metadata = await self._call(log_pb.MetadataRequest(topics=topics))
-        addresses = {node.node_id: format_address(node.host, node.port) for node in metadata.nodes}
-        leaders = {
-            TopicPartition(topic.name, one.partition): addresses.get(one.leader_id)
-            for topic in metadata.topics
-            for one in topic.partitions
-        }
-        asked: dict[str, list[TopicPartition]] = defaultdict(list)
-        error: OdradekError | None = None
-        for tp in positions:
-            if tp not in leaders:
-                raise from_reason(
-                    "UNKNOWN_TOPIC_OR_PARTITION", f"topic {tp.topic!r} has no partition {tp.partition}"
-                )
-            address = leaders[tp]
-            if address is None:
-                error = from_reason(
-                    "LEADER_NOT_AVAILABLE", f"partition {tp.partition} of {tp.topic!r} has no leader"
-                )
-            else:
-                asked[address].append(tp)
-        for address, partitions in asked.items():
-            request = log_pb.ListOffsetsRequest(
-                partitions=[
-                    log_pb.ListOffsetsPartition(
-                        topic=tp.topic, partition=tp.partition, position=positions[tp].to_proto()
-                    )
-                    for tp in partitions
-                ],
-                isolation_level=isolation,
-            )
-            try:
-                answer = await self._call_at(address, request)
-            except OdradekError as failed:
-                error = failed
-                continue
-            for one in answer.partitions:
-                if one.HasField("error"):
-                    error = from_proto(one.error)
-                else:
-                    found[TopicPartition(one.topic, one.partition)] = one.offset
-        return error
 
     # -- users, ACLs and quotas
 
@@ -672,7 +654,10 @@ class Admin:
     async def create_token(
         self, *, owner: str = "", renewers: Iterable[str] = (), max_lifetime_ms: int = 0
     ) -> tuple[DelegationToken, str]:
-        """Create a delegation token, by default for the caller. Returns it with its password."""
+        """Create a delegation token, a temporary credential, and return the token with its password.
+
+        `owner` (by default the caller) and `renewers` are principals such as "User:alice". A `max_lifetime_ms` of 0
+        means the cluster's maximum."""
         request = security_pb.CreateTokenRequest(
             owner=owner, renewers=renewers, max_lifetime_ms=max_lifetime_ms
         )
@@ -691,6 +676,7 @@ class Admin:
         return int((await self._call(request)).expiry_time_ms)
 
     async def delete_token(self, token_id: str) -> None:
+        """Revoke a delegation token, so that clients can no longer authenticate with it."""
         await self._call_once(security_pb.DeleteTokenRequest(token_id=token_id))
 
     async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
@@ -700,6 +686,7 @@ class Admin:
                 yield _acl_of(message)
 
     async def create_acls(self, acls: Iterable[Acl]) -> None:
+        """Add access control rules. See `Acl` for an example."""
         await self._call(security_pb.CreateAclsRequest(acls=map(_acl_message, acls)))
 
     async def delete_acls(self, acls: Iterable[Acl]) -> list[Acl]:
@@ -708,13 +695,14 @@ class Admin:
         return [_acl_of(one) for one in (await self._call_once(request)).deleted]
 
     async def list_quotas(self) -> AsyncIterator[Quota]:
+        """Yield the quotas that are set for users, client ids and IP addresses."""
         async for page in self._pages(security_pb.ListQuotasRequest()):
             for message in page.quotas:
                 names = {field.name: name for field, name in message.entity.ListFields()}
                 yield Quota(QuotaEntity(**names), dict(message.values))
 
     async def update_quotas(self, entity: QuotaEntity, values: Mapping[str, float | None]) -> None:
-        """Set quotas by Kafka's names, such as `producer_byte_rate`. None deletes one."""
+        """Set the quotas of a user, client or address, such as `{"producer_byte_rate": 1e6}`. None deletes a quota."""
         request = security_pb.UpdateQuotasRequest(
             entity=security_pb.QuotaEntity(**entity._asdict()),
             values={name: value for name, value in values.items() if value is not None},

@@ -25,65 +25,74 @@ class _TopicItems(NamedTuple):
     partition_count: int
     #: The number of replicas of partition 0.
     replication_factor: int
-    #: The configs that were set for this topic; `list_topics` has them only with `include_configs`.
+    #: The settings that were set for this topic. `list_topics` fills this field only with `include_configs`.
     configs: Mapping[str, str]
 
 
 class Topic(ExtendedTuple, _TopicItems):
     """A topic with its partition count, replication factor and config overrides."""
 
-    #: With `include_configs`: min.insync.replicas, or -1 if the user may not read it. 0 from an earlier release.
+    #: The topic's `min.insync.replicas` (needs `include_configs`). -1 if you may not read it, 0 if not reported.
     min_in_sync_replicas: int = 0
 
 
 class Partition(NamedTuple):
-    """A partition with its leader, replicas, ISR and ongoing reassignment."""
+    """A partition with its leader and replicas. Each replica is given as the id of its node."""
 
     topic: str
     partition: int
     #: -1 if the partition has no leader.
     leader_id: int
+    #: A counter that increases when the leader changes.
     leader_epoch: int
-    #: The preferred leader first.
+    #: All nodes that store the partition, starting with the preferred leader.
     replicas: tuple[int, ...]
+    #: The replicas that are up to date with the leader.
     in_sync_replicas: tuple[int, ...]
+    #: The replicas that are currently unavailable.
     offline_replicas: tuple[int, ...]
+    #: Replicas that are not in sync, but can still become the leader without data loss.
     eligible_leader_replicas: tuple[int, ...]
+    #: The nodes that a running reassignment moves the partition to.
     adding_replicas: tuple[int, ...]
+    #: The nodes that a running reassignment moves the partition away from.
     removing_replicas: tuple[int, ...]
 
 
 class ConfigResource(NamedTuple):
-    """Names the owner of configs: a topic, a group, a node, its loggers, or all nodes. Use the class methods."""
+    """Selects whose settings `list_configs` and `update_configs` work on, as in `ConfigResource.topic("orders")`."""
 
     type: str
     name: str
 
     @classmethod
     def topic(cls, name: str) -> ConfigResource:
+        """Select the settings of a topic."""
         return cls("topic", name)
 
     @classmethod
     def node(cls, node_id: int) -> ConfigResource:
+        """Select the settings of one node."""
         return cls("node", str(node_id))
 
     @classmethod
     def cluster(cls) -> ConfigResource:
-        """Return the resource for the cluster-wide defaults of broker configs."""
+        """Select the default settings of all nodes."""
         return cls("node", "")
 
     @classmethod
     def group(cls, group_id: str) -> ConfigResource:
+        """Select the settings of a group or queue."""
         return cls("group", group_id)
 
     @classmethod
     def loggers(cls, node_id: int) -> ConfigResource:
-        """Return the resource for the log levels of a node. A change lasts until the node stops."""
+        """Select the log levels of a node. A change lasts until the node stops."""
         return cls("loggers", str(node_id))
 
     @classmethod
     def client_metrics(cls, name: str) -> ConfigResource:
-        """Return the resource for a subscription to the metrics of clients (KIP-714)."""
+        """Select a metrics subscription, which tells Kafka clients which of their metrics to send to the cluster."""
         return cls("client_metrics", name)
 
 
@@ -93,7 +102,7 @@ class Config(NamedTuple):
     name: str
     #: None if the config has no value or is sensitive.
     value: str | None
-    #: "topic", "group", "logger", "client_metrics", "node", "cluster", "static" or "default".
+    #: Where the value was set: "topic", "group", "logger", "client_metrics", "node", "cluster", "static" or "default".
     source: str
     read_only: bool
     sensitive: bool
@@ -101,7 +110,7 @@ class Config(NamedTuple):
 
 
 class ConfigChange(NamedTuple):
-    """One incremental change of a config. `operation` is "set", "delete", "append" or "subtract"."""
+    """A change to one setting. `operation` is "set" or "delete", or for a list setting "append" or "subtract"."""
 
     name: str
     value: str | int = ""
@@ -109,7 +118,7 @@ class ConfigChange(NamedTuple):
 
 
 class GroupTask(NamedTuple):
-    """A task of a streams group. `role` is "active", "standby" or "warmup"."""
+    """A unit of work of a Kafka Streams application. `role` is "active", "standby" or "warmup"."""
 
     subtopology_id: str
     partition: int
@@ -117,7 +126,7 @@ class GroupTask(NamedTuple):
 
 
 class Subtopology(NamedTuple):
-    """A part of a streams group's topology. Its task N reads partition N of each source topic."""
+    """An independent part of a Kafka Streams application. Its task N reads partition N of each source topic."""
 
     subtopology_id: str
     source_topics: tuple[str, ...]
@@ -134,27 +143,30 @@ class _GroupMemberItems(NamedTuple):
 
 
 class GroupMember(ExtendedTuple, _GroupMemberItems):
-    """A member of a group, with its assigned partitions. In a streams group, they are those of its active tasks."""
+    """A member of a group, with its assigned partitions. A streams group belongs to a Kafka Streams application."""
 
-    #: The member epoch, or the generation of a classic group. -2: a static member that has left and may come back.
+    #: The version of the member's assignment. -2 if a member with an `instance_id` has left and may return.
     epoch: int = 0
-    #: A consumer group has classic members while it migrates.
+    #: Whether the member uses the classic group protocol.
     is_classic: bool = True
-    #: Consumer and streams groups: what `partitions` will be when the rebalance is over.
+    #: The partitions that the member will have after the rebalance. Only for the group types "consumer" and "streams".
     target_partitions: tuple[tuple[str, int], ...] = ()
     rack: str = ""
-    #: Consumer groups: the subscription.
+    #: The topics that the member subscribes to. Only for the group type "consumer".
     topics: tuple[str, ...] = ()
     topic_pattern: str = ""
-    #: Streams groups. `endpoint` is host:port for interactive queries.
+    #: The member's current tasks in a streams group.
     tasks: tuple[GroupTask, ...] = ()
     target_tasks: tuple[GroupTask, ...] = ()
     process_id: str = ""
+    #: The host:port at which a Kafka Streams member serves queries.
     endpoint: str = ""
 
 
 class RebalanceMove(NamedTuple):
-    """Partitions of a topic, or tasks of a subtopology, that went from one member to another. "" is nobody."""
+    """The partitions of topic `name`, or Kafka Streams tasks, that a rebalance moved between two members.
+
+    An empty `from_member` or `to_member` means that the partitions had no owner before or afterwards."""
 
     name: str
     partitions: tuple[int, ...]
@@ -165,19 +177,20 @@ class RebalanceMove(NamedTuple):
 class GroupRebalance(NamedTuple):
     """One rebalance of a group: what began it, which member it waited for, and what moved."""
 
-    #: The type that the group had then.
+    #: The group's type at the time of the rebalance.
     type: str
-    #: The generation or group epoch at its end.
+    #: The group's `generation` when the rebalance ended.
     epoch: int
     start_time_ms: int
     duration_ms: int
     is_in_progress: bool
-    #: A fixed word, such as "member_joined". `reason` is a sentence, and may quote a client.
+    #: What started the rebalance, as a keyword such as "member_joined".
     cause: str
+    #: What started the rebalance, as a sentence that may quote a client.
     reason: str
-    #: How many more changes came before it ended.
+    #: How many more changes to the group happened during the rebalance.
     further_causes: int
-    #: The id of the member that it waited for longest, or waits for now, or "".
+    #: The id of the member that held up the rebalance longest or is holding it up now, or "".
     waited_for: str
     waited_client: str
     waited_ms: int
@@ -190,13 +203,15 @@ class _GroupItems(NamedTuple):
     """The items of a `Group` as a tuple."""
 
     group_id: str
-    #: "empty", "stable" or "dead"; in a classic group "preparing_rebalance" or "completing_rebalance"; in the others
-    #: "assigning" or "reconciling"; in a streams group "not_ready".
+    #: "empty", "stable", "dead", "not_ready" (Kafka Streams), or a phase of a rebalance: "preparing_rebalance",
+    #: "completing_rebalance", "assigning" or "reconciling".
     state: str
     protocol_type: str
+    #: The strategy that divides the partitions among the members.
     assignor: str
+    #: The node that manages the group.
     coordinator_id: int
-    #: The generation id or group epoch, which every rebalance raises.
+    #: A counter that every rebalance increases.
     generation: int
     members: tuple[GroupMember, ...] = ()
 
@@ -204,13 +219,13 @@ class _GroupItems(NamedTuple):
 class Group(ExtendedTuple, _GroupItems):
     """A group with its state, coordinator and members. `list_groups` leaves out members, epochs and rebalances."""
 
-    #: "classic", "consumer", "share" or "streams".
+    #: The kind of group: "classic", "consumer", "share" (a queue) or "streams" (Kafka Streams).
     type: str = "classic"
-    #: Consumer and streams groups: the group epoch for which the targets of the members were computed.
+    #: The `generation` for which the members' `target_partitions` were computed.
     assignment_epoch: int = 0
-    #: The last few, oldest first, and then the one in progress.
+    #: The most recent rebalances, oldest first, including a rebalance in progress.
     rebalances: tuple[GroupRebalance, ...] = ()
-    #: Streams groups.
+    #: The version of a Kafka Streams application's processing graph.
     topology_epoch: int = 0
     subtopologies: tuple[Subtopology, ...] = ()
 
@@ -224,7 +239,7 @@ class _GroupOffsetItems(NamedTuple):
     offset: int
     leader_epoch: int
     metadata: str
-    #: -1 if the partition's leader could not be asked.
+    #: The offset after the partition's last readable record, or -1 if the leader is unreachable.
     high_watermark: int
 
 
@@ -233,7 +248,7 @@ class GroupOffset(ExtendedTuple, _GroupOffsetItems):
 
     #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
     lag_ms: int | None = None
-    #: The lag as the node has computed it. Use `lag`, which also works with nodes before 0.4.0.
+    #: The lag, if the node reported it. Prefer `lag`, which works with every node.
     lag_records: int | None = None
 
     @property
@@ -285,7 +300,7 @@ class _ClusterNodeItems(NamedTuple):
 class ClusterNode(ExtendedTuple, _ClusterNodeItems):
     """A registered broker, with its liveness and the number of partitions that it leads and replicates."""
 
-    #: The other nodes that are processes of the same `odradek start --processes`.
+    #: The other nodes that the same `odradek start --processes` command runs.
     same_host_ids: tuple[int, ...] = ()
 
 
@@ -298,11 +313,14 @@ class _ClusterItems(NamedTuple):
     topic_count: int
     partition_count: int
     leaderless_partition_count: int
+    #: How many partitions have a replica that is out of sync.
     under_replicated_partition_count: int
+    #: How many partitions have fewer in-sync replicas than `min.insync.replicas`.
     under_min_in_sync_partition_count: int
+    #: The id of the node that responded.
     answered_by: int
     version: str
-    #: The clock of the node that answered; 0 if it does not say.
+    #: The current time on the responding node, or 0 if not reported.
     time_ms: int
     nodes: tuple[ClusterNode, ...] = ()
 
@@ -310,29 +328,30 @@ class _ClusterItems(NamedTuple):
 class Cluster(ExtendedTuple, _ClusterItems):
     """A summary of the cluster as one node sees it: controller, brokers, and counts of unhealthy partitions."""
 
-    #: The port of the console and the schema registry on the node that answered; 0 if it has none, or does not say.
+    #: The responding node's port for the console and the schema registry, or 0 if none is reported.
     http_port: int = 0
     http_tls: bool = False
 
 
 class NodeStatus(NamedTuple):
-    """A broker or controller, with its roles and what it answered when it was asked."""
+    """The roles and status of one node."""
 
     node_id: int
     is_broker: bool
-    #: A controller is a voter or an observer.
+    #: Whether the node has the controller role, with or without a vote.
     is_controller: bool
     is_voter: bool
     reachable: bool
-    #: Its release. "" if it is not reachable, or runs a release before 0.3.0.
+    #: The node's Odradek version. Empty if the node is unreachable or too old to report it.
     version: str
-    #: Whether it gets no new replicas.
+    #: Whether the cluster places no new replicas on the node.
     cordoned: bool
-    #: host:port of its controller listener, or "".
+    #: The host:port of the node's controller listener, or "".
     controller_address: str
-    #: The ids in its `controller.quorum.voters`.
+    #: The node ids in this node's setting `controller.quorum.voters`.
     listed_voters: tuple[int, ...]
-    #: Whether its settings name no other controller, so that with empty directories it would found a new cluster.
+    #: Whether the node would bootstrap a new cluster if it lost its data, because its settings name no other
+    #: controller.
     founds_alone: bool
 
 
@@ -343,6 +362,7 @@ class QuorumVoter(NamedTuple):
     log_end_index: int
     #: How long ago the leader heard from this voter: 0 for the leader itself, -1 for never.
     last_heard_ms: int
+    #: Whether the voter has all or nearly all committed metadata.
     current: bool
 
 
@@ -359,7 +379,7 @@ class CoordinatorShard(NamedTuple):
     """The leader and voters of one coordinator shard, a Raft group that stores groups and transactions."""
 
     shard: int
-    #: -1 if none of the voters that answered leads the shard.
+    #: The node that leads the shard, or -1 if no reachable node does.
     leader_id: int
     voters: tuple[int, ...]
     #: The voters that answer the leader and have all committed entries, or nearly all.
@@ -371,7 +391,7 @@ class QuorumProbe(NamedTuple):
 
     quorum: Quorum
     unreachable_voters: tuple[int, ...]
-    #: Empty if there is one voter. Shards whose leader runs an earlier release are missing.
+    #: The coordinator shards that their leaders reported. Empty in a cluster with one voter.
     shards: tuple[CoordinatorShard, ...]
 
 
@@ -399,7 +419,7 @@ class Feature(NamedTuple):
     name: str
     #: 0 if the feature is switched off.
     level: int
-    #: The level that the release of the answering node gives new clusters.
+    #: The level that a new cluster would get from the responding node's release.
     default_level: int
     max_level: int
 
@@ -440,31 +460,37 @@ class User(NamedTuple):
 
 
 class DelegationToken(NamedTuple):
-    """A delegation token. A client logs in as its owner with `token_id` as the user name."""
+    """A temporary credential. A client authenticates as the token's owner by using `token_id` as its user name."""
 
     token_id: str
     owner: str
     renewers: tuple[str, ...]
-    #: When it ends unless it is renewed.
+    #: When the token expires unless it is renewed.
     expiry_time_ms: int
-    #: When it ends at the latest.
+    #: The time beyond which the token cannot be renewed.
     max_time_ms: int
 
 
 class Acl(NamedTuple):
-    """One ACL, such as `Acl("User:alice", "write", "topic", "orders")`. Names are Kafka's, in lower case."""
+    """An access control rule. `Acl("User:alice", "write", "topic", "orders")` lets alice write to the topic orders."""
 
     principal: str
+    #: An operation in lower case, such as "read", "write", "create", "describe_configs" or "all".
     operation: str
+    #: One of "topic", "group", "cluster", "transactional_id", "delegation_token" and "user".
     resource_type: str
     resource_name: str
+    #: Whether the rule covers every name that starts with `resource_name`.
     prefixed: bool = False
+    #: Whether the rule forbids the operation instead of allowing it.
     deny: bool = False
+    #: The client IP address that the rule applies to, or `*` for all.
     host: str = "*"
 
 
 class QuotaEntity(NamedTuple):
-    """The target of a client quota: a user, a client id, both, or an IP address. "" is the default entity."""
+    """Whom a quota applies to: a user, a client id, both, or an IP address. An empty string selects the default
+    quota."""
 
     user: str | None = None
     client_id: str | None = None

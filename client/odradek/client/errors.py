@@ -27,12 +27,15 @@ UNKNOWN_CODE: Final = -1
 
 
 class OdradekError(Exception):
-    """A request failed. The base class of all errors of the client.
+    """The base class of the errors that the client raises for a failed request. It has these attributes:
 
-    `reason` is the name of the error, `message` explains it. `code` is its number in Kafka's protocol, or -1.
-    `is_retriable`: the same request may succeed later. `status` is the name of the gRPC status of the call, empty if
-    the call succeeded and a part of it failed. `metadata` holds details from the node. `retry_after_ms` is the wait
-    that the node asks for, or None.
+    * `reason`: the error's name in Kafka's protocol, such as "TOPIC_ALREADY_EXISTS", or the name of a gRPC status.
+    * `message`: a readable explanation of the error.
+    * `code`: the error's number in Kafka's protocol, or -1.
+    * `is_retriable`: whether the same request may succeed later.
+    * `status`: the name of the call's gRPC status. It is empty if only a part of the call failed.
+    * `metadata`: a dict with further details from the node.
+    * `retry_after_ms`: how long the node asks you to wait before a retry, or None.
     """
 
     def __init__(
@@ -68,18 +71,17 @@ class TopicExistsError(OdradekError):
 
 
 class NodeUnavailableError(OdradekError):
-    """No node answered, the node is stopping, or a leader is being elected. Retry."""
+    """No node responded, the node is shutting down, or the cluster is electing a leader. Retry the call."""
 
 
 class CallTimeoutError(OdradekError):
-    """The call did not end in time. It may have been carried out."""
+    """The call timed out. The cluster may still have carried it out."""
 
 
 class DeliveryTimeoutError(OdradekError):
-    """A record was not acknowledged within `delivery_timeout_ms`.
+    """The cluster did not confirm a record within `delivery_timeout_ms`.
 
-    `is_unknown`: the record may have been written. Otherwise it was not.
-    """
+    If the attribute `is_unknown` is True, the record may have been written. Otherwise the record was not written."""
 
     def __init__(self, message: str, *, is_unknown: bool) -> None:
         super().__init__("REQUEST_TIMED_OUT", message, 7, True)
@@ -87,7 +89,10 @@ class DeliveryTimeoutError(OdradekError):
 
 
 class FencedError(OdradekError):
-    """A consumer with the same `instance_id`, or a producer with the same `transactional_id`, replaced this one."""
+    """A newer consumer with the same `instance_id`, or producer with the same `transactional_id`, replaced this client.
+
+    A producer also gets this error if an administrator terminated its transaction, or if its id was idle for
+    `transactional.id.expiration.ms`. Close the client."""
 
 
 class TransactionAbortedError(OdradekError):
@@ -95,7 +100,10 @@ class TransactionAbortedError(OdradekError):
 
 
 class CommitUnknownError(OdradekError):
-    """A transaction may be committed, or not. Its producer cannot be used any more."""
+    """The producer could not find out whether its transaction was committed.
+
+    Close the producer, and create a new one with the same `transactional_id`. If the transaction included a consumer,
+    the group's committed offsets show the outcome."""
 
 
 class OffsetOutOfRangeError(OdradekError):
@@ -107,7 +115,7 @@ class RecordTooLargeError(OdradekError):
 
 
 class InvalidRecordError(OdradekError):
-    """The topic rejects the record: it has no key in a compacted topic, or a timestamp out of bounds."""
+    """The topic rejected the record, for example for a missing key in a compacted topic or an invalid timestamp."""
 
 
 class NotEnoughReplicasError(OdradekError):
@@ -115,7 +123,9 @@ class NotEnoughReplicasError(OdradekError):
 
 
 class SequenceError(OdradekError):
-    """The partition does not know this producer, or expects another sequence: earlier records may be lost."""
+    """The partition has lost track of this producer, and cannot tell whether a retried record is a duplicate.
+
+    The record may have been written, and earlier records may be lost."""
 
 
 class GroupNotEmptyError(OdradekError):
@@ -123,7 +133,7 @@ class GroupNotEmptyError(OdradekError):
 
 
 class UnknownGroupError(OdradekError):
-    """The group or the member does not exist."""
+    """The group, queue or group member does not exist."""
 
 
 class NotControllerError(NodeUnavailableError):
@@ -131,11 +141,11 @@ class NotControllerError(NodeUnavailableError):
 
 
 class AccessDeniedError(OdradekError):
-    """The caller has no permission for this, or is not authenticated."""
+    """The user has no permission for the operation, or is not authenticated."""
 
 
 class AuthenticationError(AccessDeniedError):
-    """The node refused the login, or TLS failed (reason TLS_FAILED). A retry does not help."""
+    """The node rejected the credentials, or the TLS handshake failed (reason TLS_FAILED). A retry does not help."""
 
 
 class InvalidRequestError(OdradekError):
@@ -155,10 +165,10 @@ class CommitFailedError(OdradekError):
 
 
 class SendFailedError(OdradekError):
-    """Some or all records of a `send_many` failed. `reason` and `__cause__` are those of the first.
+    """Some or all records of a `send_many` call failed. `reason` and `__cause__` describe the first failure.
 
-    By index in the list, `failed` has the error of each such record, and `written` says where the others are.
-    """
+    The dict `failed` maps the list index of each failed record to its error. The dict `written` maps the index of each
+    other record to its `RecordMetadata`."""
 
     def __init__(self, failed: Mapping[int, BaseException], written: Mapping[int, RecordMetadata]) -> None:
         self.failed = dict(sorted(failed.items()))

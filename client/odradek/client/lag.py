@@ -14,15 +14,15 @@ from odradek.client.descriptions import GroupOffset
 class Lag:
     """How far a group is behind in a partition, a topic, or all its topics."""
 
-    #: The offsets from the commit to the end that the log still has. Without a commit, all that it has.
+    #: The number of stored offsets after the committed offset. Without a commit, the whole partition counts.
     records: int = 0
     #: The part of `records` in partitions without a commit. A consumer that began at the end does not read them.
     uncertain_records: int = 0
     #: Partitions that are not counted, because their leader did not answer.
     unknown_partitions: int = 0
-    #: The age of the first of `records`: 0 if there is none, None if it is not known or was not asked for.
+    #: The age of the first unread record: 0 if all are read, None if unknown or not requested.
     age_ms: int | None = None
-    #: The same, but without a commit only of records that were written after the group's last rebalance.
+    #: Like `age_ms`, but in partitions without a commit it ignores records from before the last rebalance.
     certain_age_ms: int | None = None
 
 
@@ -44,7 +44,7 @@ class TopicLag:
     topic: str
     lag: Lag
     partitions: tuple[PartitionLag, ...] = ()
-    #: The group has members, and none subscribes to the topic. Its lag is not part of the group's.
+    #: Whether the group has members but none reads this topic. The group's total lag then excludes the topic.
     is_abandoned: bool = False
 
 

@@ -17,7 +17,7 @@ from odradek.proto.message_ids import format_message_id
 class _CreatedQueueItems(NamedTuple):
     """The items of a `CreatedQueue` as a tuple."""
 
-    #: False if the queue had this topic before.
+    #: False if the queue already existed with this topic.
     created: bool
     topic: str
     #: "" if dead messages are dropped.
@@ -29,11 +29,11 @@ class CreatedQueue(ExtendedTuple, _CreatedQueueItems):
 
     #: How many earlier messages of the topic a new queue leaves out. `start="earliest"` includes them.
     skipped: int = 0
-    #: With `bindings`, unless `created`: as in `BoundQueue`.
+    #: How many waiting messages an existing queue dropped because you changed its `bindings`.
     dropped: int | None = None
-    #: How many earlier messages it gets. Like `skipped`, it also counts markers, and aborted and unmatched records.
+    #: An upper bound on how many of the topic's existing messages a new queue gets.
     included: int = 0
-    #: With `bindings`, unless `created`: as in `BoundQueue`.
+    #: How many older messages an existing queue gained because you changed its `bindings`.
     added: int | None = None
 
 
@@ -42,9 +42,9 @@ class BoundQueue(NamedTuple):
 
     topic: str
     bindings: tuple[str, ...]
-    #: How many waiting messages no longer match. None if the leader of a partition did not tell.
+    #: How many waiting messages no longer match the bindings, or None if unknown.
     dropped: int | None
-    #: How many earlier messages match only now, and were not passed yet. None like `dropped`.
+    #: How many older messages the queue gains through the new bindings, or None if unknown.
     added: int | None
     #: The patterns of `remove` that the queue did not have.
     missing: tuple[str, ...]
@@ -64,29 +64,34 @@ def skipped_text(name: str, queue: CreatedQueue) -> str:
 class _QueueCountsItems(NamedTuple):
     """The items of `QueueCounts` as a tuple."""
 
+    #: Messages that wait for a worker.
     ready: int
+    #: Messages that a worker holds.
     in_progress: int
+    #: Messages that failed and wait for their retry.
     backing_off: int
+    #: Messages that were published with a delay and are not due yet.
     delayed: int
-    #: In the dead-letter topic, and neither redriven nor purged.
+    #: Dead letters that have been neither redriven nor purged.
     dead: int
-    #: Dead, and not yet in the dead-letter topic.
+    #: Dead letters that are not yet written to the dead-letter topic.
     dead_pending: int
-    #: 0 if none is ready.
+    #: The age of the oldest ready message, or 0 if no message is ready.
     oldest_ready_age_ms: int
-    #: When the next delayed message is due. 0 without one.
+    #: When the next delayed message is due, or 0 if no message is delayed.
     next_due_ms: int
-    #: Totals: messages that expired; dead ones that were dropped for lack of a dead-letter topic; and unfinished ones
-    #: and dead letters that retention or `delete_records` removed.
+    #: The total number of messages whose `ttl` ran out.
     expired: int
+    #: The total number of dead letters that were dropped because the queue has no dead-letter topic.
     discarded: int
+    #: The total number of unfinished messages and dead letters that retention or `delete_records` removed.
     lost: int
 
 
 class QueueCounts(ExtendedTuple, _QueueCountsItems):
     """How many messages of a queue, or of one of its partitions, are in each state."""
 
-    #: The bytes of one replica that are older than the topic's `retention.ms`, and stay for unfinished messages.
+    #: The bytes per replica that the topic keeps beyond `retention.ms` because messages are unfinished.
     held_bytes: int = 0
 
 
@@ -104,7 +109,7 @@ class QueuePartition(NamedTuple):
 
 
 class QueueWorker(NamedTuple):
-    """A member of a queue's share group, with the partitions that it gets messages from."""
+    """A worker that is connected to a queue, with the partitions that it gets messages from."""
 
     member_id: str
     client_id: str
@@ -121,7 +126,7 @@ class AmqpBinding(NamedTuple):
     arguments: Mapping[str, Any]
     #: The topic that gets the messages. "" if the destination is an exchange.
     topic: str
-    #: The queue that gets them. "" also if the destination only stands for a topic.
+    #: The queue that gets the messages. Empty if the destination is an exchange or a plain topic.
     queue: str
 
 
@@ -130,7 +135,7 @@ class AmqpExchange(NamedTuple):
 
     virtual_host: str
     name: str
-    #: Its name in ACLs, as a topic.
+    #: The topic name that stands for this exchange in ACLs.
     resource: str
     type: str
     durable: bool
@@ -166,54 +171,55 @@ class _QueueItems(NamedTuple):
     backoff_max_ms: int
     lock_duration_ms: int
     dead_letter_topic: str
-    #: The configs that were set for its group.
+    #: The settings that were set explicitly for the queue's group.
     configs: Mapping[str, str]
 
 
 class Queue(ExtendedTuple, _QueueItems):
-    """A queue with its numbers of messages, its workers and the settings in effect.
+    """A queue with its message counts, workers and settings. `Admin.create_queue` explains the settings.
 
-    For a user without DescribeConfigs on the group, the settings and bindings are 0 or empty."""
+    The settings and bindings are 0 or empty unless you have the DescribeConfigs permission on the queue's group."""
 
-    #: For an AMQP queue. Its `max_deliveries` is 32768 if it has no limit.
+    #: The declaration of an AMQP queue. An AMQP queue without a delivery limit reports `max_deliveries` as 32768.
     amqp: AmqpQueue | None = None
 
 
 class _PeekedMessageItems(NamedTuple):
     """The items of a `PeekedMessage` as a tuple."""
 
-    #: A dead message has the position at which it was published, and the content of its dead letter.
+    #: The message. For a dead letter, the topic, partition and offset are those of the original record.
     record: ConsumerRecord
     #: "ready", "in_progress", "backing_off", "delayed" or "dead".
     state: str
     delivery_count: int
-    #: When a message that is delayed or backing off becomes ready. Else 0.
+    #: When a delayed message or a retry becomes ready. 0 for other messages.
     due_ms: int
-    #: Why it is dead.
+    #: Why the message became a dead letter.
     reason: str
-    #: The worker that holds it.
+    #: The worker that holds the message.
     member_id: str
 
 
 class PeekedMessage(ExtendedTuple, _PeekedMessageItems):
     """A message that `peek_queue` shows."""
 
-    #: What the binary header `amqp.properties` of an AMQP message says.
+    #: The properties of a message that was published over AMQP.
     amqp_properties: Mapping[str, Any] | None = None
 
     @property
     def message_id(self) -> str:
-        """The id by which `Admin` cancels, redrives or drops it in a queue, such as "mails/0@17"."""
+        """The id that `Admin.cancel_message` and similar methods take, such as "mails/0@17"."""
         return format_message_id(self.record.topic, self.record.partition, self.record.offset)
 
 
 class RedriveOutcome(NamedTuple):
     """The result of `redrive_queue`."""
 
+    #: How many dead letters were returned to the queue.
     redriven: int
-    #: How many stay dead, because their topic no longer has them.
+    #: How many dead letters were skipped because their original records have been deleted.
     missing: int
-    #: How many the call did not reach, because of its limit, its deadline or the queue's limit of open messages.
+    #: How many dead letters are left because the call reached `limit`, its timeout or the queue's capacity.
     remaining: int
 
 

@@ -13,14 +13,21 @@ from odradek.proto import queue_headers as names
 
 
 class QueueOptions(TypedDict, total=False):
-    """The keyword arguments of `send`, `send_many` and `publish` for a queue topic. None is the same as absent.
+    """The keyword arguments of `send`, `send_many` and `publish` that control how a queue delivers a message.
 
-    * `delay`: no worker gets the record for so long, in seconds or as a timedelta. Or `deliver_at`: not before this
-      datetime, which needs a time zone.
-    * `ttl`: the record expires so long after it became due, in seconds or as a timedelta.
-    * `priority` (4): 0 to 7, higher first.
-    * `tenant`: the backlog of one tenant does not delay the others.
-    * `route`: words with dots between them, which the bindings of a queue match.
+    * `delay`: how long the queue holds the message back, in seconds or as a timedelta. The maximum is the topic's
+      `odradek.queue.max.delay.ms` (7 days).
+    * `deliver_at`: the earliest time of delivery, as a datetime with a time zone. Use it instead of `delay`.
+    * `ttl`: how long the message may wait once it is due, in seconds or as a timedelta. An expired message becomes a
+      dead letter.
+    * `priority` (4): a number from 0 to 7. Messages with a higher priority are delivered first.
+    * `tenant`: the name of the customer that the message belongs to. The queue lets tenants take turns.
+    * `route`: a routing key such as "order.paid". A queue with bindings gets only messages whose route matches a
+      binding.
+
+    Create the queue before you use these options. The call raises UnknownTopicError if the topic is missing. It raises
+    InvalidRecordError if the topic lacks `odradek.queue.enable`, or if the delay is too long. Consumer groups ignore
+    these options.
     """
 
     delay: float | timedelta | None

@@ -45,53 +45,56 @@ def check_int(name: str, value: Any, least: int, most: int = (1 << 31) - 1) -> i
 
 
 class TopicPartition(NamedTuple):
-    """A partition of a topic, counted from 0."""
+    """Identifies one partition of a topic, as in `TopicPartition("orders", 0)`. Partitions are numbered from 0."""
 
     topic: str
     partition: int
 
 
 class RecordMetadata(NamedTuple):
-    """The partition, offset and timestamp with which a record was written.
-
-    `offset` is -1 if the record was written, and the partition no longer knows where. `timestamp_ms` is the timestamp
-    in the log: that of the record, or with `message.timestamp.type=LogAppendTime` the time of the node.
-    """
+    """Says where the cluster stored a record."""
 
     topic: str
     partition: int
+    #: The record's position in the partition. -1 if the record is stored but its offset is unknown.
     offset: int
+    #: The record's timestamp, or the node's time if the topic has `message.timestamp.type=LogAppendTime`.
     timestamp_ms: int
 
     @property
     def message_id(self) -> str:
-        """The id by which `Admin` cancels, redrives or drops it in a queue, such as "mails/0@17"."""
+        """The id that `Admin.cancel_message` and similar methods take, such as "mails/0@17"."""
         return format_message_id(self.topic, self.partition, self.offset)
 
 
 class ConsumerRecord(NamedTuple, Generic[V, K]):
-    """A record from the log. `timestamp_ms` is -1 if it has none. A record without a value is a tombstone."""
+    """A record that was read from a topic."""
 
     topic: str
     partition: int
+    #: The record's position in its partition.
     offset: int
+    #: -1 if the record has no timestamp.
     timestamp_ms: int
     key: K | None
+    #: None for a tombstone, which deletes the key from a compacted topic.
     value: V | None
+    #: Pairs of a name and a value in bytes. Look up a header with `dict(record.headers)`.
     headers: tuple[Header, ...] = ()
 
     @property
     def topic_partition(self) -> TopicPartition:
+        """The record's topic and partition, for methods such as `Consumer.seek`."""
         return TopicPartition(self.topic, self.partition)
 
     @property
     def message_id(self) -> str:
-        """Its id in a queue, as `odradek queue peek` shows it, such as "mails/0@17"."""
+        """The record's id in a queue, as `odradek queue peek` shows it, such as "mails/0@17"."""
         return format_message_id(self.topic, self.partition, self.offset)
 
 
 class QueueMessage(NamedTuple, Generic[V, K]):
-    """A record that a queue has delivered. `delivery_count` is 1 the first time; `id` tells deliveries apart."""
+    """A record that a queue has delivered to a `QueueConsumer`."""
 
     topic: str
     partition: int
@@ -100,12 +103,14 @@ class QueueMessage(NamedTuple, Generic[V, K]):
     key: K | None
     value: V | None
     headers: tuple[Header, ...]
+    #: How many times the queue has delivered the message, including this delivery.
     delivery_count: int
+    #: Identifies this delivery of the message.
     id: int
 
     @property
     def message_id(self) -> str:
-        """Its id in a queue, as `odradek queue peek` shows it, such as "mails/0@17"."""
+        """The message's id, as `odradek queue peek` shows it, such as "mails/0@17"."""
         return format_message_id(self.topic, self.partition, self.offset)
 
 
@@ -134,7 +139,7 @@ def isolation_of(level: str) -> record_pb2.IsolationLevel:
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """A position to read from: an offset, a time, or an end. Create it with one of the four class methods."""
+    """A place in a partition. Create a position with `earliest`, `latest`, `at` or `at_time`."""
 
     kind: str
     value: int = 0

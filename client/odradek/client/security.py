@@ -33,16 +33,18 @@ _TOKEN: Final = re.compile(r"[!-~]+")
 
 @dataclass(frozen=True, kw_only=True)
 class Security:
-    """Holds the TLS settings and login of a client: `Security(tls_ca="ca.pem", username="alice", password=password)`.
+    """The TLS settings and credentials of a client: `Security(tls_ca="ca.pem", username="alice", password=password)`.
 
-    * `tls` (True): with False, everything crosses the network as plain text, also the password.
-    * `tls_ca`: a PEM file of the authorities that sign the certificates of the nodes. Default: those of the system.
-    * `tls_cert`, `tls_key`, `tls_key_password`: the client certificate, as PEM files. One file may hold both.
-    * `tls_server_name`: the name that the certificates of the nodes must have. Default: the host of each address.
-    * `username` and `password`, or `token`: the login. `token` may be a function. It runs on the event loop before
-      each call, so it should return a token that it has kept.
+    * `tls` (True): with False, all traffic is unencrypted, including the password.
+    * `tls_ca`: a PEM file with the CAs that signed the nodes' certificates. The default is the system's CAs.
+    * `tls_cert`, `tls_key`: PEM files with the client certificate and its private key. One file may hold both.
+    * `tls_key_password`: the password of an encrypted private key.
+    * `tls_server_name`: the host name to expect in the nodes' certificates. The default is the host of each address.
+    * `username`, `password`: the credentials of a PLAIN or SCRAM user, or the id and password of a delegation token.
+    * `token`: an OAuth token, or a function that returns one. The client calls the function on the event loop before
+      each request, so the function should cache the token.
 
-    The files are read here, once. Raises ValueError, or OSError for a file that cannot be read.
+    The constructor reads the files once. It raises ValueError for invalid settings, and OSError for an unreadable file.
     """
 
     tls: bool = True

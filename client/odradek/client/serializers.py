@@ -19,9 +19,9 @@ Convert: TypeAlias = Callable[[Any], Any]
 
 
 def json_serializer(value: Any) -> bytes:
-    """Compact JSON in UTF-8, also of dataclasses, enums and pydantic models.
+    """Encode a value as compact JSON in UTF-8. The value may contain dataclasses, enums and pydantic models.
 
-    Raises TypeError or ValueError for what JSON cannot hold, such as NaN, or a date outside of a model."""
+    Raises TypeError or ValueError for a value that JSON cannot represent, such as NaN or a date outside a model."""
     return json.dumps(
         value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain
     ).encode()
@@ -39,7 +39,7 @@ def _plain(value: Any) -> Any:
 
 
 def json_deserializer(data: bytes) -> Any:
-    """The value of a JSON text in UTF-8, UTF-16 or UTF-32. Raises ValueError."""
+    """Decode JSON into dicts, lists and other plain values. Raises ValueError for invalid JSON."""
     return json.loads(data)
 
 

@@ -64,18 +64,19 @@ _CREATE_TIMEOUT_MS: Final = 30_000
 
 
 class Broker:
-    """A broker for tests: an async context manager, for one event loop.
+    """A single-node broker that runs on the test's event loop.
 
         async with Broker() as broker:
             await broker.create_topic("orders", partitions=3)
             async with broker.producer() as producer:
                 await producer.publish("orders", b"one")
 
-    `settings` are settings of the broker by Kafka's names ("num.partitions"). `data` is a directory for the data;
-    without it the data is in memory, and survives a `restart`. `grpc=False`: without the gRPC listener, which
-    `odradek.client` needs and Kafka clients do not. `port`, `grpc_port` and `amqp_port`: 0 is any free port.
+    * `settings`: broker settings, such as `{"num.partitions": 3}`. An unknown or invalid setting raises ValueError.
+    * `data`: a directory for the data. By default the data is in memory, where it also survives `restart`.
+    * `grpc`: whether to open the gRPC listener, which `odradek.client` needs.
+    * `port`, `grpc_port`, `amqp_port`: the ports for Kafka, gRPC and AMQP clients. 0 picks a free port.
 
-    Raises ValueError for an unknown setting or an invalid value.
+    The attribute `faults` is the broker's `Faults` object. One process can run several independent brokers.
     """
 
     def __init__(
@@ -150,7 +151,7 @@ class Broker:
                 node.abort_connections()
 
     async def restart(self) -> None:
-        """Stop and start, with the same data, ports and faults. Clients lose their connections."""
+        """Restart the broker with the same data, ports and faults. Clients lose their connections."""
         await self.stop()
         await self.start()
 
@@ -173,7 +174,7 @@ class Broker:
 
     @property
     def amqp_url(self) -> str:
-        """The URL for RabbitMQ's clients and Celery, without a login or a path. A restart does not change it."""
+        """The URL for RabbitMQ clients and Celery, without credentials or a path. A restart does not change it."""
         config = self._config()
         if config.amqp_listener is None:
             raise RuntimeError("this broker has no AMQP listener, because odradek.amqp.listener is empty")
@@ -226,26 +227,29 @@ class Broker:
         return name
 
     async def advance_clock(self, by: float | timedelta) -> None:
-        """Move the broker's wall clock ahead, by seconds or a timedelta. It runs on from there, also after a restart.
+        """Move the broker's clock forward, by seconds or a timedelta. The clock keeps running from the new time.
 
-        Delays, back-offs, expiry and retention follow it. Locks and sessions do not. From now on, queue topics give
-        records the broker's time in place of the real time. An event time that is further off stays.
+        Message delays, retry backoffs, expiry and retention follow this clock. Message locks, session timeouts, AMQP's
+        `x-expires` and the test's own clock do not. In a queue's topic, the broker replaces a record timestamp within
+        10 seconds of the real time with its own time.
+
+        Celery's `countdown` and `eta` follow the clock, and the task then sees `request.eta` as None. A message that
+        passes through several AMQP queues with a TTL needs one call for each queue.
         """
         self._clock.ahead_ms += duration_ms("by", by)
         if self._server is not None:
             self._server.on_advanced()
 
     async def records(self, topic: str, *, committed: bool = False) -> list[ConsumerRecord]:
-        """All records of a topic, partition after partition. Faults do not apply. Raises UnknownTopicError.
+        """Return all records of a topic, ordered by partition and offset. Injected faults do not affect this call.
 
-        `committed`: only those that a read_committed consumer gets.
-        """
+        `committed=True` leaves out open and aborted transactions. Raises UnknownTopicError for a missing topic."""
         return await stored_records(self._running_interceptor().ask, topic, committed=committed)
 
     async def wait_for_records(
         self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = False
     ) -> list[ConsumerRecord]:
-        """Wait until the topic exists and has at least `n` records, and return all. Raises TimeoutError."""
+        """Wait until a topic has at least `n` records, and return all its records. Raises TimeoutError otherwise."""
         return await awaited_records(
             self._running_interceptor().ask, topic, n, timeout_ms, committed=committed
         )
@@ -257,10 +261,7 @@ class Broker:
         return Producer(self.grpc_servers, **settings)
 
     def consumer(self, *names: str, **settings: Unpack[ConsumerSettings[V, K]]) -> Consumer[V, K]:
-        """A consumer of `odradek.client` for this broker, of the topics that are named.
-
-        `async with broker.consumer("orders", group_id="readers") as consumer`.
-        """
+        """Return a `Consumer` of the named topics: `async with broker.consumer("orders") as consumer`."""
         from odradek.client import Consumer
 
         if names:

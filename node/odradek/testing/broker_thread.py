@@ -27,14 +27,15 @@ T = TypeVar("T")
 
 
 class BrokerThread:
-    """A test broker that runs in its own thread, for tests without asyncio. A context manager.
+    """A test broker that runs in its own thread. The pytest fixtures return this class.
 
         with BrokerThread() as broker:
             broker.create_topic("orders")
             producer = confluent_kafka.Producer({"bootstrap.servers": broker.bootstrap_servers})
 
-    The arguments are those of `Broker`, but there is a gRPC listener only with `grpc=True`. `run` runs a coroutine on
-    the event loop of the broker.
+    `BrokerThread` has all the arguments, attributes and methods of `Broker`, and you call the methods without `await`.
+    The argument `grpc` defaults to False. `producer`, `consumer`, `queue_consumer` and `admin` return clients of
+    `odradek.client.sync`.
     """
 
     def __init__(

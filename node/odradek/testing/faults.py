@@ -29,8 +29,10 @@ class FaultKind(Enum):
 
 
 class Fault:
-    """An injected error, delay or disconnect. It ends after `times` requests, when it is cleared, or, if it is used as
-    a context manager, at the end of the block."""
+    """One injected error, delay or disconnect, as returned by the methods of `Faults`.
+
+    The attribute `fired` counts the requests that the fault has affected. Use the fault in a `with` statement to remove
+    it at the end of the block."""
 
     def __init__(
         self,
@@ -54,6 +56,7 @@ class Fault:
 
     @property
     def is_armed(self) -> bool:
+        """Whether the fault is still active."""
         return self._owner.has(self)
 
     def clear(self) -> None:
@@ -98,7 +101,19 @@ Topics = Callable[[], Collection[str]]
 
 
 class Faults:
-    """Injects errors, delays and disconnects into the requests of one test broker. Any thread can use it."""
+    """Injects errors, delays and disconnects into a test broker's requests. Use it as `broker.faults`, from any thread.
+
+    The methods share these arguments:
+
+    * `api`: a Kafka request type such as "Produce", or a gRPC method such as "LogService/Produce". An unknown name
+      raises ValueError, which suggests similar names.
+    * `times`: how many requests the fault affects. By default the fault lasts until you clear it.
+    * `topic`: limits the fault to one topic.
+    * `when`: whether the fault happens "before" or "after" the broker carries out the request.
+
+    Faults apply in the order in which you set them. Delays add up, and the first error or disconnect ends the request.
+    A fault on a gRPC stream applies when the stream opens, and to each message that carries records.
+    """
 
     def __init__(self, *, has_grpc: bool) -> None:
         self._has_grpc = has_grpc
@@ -109,11 +124,7 @@ class Faults:
     # -- for the test
 
     def fail(self, api: str, *, error: str, times: int | None = None, topic: str | None = None) -> Fault:
-        """Requests of `api` fail with Kafka's `error` ("NOT_LEADER_OR_FOLLOWER"), and the node does not carry them out.
-
-        `times`: how many requests fail; without it, all until the fault is cleared. `topic`: only this topic fails, and
-        other topics in the same request are served. Raises ValueError for an unknown API or error.
-        """
+        """Reject requests with a Kafka `error`, such as "NOT_ENOUGH_REPLICAS", without carrying them out."""
         return self._arm(api, FaultKind.FAIL, "before", times, topic, error_named(error))
 
     def delay(
@@ -125,7 +136,7 @@ class Faults:
         times: int | None = None,
         topic: str | None = None,
     ) -> Fault:
-        """Delay the requests of `api`, or with `when="after"` their responses. Raises ValueError."""
+        """Delay requests, or with `when="after"` their responses. Later requests on a Kafka connection wait too."""
         if not 0 < seconds < float("inf"):
             raise ValueError(f"seconds={seconds}: must be greater than 0")
         return self._arm(api, FaultKind.DELAY, when, times, topic, float(seconds))
@@ -133,13 +144,13 @@ class Faults:
     def drop_connection(
         self, api: str, *, when: When, times: int | None = None, topic: str | None = None
     ) -> Fault:
-        """Break the connection at a request of `api`: before it is handled, or after, so that its response is lost.
+        """Close the connection when a request arrives. With `when="after"`, only the response is lost.
 
-        A gRPC call ends with UNAVAILABLE, as with a broken connection. Raises ValueError."""
+        A gRPC call fails with the status UNAVAILABLE."""
         return self._arm(api, FaultKind.DROP, when, times, topic)
 
     def clear(self) -> None:
-        """Remove all faults. The counters stay."""
+        """Remove all faults. The counts in `fired` are kept."""
         with self._lock:
             self._armed.clear()
 

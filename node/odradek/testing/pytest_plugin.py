@@ -1,18 +1,14 @@
-"""Fixtures for pytest: a broker for each test, for each module, or one for all, in a thread of its own.
+"""Installing Odradek registers these fixtures with pytest. They work in both `def` and `async def` tests.
 
-This module imports only pytest, and the broker at first use, so it does not slow down projects that do not need it. The
-fixtures are synchronous, so they serve tests with and without `async`, whatever plugin runs those.
+The marker `@pytest.mark.odradek(...)` configures the fixtures. Its arguments `settings`, `grpc` and `data` are passed
+to the test's `BrokerThread`. If a test uses several brokers, the marker applies to the broker with the narrowest scope.
+The arguments `partitions` and `configs` apply to `odradek_topic`.
 
-* `odradek_broker`: a `BrokerThread` for one test.
-* `odradek_module_broker`, `odradek_session_broker`: one for a module, or for the whole run. Their faults are cleared
-  after each test.
-* `odradek_topic`: the name of a new topic; options: `@pytest.mark.odradek(partitions=3, configs={...})`.
+A shared broker starts with the markers of all its tests combined. A test fails if its marker contradicts the marker of
+an earlier test. The faults of every broker are cleared after each test.
 
-`odradek_topic` and `@pytest.mark.odradek(settings={...}, grpc=True, data="path")` are for the first of these brokers
-that the test uses. A shared broker starts with the markers of all its tests. A test whose marker contradicts that of an
-earlier one fails.
-
-ini options: `odradek_settings` (lines of name=value, for every broker) and `odradek_grpc` (true: with a gRPC listener).
+In pytest's configuration file, `odradek_settings` takes lines of name=value for every broker, and `odradek_grpc = true`
+opens the gRPC listener. The plugin imports the broker only when a test uses a fixture.
 """
 
 from __future__ import annotations
@@ -54,7 +50,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture
 def odradek_broker(request: pytest.FixtureRequest) -> Iterator[BrokerThread]:
-    """A broker for this test, in memory. Kafka clients connect to its `bootstrap_servers`, AMQP's to `amqp_url`."""
+    """A new, empty `BrokerThread` for one test."""
     yield from _broker(request.config, [request.node])
 
 
@@ -72,7 +68,7 @@ def odradek_session_broker(request: pytest.FixtureRequest) -> Iterator[BrokerThr
 
 @pytest.fixture
 def odradek_topic(request: pytest.FixtureRequest) -> str:
-    """The name of a new topic, on the broker that the test uses, else on `odradek_session_broker`."""
+    """The name of a new topic on the test's broker. A test without a broker fixture uses `odradek_session_broker`."""
     given = _marked(request.node)
     broker: BrokerThread = request.getfixturevalue(_broker_among(request.fixturenames) or _BROKERS[-1])
     name = f"{_plain(request.node.name)}-{next(_topic_numbers)}"

@@ -50,7 +50,7 @@ log = logging.getLogger("odradek.client.consumer")  # the name under which progr
 
 
 class ConsumerSettings(TypedDict, Generic[V, K], total=False):
-    """The keyword arguments of `Consumer`."""
+    """The types of the keyword arguments of `Consumer`, which explains each option."""
 
     topics: Sequence[str]
     topic_pattern: str | None
@@ -75,45 +75,53 @@ class ConsumerSettings(TypedDict, Generic[V, K], total=False):
 
 
 class Consumer(Generic[V, K]):
-    """Reads records from topics, alone or in a group. An async context manager and async iterator for one event loop.
+    """Reads records from topics, alone or as a member of a consumer group.
 
         async with Consumer("localhost:50051", topics=["greetings"], group_id="readers") as consumer:
             async for record in consumer:
                 print(record.value)
 
-    `bootstrap` is `host:port[,host:port...]`. Settings:
+    `bootstrap` has the gRPC addresses of one or more nodes, such as "a:50051,b:50051". Choose what to read with exactly
+    one of these arguments:
 
-    * `topics`, or `topic_pattern` (a regular expression for whole names), or `partitions` (a mapping from each
-      partition to its start: a Position, an offset, or None for the committed offset of the group, else
-      `offset_reset`).
-    * `group_id`: the partitions of the topics are divided among the members of the group, and offsets are committed to
-      it. Without it, this consumer reads all partitions alone. With `partitions`, the group only stores offsets.
-    * `group_protocol` ("classic"): with "consumer", a rebalance revokes only the partitions that move, and the others
-      are read on. Members of both protocols can share a group.
-    * `instance_id`: a unique name of this member. The default is new for each consumer, and lets it keep its partitions
-      when a stream breaks. With a fixed name, a process that crashes and is back within 2 s keeps them too.
-    * `offset_reset` ("earliest"): where to begin without a committed offset: "earliest", "latest", or "none" for
-      OffsetOutOfRangeError.
-    * `auto_commit` (True): asking for the next record, or the next `poll`, acknowledges the records before it. So does
-      leaving the `async with` block without an error. False: call `acknowledge` or `commit`.
-    * `isolation_level` ("read_uncommitted"): "read_committed" hides open and aborted transactions.
-    * `exactly_once` (False): only `transact` or `Producer.transaction` commits. It reads only committed records.
-    * `session_timeout_ms` (10000): after the node that serves this member dies, the group removes it after so long.
-      Only for the classic protocol: the other one has the group's `consumer.session.timeout.ms` (45000).
-    * `rebalance_timeout_ms` (60000): how long a rebalance waits until the records that were handed out are
-      acknowledged or committed. The consumer hands out no further records of the revoked partitions meanwhile. If it is
-      not given, the wait is only 5 s for a program that keeps polling, unless it has acknowledged or committed from
-      another task before.
-    * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes may be on their way to this consumer or
-      wait in it.
-    * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_deserializer`.
-    * `on_assigned`, `on_revoked`: functions or coroutine functions, called with partitions. No record is handed out
-      while they run, so they must not ask for records. A rebalance calls `on_revoked` with the revoked partitions (in
-      the classic protocol: all), and waits for it; if they were lost without a warning, with the lost ones. Then
-      `on_assigned` gets the whole new assignment.
-    * `security`: TLS and the login, as a `Security`.
+    * `topics`: a list of topic names. The consumer logs a warning about a missing topic, and waits for it.
+    * `topic_pattern`: a regular expression that must match the whole name of a topic.
+    * `partitions`: a dict from each `TopicPartition` to the offset or `Position` at which to start. None starts at the
+      group's committed offset. A missing topic raises UnknownTopicError.
 
-    When its node fails, the consumer continues at another one, after the last record that it handed out.
+    The other options are:
+
+    * `group_id`: the consumer group, whose members divide the partitions and commit their offsets. Without a group, the
+      consumer reads every partition and commits nothing. With `partitions`, the group only stores offsets.
+    * `group_protocol` ("classic"): a "classic" rebalance pauses all partitions. With "consumer", only the partitions
+      that move are paused. If the cluster does not offer "consumer", the consumer warns and uses "classic".
+    * `instance_id`: a unique name for this member, by default a random one. With a fixed name, a process that crashes
+      and reconnects within 2 seconds keeps its partitions.
+    * `offset_reset` ("earliest"): where to start without a valid committed offset: "earliest" or "latest". With "none",
+      the consumer raises OffsetOutOfRangeError instead.
+    * `auto_commit` (True): the consumer acknowledges the records that it has returned when you ask for more, or leave
+      the `async with` block without an exception. With False, call `acknowledge` or `commit` yourself.
+    * `isolation_level` ("read_uncommitted"): "read_committed" hides the records of open and aborted transactions.
+    * `exactly_once` (False): with True, only `transact` and `Producer.transaction` commit offsets, and the consumer
+      uses "read_committed". This needs `group_id`, and cannot be combined with `partitions` or `offset_reset="latest"`.
+    * `session_timeout_ms` (10000): how long a classic group waits for this member after the member's node has failed.
+      The "consumer" protocol uses the group's setting `consumer.session.timeout.ms` (45000) instead.
+    * `rebalance_timeout_ms` (60000): how long a rebalance waits for you to acknowledge or commit the records in
+      progress. Set it explicitly if other tasks process the records. Otherwise a rebalance may give unfinished records
+      to another member after 5 seconds.
+    * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes the consumer fetches in advance.
+    * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_deserializer`.
+      They are not called for None.
+    * `on_revoked`: a function that receives the partitions that this member loses. A rebalance waits for the function,
+      so you can commit there. A classic rebalance revokes all partitions.
+    * `on_assigned`: a function that receives all partitions of this member after a rebalance. Both callbacks may be
+      `async`, and must not read records.
+    * `client_id`: the name of your program, which `odradek group describe` shows.
+    * `security`: a `Security` with TLS settings and credentials.
+
+    The consumer raises NodeUnavailableError if no node responds in the first 30 seconds. After a later failure it
+    reconnects until you close it, and continues after the last record that it returned. A topic that is deleted and
+    created again counts as a new topic. A consumer works only on the event loop that started it.
     """
 
     _stream: ConsumeStream | None = None
@@ -174,7 +182,7 @@ class Consumer(Generic[V, K]):
             warnings.warn(text, ResourceWarning, stacklevel=1, source=self)
 
     def start(self) -> None:
-        """Start to read, on the running event loop."""
+        """Connect and start fetching records, if you do not use `async with`."""
         if self._is_closed:
             raise ClosedError("the consumer is closed")
         if self._stream is None:
@@ -183,7 +191,7 @@ class Consumer(Generic[V, K]):
             self._stream = ConsumeStream(self._connection, self._state, self._config, self._on_change)
 
     def stop(self) -> None:
-        """End the iteration after the record in progress, which can still be acknowledged. For signal handlers."""
+        """End the loop over the consumer after the current record. Call this from a signal handler to shut down."""
         self._is_stopped = True
         self._wake_waiting()
 
@@ -225,10 +233,10 @@ class Consumer(Generic[V, K]):
         raise StopAsyncIteration
 
     async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord[V, K]]:
-        """Return the available records, at most `max_records`. Waits for the first one for at most `timeout_ms`.
+        """Return up to `max_records` records, or an empty list if no record arrives within `timeout_ms`.
 
-        The list is empty if none came. Raises ClosedError, and the errors of the iteration.
-        """
+        Raises DeserializationError for a record that cannot be decoded. The next call continues after that record.
+        Raises another OdradekError if the consumer cannot continue."""
         if max_records < 1:
             raise ValueError("max_records must be at least 1")
         now_ms = self._begin_read()
@@ -290,19 +298,19 @@ class Consumer(Generic[V, K]):
         return records
 
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
-        """Mark this record, and all before it in its partition, as done. The node commits that within about a second.
+        """Mark this record and all earlier records of its partition as processed.
 
-        Nothing is committed if the partition now belongs to another member. Raises InvalidRequestError without a group.
-        """
+        The node commits the offset within about a second, unless the partition has moved to another member. Raises
+        InvalidRequestError if the consumer has no group."""
         self._check_group()
         self._note_background_work()
         self._state.acknowledge(record, steady_ms())
         self._send_due()
 
     def release(self) -> None:
-        """Let the rebalance in progress continue, although records are not acknowledged. Does nothing at other times.
+        """Let the current rebalance continue without waiting for your unacknowledged records.
 
-        For a program that does not acknowledge every record: call it in `on_revoked`, or later.
+        Those records may be redelivered. Call this in `on_revoked` if your program does not acknowledge every record.
         """
         self._state.release()
         self._send_due()
@@ -310,11 +318,15 @@ class Consumer(Generic[V, K]):
     async def commit(
         self, offsets: Mapping[TopicPartition, int] | None = None, *, timeout_ms: int | None = None
     ) -> None:
-        """Commit offsets, and wait for the result. Each of `offsets` is the offset of the next record to read.
+        """Save the group's progress, and wait until the cluster has stored it.
 
-        By default this commits the acknowledged records; or all records handed out, if `auto_commit` is off and
-        `acknowledge` was never called. Raises CommitFailedError, ClosedError, or InvalidRequestError without a group.
-        Raises CallTimeoutError after `timeout_ms`; the offsets may still be committed later."""
+        By default, this commits the acknowledged records. If `auto_commit` is off and you never call `acknowledge`, it
+        commits all records that the consumer has returned. To choose the offsets yourself, pass the offset of the next
+        record to read for each partition.
+
+        Raises CommitFailedError if the cluster rejects an offset, and InvalidRequestError if the consumer has no group.
+        Raises CallTimeoutError after `timeout_ms`, but the commit may still succeed later.
+        """
         self._check_group()
         self._note_background_work()
         self._check_open()
@@ -324,10 +336,12 @@ class Consumer(Generic[V, K]):
         await self._outcome("commit", promise, timeout_ms, steady_ms())
 
     async def transact(self, records: Iterable[OutputRecord]) -> bool:
-        """Write `records` and commit the offsets of all consumed records in one transaction. Needs `exactly_once`.
+        """Write up to 10,000 `records` and commit the consumed offsets in one transaction. Needs `exactly_once`.
 
-        Returns False if a rebalance or a broken stream interfered. After that, or an error such as InvalidRecordError,
-        the consumer rewinds to the committed offsets: it delivers the input again unless the transaction did commit."""
+        Returns False if a rebalance or a broken connection interrupted the transaction. After False or an exception,
+        the consumer rewinds to the committed offsets. It therefore redelivers exactly the input whose output was not
+        committed.
+        """
         self._check_open()
         state, promise = self._exactly_once(), asyncio.get_running_loop().create_future()
         claim, is_committed = state.claim(), False
@@ -353,12 +367,11 @@ class Consumer(Generic[V, K]):
     async def seek(
         self, tp: TopicPartition, position: Position | int, *, timeout_ms: int | None = None
     ) -> int:
-        """Move the consumer to another position in a partition, and return the resulting offset.
+        """Continue reading partition `tp` at another offset or `Position`, and return the new offset.
 
-        It first waits for the consumer's first assignment. Raises InvalidRequestError if the partition is not assigned.
-        If the offset is out of range and `offset_reset` is "none", this and all further reading raise
-        OffsetOutOfRangeError. Raises CallTimeoutError after `timeout_ms`; if the consumer had its assignment by then,
-        the seek still takes effect when a node answers.
+        The call waits for the consumer's first assignment, and raises InvalidRequestError if `tp` is not assigned. An
+        offset outside the partition is handled as `offset_reset` says. Raises CallTimeoutError after `timeout_ms`, but
+        the seek may still take effect. With `exactly_once`, raises RuntimeError while consumed records are uncommitted.
         """
         self._check_open()
         tp, position, begun_ms = TopicPartition(*tp), Position.of(position), steady_ms()
@@ -376,7 +389,9 @@ class Consumer(Generic[V, K]):
         return promise.result()
 
     def pause(self, *tps: TopicPartition) -> None:
-        """Pause these partitions until `resume` or their next assignment. Raises InvalidRequestError if unassigned."""
+        """Stop returning records of these partitions until you call `resume`, or the group assigns them again.
+
+        Raises InvalidRequestError if a partition is not assigned to this consumer."""
         self._state.pause(tps)
         self._send_due()
 
@@ -391,7 +406,7 @@ class Consumer(Generic[V, K]):
         return self._state.assignment
 
     def position(self, tp: TopicPartition) -> int:
-        """The offset of the next record; -1 if it is not known yet. Raises InvalidRequestError."""
+        """Return the offset of the next record to read in an assigned partition, or -1 if it is not known yet."""
         return self._state.progress(tp).position
 
     def high_watermark(self, tp: TopicPartition) -> int:

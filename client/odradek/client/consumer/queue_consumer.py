@@ -47,7 +47,7 @@ log = logging.getLogger("odradek.client.consumer")
 
 
 class QueueConsumerSettings(TypedDict, Generic[V, K], total=False):
-    """The keyword arguments of `QueueConsumer`."""
+    """The types of the keyword arguments of `QueueConsumer`, which explains each option."""
 
     credit: int
     auto_renew_ms: int
@@ -66,9 +66,9 @@ class _JoinedQueueItems(NamedTuple):
 
 
 class JoinedQueue(ExtendedTuple, _JoinedQueueItems):
-    """The topics and settings of a queue, as its node has told them to a consumer."""
+    """The topics and retry settings of a consumer's queue. `Admin.create_queue` explains the settings."""
 
-    #: None from a node of 0.3.0.
+    #: None if the node is too old to report this setting.
     backoff_max_ms: int | None = None
 
 
@@ -89,22 +89,26 @@ class _ReceiveStream(ReconnectingStream):
 
 
 class QueueConsumer(Generic[V, K]):
-    """Receives the messages of a queue. An async context manager and async iterator for one event loop.
+    """Receives the messages of a queue. Settle each message with `accept`, `release` or `reject`.
 
         async with QueueConsumer("localhost:50051", "mails") as consumer:
             async for message in consumer:
                 print(message.value)
                 await consumer.accept(message)
 
-    Any number of consumers share the queue, which must exist. Settings:
+    `bootstrap` has the gRPC addresses of one or more nodes, and `queue` names an existing queue. A delivered message is
+    locked, which hides it from the queue's other consumers. The options are:
 
-    * `credit` (1): how many messages this consumer holds at once, from their delivery until they are settled.
-    * `auto_renew_ms` (300000): the node renews the lock of a message for so long. Then another consumer may get it.
-    * `key_deserializer`, `value_deserializer`: a message for which one raises is logged and rejected.
-    * `client_id`, `security`: as for `Consumer`.
+    * `credit` (1): how many unsettled messages this consumer may hold. Raise it to process messages concurrently.
+    * `auto_renew_ms` (300000): how long the node keeps renewing a message's lock. When the lock expires, another
+      consumer may get the message.
+    * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object. The consumer logs and rejects
+      a message that cannot be decoded.
+    * `client_id`: the name by which the cluster identifies your program.
+    * `security`: a `Security` with TLS settings and credentials.
 
-    When its connection or a node fails, the consumer continues at any node and keeps its messages. Those that it holds
-    when it is closed are delivered again. That uses up a delivery only of those that the program has received.
+    If a node fails, the consumer reconnects and keeps its messages. Closing the consumer returns unsettled messages to
+    the queue. This counts as a delivery attempt only for messages that your program has received.
     """
 
     _stream: _ReceiveStream | None = None
@@ -144,7 +148,7 @@ class QueueConsumer(Generic[V, K]):
             warnings.warn(text, ResourceWarning, stacklevel=1, source=self)
 
     def start(self) -> None:
-        """Join the queue, on the running event loop. Messages come when the program first asks for one."""
+        """Join the queue, if you do not use `async with`. Delivery begins when you first ask for a message."""
         if self._is_closed:
             raise ClosedError("the consumer is closed")
         if self._stream is None:
@@ -188,7 +192,7 @@ class QueueConsumer(Generic[V, K]):
             self._timer.cancel()
 
     def stop(self) -> None:
-        """Ask for no further messages. The iteration ends after those that are on their way. For signal handlers."""
+        """Stop fetching messages. The loop over the consumer ends after the messages that the node has already sent."""
         self._state.is_stopped = True
         self._changed.set()
         if self._stream is not None:
@@ -209,7 +213,8 @@ class QueueConsumer(Generic[V, K]):
         await asyncio.gather(*self._state.results, return_exceptions=True)
 
     async def close(self) -> None:
-        """Complete the settlements in progress, release all other messages, and close."""
+        """Finish pending calls of `accept`, `release` and `reject`, return all other messages to the queue, and
+        close."""
         if self._is_closed:
             return
         check_loop(self._loop)
@@ -239,7 +244,7 @@ class QueueConsumer(Generic[V, K]):
                     await self._change()
 
     async def joined(self) -> JoinedQueue | None:
-        """Wait until the consumer has joined the queue; None if it is stopped first. Raises the errors of `receive`."""
+        """Wait until the consumer has joined, and return the queue's settings. Returns None if `stop` comes first."""
         while self._checked_stream() and self._state.joined is None:
             if self._state.is_stopped:
                 return None
@@ -247,7 +252,7 @@ class QueueConsumer(Generic[V, K]):
         return self.joined_nowait()
 
     def joined_nowait(self) -> JoinedQueue | None:
-        """Return the queue's present topics and settings, or None while the consumer has no node."""
+        """Return the queue's current topics and settings, or None while the consumer is not connected."""
         if (joined := self._state.joined) is None:
             return None
         if self._described is None or self._described[0] is not joined:  # a worker asks for each message
@@ -288,10 +293,11 @@ class QueueConsumer(Generic[V, K]):
         return None
 
     async def accept(self, message: QueueMessage[Any, Any]) -> bool:
-        """Say that a message is done, and wait until the cluster has stored that.
+        """Mark a message as processed, and return True when the cluster has stored this outcome.
 
-        Returns False, and logs why, if that is not confirmed: the lock has ended or no node has answered for 20 s, and
-        the message may come again. Raises ValueError for one that is settled already. So do `release` and `reject`.
+        `accept`, `release` and `reject` log a reason and return False if the cluster does not confirm the outcome. For
+        example, the lock has expired, or no node has responded for 20 seconds. The message may then be redelivered.
+        Settling a message twice raises ValueError.
         """
         return await self._accept_nowait(message) is None
 
@@ -301,10 +307,11 @@ class QueueConsumer(Generic[V, K]):
     async def release(
         self, message: QueueMessage[Any, Any], *, delay: float | timedelta | None = None, reason: str = ""
     ) -> bool:
-        """Give a message back. It comes again after `delay` (seconds or a timedelta), or else the queue's back-off.
+        """Return a message to the queue for a retry after `delay` (seconds or a timedelta).
 
-        After its last delivery it is a dead letter instead, with `reason` in its headers. Raises InvalidRequestError
-        for a delay above the topic's `odradek.queue.max.delay.ms`: the message then comes again when its lock ends.
+        The default delay is the queue's backoff. A message that has reached the delivery limit becomes a dead letter,
+        with `reason` in its headers. A delay above the topic's `odradek.queue.max.delay.ms` raises InvalidRequestError,
+        and the message is redelivered when its lock expires.
         """
         delay_ms = None if delay is None else duration_ms("delay", delay)
         cause = await self._settle(message, Disposition(pb.OUTCOME_RELEASE, delay_ms, _short(reason)))
@@ -313,7 +320,7 @@ class QueueConsumer(Generic[V, K]):
         return cause is None
 
     async def reject(self, message: QueueMessage[Any, Any], reason: str = "") -> bool:
-        """Make a message a dead letter, with `reason` in its headers."""
+        """Move a message to the dead-letter queue without a retry, with `reason` in its headers."""
         return await self._settle(message, Disposition(pb.OUTCOME_REJECT, None, _short(reason))) is None
 
     def _settle(self, message: QueueMessage[Any, Any], verdict: Disposition) -> SettlementResult:

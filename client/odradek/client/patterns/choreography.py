@@ -83,10 +83,11 @@ React: TypeAlias = Callable[[SagaEvent], Awaitable[Emitted | None] | Emitted | N
 
 @dataclass(frozen=True, slots=True)
 class Reaction:
-    """A participant's handler for one event type. If `react` fails, an event of the type `failure` is published, with
-    {"error": ..., "cause": data}."""
+    """Says how a `Participant` handles one type of event."""
 
+    #: A function that takes a `SagaEvent`, and returns None or a list of (type, data) pairs to publish as events.
     react: React
+    #: The type of event to publish if every attempt fails. Its data has the keys "error" and "cause".
     failure: str | None = None
 
     def __post_init__(self) -> None:
@@ -119,7 +120,9 @@ def follow_ups(cause: SagaEvent, service: str, emitted: Emitted) -> list[SagaEve
 async def emit(
     writer: Writer, topic: str, kind: str, saga_id: str, data: Any = None, *, event_id: str | None = None
 ) -> SagaEvent:
-    """Publish the first event of a saga. With an `event_id`, the call can safely be repeated."""
+    """Start a choreographed saga by publishing its first event, of type `kind`. `writer` is a `Producer`.
+
+    Pass a fixed `event_id` if you may repeat the call, so that participants recognize the duplicate."""
     event = SagaEvent(
         check_name("kind", kind), check_name("saga_id", saga_id), data, event_id or uuid.uuid4().hex
     )
@@ -137,7 +140,18 @@ async def _publish(writer: Writer, topic: str, event: SagaEvent) -> None:
 
 
 class Participant:
-    """Runs one service of a choreographed saga: reacts to events with events. `skipped_count` counts duplicates."""
+    """Runs one service of a choreographed saga, in which services react to each other's events.
+
+    * `servers`: gRPC addresses or a `Cluster`.
+    * `name`: the name of the service, which is also its consumer group.
+    * `topic`: the topic that all participants share.
+    * `reactions`: a dict from event types to `Reaction` objects. The participant ignores other events.
+    * `retry`: the `RetryPolicy` for a reaction that raises an exception. Other events wait during the retries.
+    * `clock`: a replacement for the system clock, for tests.
+
+    A reaction can run twice after a crash, so use `event.event_id` as an idempotency key. The attribute `skipped_count`
+    counts the duplicated events that the participant recognized.
+    """
 
     def __init__(
         self,
@@ -170,15 +184,18 @@ class Participant:
         self.skipped_count = 0
 
     async def run(self) -> None:
-        """React to events until `stop`. Raises OdradekError, or the last error of a reaction without `failure`."""
+        """React to events until `stop`. Raises a reaction's error if all attempts fail and it has no `failure`
+        event."""
         async with self._log.writer() as self._writer:
             await self._lane.run()
 
     async def ready(self) -> None:
+        """Wait until the participant is receiving events, or has stopped."""
         await self._lane.ready()
 
     @from_any_handler
     def stop(self) -> None:
+        """Take no new events. `run` returns when the running reaction has finished."""
         self._stopping.set()
         self._lane.stop()
 

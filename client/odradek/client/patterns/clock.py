@@ -15,7 +15,8 @@ class Clock(Protocol):
     def now_ms(self) -> int:
         """Return the ms since 1970, as in record timestamps."""
 
-    async def sleep_until(self, at_ms: int) -> None: ...
+    async def sleep_until(self, at_ms: int) -> None:
+        """Wait until `now_ms` has reached `at_ms`."""
 
 
 class SystemClock:

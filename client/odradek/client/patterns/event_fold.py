@@ -31,14 +31,14 @@ S = TypeVar("S")
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """A domain event of an aggregate. `data` is anything that JSON holds."""
+    """Something that happened, such as `Event("deposited", {"amount": 5})`. `data` must be JSON-serializable."""
 
     type: str
     data: Mapping[str, Any] = field(default_factory=dict)
 
 
 class StoredEvent(NamedTuple):
-    """An accepted event with its position in the log. `version` is its number in its aggregate, from 1."""
+    """An event with its position in the topic. `version` numbers the events of each aggregate, starting at 1."""
 
     aggregate_id: str
     version: int
@@ -49,7 +49,9 @@ class StoredEvent(NamedTuple):
 
 
 class ConflictError(Exception):
-    """Another writer changed the aggregate first. Run the command again on the new state."""
+    """Another writer changed the aggregate first. Run the command again on the new state.
+
+    The attributes `aggregate_id`, `expected_version` and `version` describe the conflict."""
 
     def __init__(self, aggregate_id: str, expected_version: int, version: int) -> None:
         super().__init__(
@@ -66,15 +68,17 @@ def _same(value: Any) -> Any:
 
 @dataclass(frozen=True)
 class Aggregate(Generic[S]):
-    """Defines a type of aggregate: its initial state, and how an event changes the state.
+    """Defines a type of aggregate: an entity, such as an account, whose state is computed from its events.
 
-    `evolve` returns the new state and leaves the old one alone. It runs before an event is written, and again whenever
-    the event is read. `to_json` and `from_json` are for snapshots, of states that are not JSON by themselves.
-    """
+    `evolve` runs before an event is written and again whenever the event is read, so it must have no side effects."""
 
+    #: The state before the first event.
     initial: S
+    #: A function that takes a state and an event, and returns a new state without changing the old one.
     evolve: Callable[[S, Event], S]
+    #: Converts a state to JSON data for a snapshot. Optional if the state is already JSON-serializable.
     to_json: Callable[[S], Any] = _same
+    #: Converts the result of `to_json` back to a state.
     from_json: Callable[[Any], S] = _same
 
     def __post_init__(self) -> None:
@@ -92,7 +96,7 @@ class Aggregate(Generic[S]):
 
 @dataclass(frozen=True, slots=True)
 class Versioned(Generic[S]):
-    """The state of an aggregate with its version (its number of events) and the offset of the last ones, or -1."""
+    """The current state of an aggregate. `version` counts its events, and `offset` locates its latest event."""
 
     state: S
     version: int = 0

@@ -67,9 +67,17 @@ class Committed(NamedTuple):
 
 
 class EventStore(Generic[S]):
-    """Stores the events of one type of aggregate in a topic, which it creates. An async context manager.
+    """Stores events in a topic, and keeps the current state of each aggregate in memory.
 
-    Entering it reads `snapshots`, if any, and the events since.
+    * `servers`: gRPC addresses or a `Cluster`.
+    * `topic`: the topic for events, which the store creates with unlimited retention. Never compact this topic or
+      change its partition count.
+    * `aggregate`: the `Aggregate` that defines how events change the state.
+    * `snapshots`: where `snapshot` saves the states, such as a `SnapshotTopic`.
+    * `partitions`: the partition numbers to load, if you divide the aggregates among processes. The default is all.
+
+    Open the store with `async with`, which loads the snapshots and replays the later events. Several processes may
+    write to the same aggregate, because the store detects conflicting writes.
     """
 
     def __init__(
@@ -121,11 +129,13 @@ class EventStore(Generic[S]):
 
     @property
     def lost_count(self) -> int:
-        """The number of commits read so far that were skipped because of a version conflict."""
+        """How many writes in the topic the store has ignored because of a version conflict."""
         return self._fold.lost_count
 
     def get(self, aggregate_id: str) -> Versioned[S]:
-        """Return an aggregate's state and version as read so far. Raises ValueError outside this store's partitions."""
+        """Return an aggregate's state and version. Call `catch_up` first to see the latest writes of other processes.
+
+        Raises ValueError if the aggregate is outside this store's `partitions`."""
         self._partition_of(aggregate_id)
         return self._fold.get(aggregate_id)
 
@@ -136,7 +146,7 @@ class EventStore(Generic[S]):
         await self._follower.catch_up()
 
     async def append(self, aggregate_id: str, events: Sequence[Event], expected_version: int) -> Committed:
-        """Append events to an aggregate. Raises ConflictError if it is not at `expected_version`, or OdradekError."""
+        """Append events atomically. Raises ConflictError unless the aggregate has exactly `expected_version` events."""
         if self._writer is None or self._follower is None:
             raise ClosedError(_NOT_OPEN)
         if not events:
@@ -192,7 +202,7 @@ class EventStore(Generic[S]):
         raise ValueError("attempts must be at least 1")
 
     async def snapshot(self) -> int:
-        """Save the aggregates that changed since the last snapshot, with the read positions. Returns their number."""
+        """Save the states that changed since the last snapshot, and return how many were saved."""
         if self._snapshots is None or self._follower is None:
             raise ValueError("snapshot() needs an open store that was created with snapshots=...")
         # Capture positions and states without an await between them: a position must never be ahead of the states.

@@ -65,10 +65,13 @@ class StoreNotOpenError(ClosedError):
 
 
 class SeenStore(Protocol):
-    """Remembers the keys of the records that an `IdempotentHandler` has processed."""
+    """The interface for your own store of the keys that an `IdempotentHandler` has processed."""
 
-    async def contains(self, key: bytes) -> bool: ...
-    async def add(self, key: bytes) -> None: ...
+    async def contains(self, key: bytes) -> bool:
+        """Return whether the key has been added."""
+
+    async def add(self, key: bytes) -> None:
+        """Remember the key of a record that was processed successfully."""
 
 
 def message_key(record: ConsumerRecord) -> bytes:
@@ -80,7 +83,17 @@ def message_key(record: ConsumerRecord) -> bytes:
 
 
 class IdempotentHandler:
-    """Wraps a handler, and skips records whose key is already in `store`. `skipped_count` counts them."""
+    """Wraps a handler so that it skips duplicated records. Pass the wrapper to a `WorkQueue` or `Subscriber`.
+
+    * `handler`: the function to call for each new record.
+    * `store`: remembers the processed records. Use a `TopicSeenStore`, a `MemorySeenStore` or your own `SeenStore`.
+    * `key`: a function that returns the bytes that identify a record. The default uses the header `message_id`, or
+      without that header the record's topic, partition and offset.
+
+    The key is stored after the handler returns, so a crash between the two steps repeats the record. Two processes that
+    receive duplicates at the same time can both run the handler. The attribute `skipped_count` counts the skipped
+    records.
+    """
 
     def __init__(
         self,
@@ -155,7 +168,9 @@ class IdempotentHandler:
 
 
 class MemorySeenStore:
-    """Keeps the keys of processed records in the memory of this process."""
+    """Remembers the keys of processed records in memory, until the process exits.
+
+    The store keeps at most `max_count` keys, each for at most `max_age_ms`. Tests can pass their own `clock`."""
 
     def __init__(
         self,
@@ -168,14 +183,22 @@ class MemorySeenStore:
         self._clock = clock_of(clock)
 
     async def contains(self, key: bytes) -> bool:
+        """Return whether the key is stored and has not expired."""
         return self._window.contains(key, self._clock.now_ms())
 
     async def add(self, key: bytes) -> None:
+        """Remember the key of a processed record."""
         self._window.add(key, self._clock.now_ms())
 
 
 class TopicSeenStore:
-    """Keeps the keys of processed records in a topic with a retention of `max_age_ms`. An async context manager."""
+    """Remembers the keys of processed records in `topic`, so that they survive restarts and reach other workers.
+
+    `servers` is gRPC addresses or a `Cluster`. The store keeps at most `max_count` keys, each for at most `max_age_ms`.
+    Tests can pass their own `clock`.
+
+    Open the store with `async with`. A store that is not open raises ClosedError, which stops a `WorkQueue`.
+    """
 
     def __init__(
         self,
@@ -210,7 +233,7 @@ class TopicSeenStore:
         await self._open.aclose()
 
     async def contains(self, key: bytes) -> bool:
-        """Return whether a key is stored. Raises TypeError or ClosedError early, before the handler would run."""
+        """Return whether the key is stored. Raises TypeError unless the key is bytes."""
         if not isinstance(key, bytes):
             raise TypeError(f"the key of a record must be bytes, not {type(key).__name__}")
         if self._window.contains(key, self._clock.now_ms()):

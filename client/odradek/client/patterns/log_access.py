@@ -30,7 +30,7 @@ _QUIET_POLLS: Final = 150
 
 
 class Writer(Protocol):
-    """The methods of `Producer` that patterns use."""
+    """The methods of `Producer` that patterns use. Pass an asyncio `Producer` without serializers."""
 
     async def send(
         self,
@@ -68,14 +68,14 @@ class Reader(Protocol):
 
 
 class Bounds(NamedTuple):
-    """The log start offset and the end offset of a partition."""
+    """The oldest offset of a partition, and the offset after its newest record."""
 
     start: int
     end: int
 
 
 class Log(Protocol):
-    """Gives a pattern its producers and consumers, creates its topics, and looks up their offsets."""
+    """The interface through which a pattern reaches the cluster. `Cluster` implements it."""
 
     def writer(self) -> AbstractAsyncContextManager[Writer]: ...
 
@@ -104,10 +104,17 @@ defaults: ClusterDefaults | None = None
 
 
 class Cluster:
-    """Connects patterns to a real cluster. `security`, `producer` and `consumer` apply to every client it opens.
+    """The connection settings of a pattern. Pass a `Cluster` in place of the addresses.
 
-    Under `odradek worker`, `servers` and `security` default to those of the command. Elsewhere a cluster without
-    `servers` raises ValueError only when it is used, so that any program can import the module of a worker."""
+    * `servers`: the gRPC addresses of one or more nodes.
+    * `producer`, `consumer`: dicts of options for each `Producer` and `Consumer` that the pattern opens. Pass
+      serializers and deserializers to the pattern instead.
+    * `security`: a `Security` with TLS settings and credentials.
+
+    Under `odradek worker`, `servers` and `security` default to the command's settings. In other programs, a `Cluster`
+    without `servers` raises ValueError when it is first used. By default, patterns skip the records of aborted
+    transactions.
+    """
 
     def __init__(
         self,
@@ -147,11 +154,13 @@ class Cluster:
         return self.addresses
 
     def writer(self) -> AbstractAsyncContextManager[Writer]:
+        """Return a new `Producer` for this cluster. Open it with `async with`."""
         from odradek.client.producer import Producer
 
         return Producer(self._servers, **self._producer)
 
     def reader(self, **settings: Unpack[ConsumerSettings]) -> AbstractAsyncContextManager[Reader]:
+        """Return a new `Consumer` for this cluster. Open it with `async with`."""
         from odradek.client.consumer import Consumer
         from odradek.client.consumer.config import REBALANCE_TIMEOUT_MS
 
@@ -173,6 +182,7 @@ class Cluster:
         return Consumer(self._servers, **cast("ConsumerSettings", chosen))
 
     def queue_consumer(self, queue: str, credit: int, auto_renew_ms: int) -> QueueConsumer:
+        """Return a new `QueueConsumer` for this cluster. Open it with `async with`."""
         from odradek.client.connection import DEFAULT_CLIENT_ID
         from odradek.client.consumer.queue_consumer import QueueConsumer
 
@@ -186,6 +196,7 @@ class Cluster:
         )
 
     def admin(self) -> Admin:
+        """Return a new `Admin` for this cluster. Open it with `async with`."""
         from odradek.client.admin import Admin
 
         return Admin(self._servers, security=self._security)
@@ -193,6 +204,7 @@ class Cluster:
     async def create_topic(
         self, topic: str, *, partition_count: int | None = None, configs: Mapping[str, str] | None = None
     ) -> None:
+        """Create a topic if it is missing. An existing topic keeps its settings."""
         async with self.admin() as admin:
             # Look the topic up first: GetTopic is retried until a node answers, and CreateTopic is not.
             try:
@@ -202,6 +214,7 @@ class Cluster:
                     await admin.create_topic(topic, partition_count=partition_count, configs=configs)
 
     async def bounds(self, topic: str) -> dict[TopicPartition, Bounds]:
+        """Return the start and end offsets of each partition of a topic."""
         async with self.admin() as admin:
             count = (await admin.get_topic(topic)).partition_count
             partitions = [TopicPartition(topic, partition) for partition in range(count)]

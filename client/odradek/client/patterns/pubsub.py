@@ -51,7 +51,20 @@ log = logging.getLogger(__name__)
 
 
 class Subscriber:
-    """Calls a handler for every record of `topics`, or of the topics whose whole name matches `topic_pattern`."""
+    """Calls a handler for every record of some topics, one record at a time and in order within each partition.
+
+    * `servers`: gRPC addresses or a `Cluster`.
+    * `handler`: a function that takes a `ConsumerRecord`. An exception stops the subscriber, and the record stays
+      unacknowledged.
+    * `topics` or `topic_pattern`: a list of topics, or a regular expression that must match a whole topic name.
+    * `name`: the consumer group that saves the subscriber's progress. Processes with the same name divide the records.
+      A subscriber without a name saves no progress.
+    * `start`: where to start without saved progress. "latest" reads only new records, and "earliest" reads all.
+    * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object. A record that cannot be
+      decoded is logged and skipped. A named subscriber first copies the record to `<topic>.dlq`.
+
+    The attribute `handled_count` is the number of records that the handler has processed.
+    """
 
     def __init__(
         self,
@@ -101,10 +114,12 @@ class Subscriber:
             await self._lane.run()
 
     async def ready(self) -> None:
+        """Wait until the subscriber is receiving records, or has stopped."""
         await self._lane.ready()
 
     @from_any_handler
     def stop(self) -> None:
+        """Take no new records. `run` returns when the running handler has finished."""
         self._lane.stop()
 
     async def _handle(self, record: ConsumerRecord) -> bool:

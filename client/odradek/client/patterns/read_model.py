@@ -44,8 +44,14 @@ class RecordLocation(Protocol):
 
 
 class ReadModel:
-    """Keeps a view up to date by calling `project` for each event of a topic. An error in `project` stops it. Entering
-    it (`async with`) replays all earlier events."""
+    """Keeps your own view of an `EventStore` up to date, such as a dict of totals.
+
+    `servers` is gRPC addresses or a `Cluster`, and `topic` is the store's topic. The model calls the plain function
+    `project` with each `StoredEvent`. An exception in `project` stops the model.
+
+    Opening the model with `async with` replays all events from the start. A view in a database must therefore store
+    each aggregate's version, and skip the events that it already has.
+    """
 
     def __init__(self, servers: str | Log, topic: str, project: Callable[[StoredEvent], None]) -> None:
         check_plain_function("project", project, "the event")
@@ -64,7 +70,7 @@ class ReadModel:
         await self._follower.__aexit__(*exc)
 
     async def wait_for(self, place: RecordLocation) -> None:
-        """Wait until the view contains the record at `place`. Raises the error that ended the model."""
+        """Wait until the view includes a write. Pass the result of `EventStore.execute` or `EventStore.append`."""
         await self._follower.wait_for(TopicPartition(self._topic, place.partition), place.offset + 1)
 
     async def catch_up(self) -> None:

@@ -53,10 +53,16 @@ async def redrive(
     group_id: str | None = None,
     on_progress: Callable[[int], None] | None = None,
 ) -> int:
-    """Send dead letters back, and return their number. `on_progress` gets the number so far.
+    """Publish the dead letters of a consumer group to their original topics again, and return their number.
 
-    Raises ValueError for a letter without a topic in its headers, if there is no `to`. Letters that were sent before it
-    stay committed. Raises UnknownTopicError if the dead letter topic does not exist.
+    Every group that reads those topics receives the records again. For a queue, use `Admin.redrive_queue` instead.
+
+    * `to`: a topic to publish to instead. Without it, a dead letter that names no original topic raises ValueError.
+    * `limit`: the maximum number of dead letters to publish.
+    * `predicate`: a function that returns True for each `ConsumerRecord` to publish. The other records stay dead
+      letters.
+    * `group_id` (`<dead_letter_topic>.redrive`): the group that remembers which dead letters were already published.
+    * `on_progress`: a function that receives the number of dead letters published so far.
     """
     check_topic("dead_letter_topic", dead_letter_topic)
     if to:

@@ -69,7 +69,7 @@ log = logging.getLogger(__name__)
 
 
 class RemoteError(Exception):
-    """The responder's handler raised an exception. `kind` is the name of its class."""
+    """The responder's handler raised an exception. `kind` is the exception's class name, and `message` is its text."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(kind, message)
@@ -90,9 +90,20 @@ class RequesterCounts:
 
 
 class Requester:
-    """Sends requests to a topic and waits for their replies. It creates `reply_topic`, by default `<topic>.replies`.
+    """Sends requests to a `Responder` and waits for the replies. Open it with `async with`.
 
-    The serializers are for requests, and `value_deserializer` is for replies."""
+    * `servers`: gRPC addresses or a `Cluster`.
+    * `topic`: the topic for requests.
+    * `reply_topic` (`<topic>.replies`): the topic for replies, which the requester creates.
+    * `timeout_ms`: how long `request` waits for a reply by default.
+    * `key_serializer`, `value_serializer`: functions that convert a request's key and value to bytes.
+    * `value_deserializer`: a function that converts a reply to an object. If it fails, `request` raises
+      DeserializationError.
+    * `clock`: a replacement for the system clock, for tests.
+
+    `counts.answered` counts the expected replies, `counts.late` the late or duplicated replies, and `counts.unknown`
+    the replies for other requesters.
+    """
 
     def __init__(
         self,
@@ -154,7 +165,10 @@ class Requester:
         headers: Headers = (),
         timeout_ms: int | None = None,
     ) -> Any:
-        """Send a request, and return the value of its reply. Raises RemoteError, TimeoutError or an OdradekError."""
+        """Send a request, and return the value of its reply. Several requests can be in progress at the same time.
+
+        Raises RemoteError if the responder's handler failed, and TimeoutError if no reply arrives in time. A request
+        that timed out may still have been handled."""
         if self._writer is None or self._receiving is None or self._receiving.done():
             raise ClosedError("the requester is not open")
         timeout_ms = (
@@ -226,9 +240,21 @@ class ResponderCounts:
 
 
 class Responder:
-    """Answers the requests of a topic with what its handler returns (a str as UTF-8) or raises.
+    """Calls a handler for each request of a `Requester`, and replies with the handler's result or exception.
 
-    The deserializers are for requests, and `value_serializer` is for replies. Their errors are replies too."""
+    * `servers`: gRPC addresses or a `Cluster`.
+    * `topic`: the topic for requests.
+    * `group_id`: the consumer group. Responders in the same group divide the topic's partitions.
+    * `handler`: a function that takes a `ConsumerRecord`. Without a serializer, it must return bytes, str or None.
+    * `concurrency`: how many handlers run at the same time.
+    * `key_deserializer`, `value_deserializer`: functions that convert a request's key and value to objects.
+    * `value_serializer`: a function that converts the handler's result to bytes.
+    * `clock`: a replacement for the system clock, for tests.
+
+    The requester also gets a RemoteError if a conversion fails or the reply is too large. The responder skips requests
+    that have already timed out, and may handle a request twice after a crash. The attribute `counts` has the numbers of
+    `answered`, `failed`, `expired` and `undeliverable` requests.
+    """
 
     def __init__(
         self,
@@ -262,14 +288,17 @@ class Responder:
         self.counts = ResponderCounts()
 
     async def run(self) -> None:
+        """Handle requests until `stop` is called."""
         async with self._log.writer() as self._writer:
             await self._lane.run()
 
     async def ready(self) -> None:
+        """Wait until the responder is receiving requests, or has stopped."""
         await self._lane.ready()
 
     @from_any_handler
     def stop(self) -> None:
+        """Take no new requests. `run` returns when the running handlers have finished."""
         self._lane.stop()
 
     async def _on_request(self, request: ConsumerRecord) -> bool:

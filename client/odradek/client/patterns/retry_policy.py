@@ -12,21 +12,22 @@ log = logging.getLogger(__name__)
 
 
 class Reject(Exception):
-    """A handler raises this for a record that can never succeed, so that it is not retried."""
+    """Raise `Reject("reason")` in a handler or saga step to fail without a retry."""
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """Says how often to try a handler, and how long to wait between attempts.
+    """Says how often to try a handler, and how long to wait between attempts."""
 
-    The wait grows by `factor` from `first_delay_ms` to `max_delay_ms`, and varies by `jitter` (0.2: by up to a fifth),
-    so that records that failed together are not retried together.
-    """
-
+    #: The number of attempts, including the first.
     max_attempts: int = 5
+    #: The delay before the first retry.
     first_delay_ms: int = 1_000
+    #: Each retry multiplies the delay by this number.
     factor: float = 2.0
+    #: The limit at which the delay stops growing.
     max_delay_ms: int = 60_000
+    #: The fraction by which delays vary at random, so that retries do not all happen together.
     jitter: float = 0.2
 
     def __post_init__(self) -> None:

@@ -77,11 +77,14 @@ log = logging.getLogger(__name__)
 
 
 class StepContext(NamedTuple):
-    """The argument of a saga step. `key` is the same at every run of that step: use it as an idempotency key."""
+    """The argument that a saga's actions and compensations receive."""
 
     saga_id: str
+    #: An idempotency key, which stays the same when the action or compensation is repeated.
     key: str
+    #: The data that was passed to `SagaRunner.start`.
     data: Any
+    #: The return values of the completed steps, by step name.
     results: Mapping[str, Any]
 
 
@@ -90,7 +93,10 @@ Action: TypeAlias = Callable[[StepContext], Any]
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One step of a saga: an `action`, whose result must fit JSON, and an optional `compensation` that undoes it."""
+    """One step of a saga: an `action`, and an optional `compensation` that undoes the action.
+
+    Both functions take a `StepContext`. An action that raises an exception is not compensated, so it must leave no
+    effect behind. An action whose result is not JSON-serializable fails without a retry, and is compensated."""
 
     name: str
     action: Action
@@ -104,7 +110,7 @@ class Step:
 
 
 class Saga:
-    """Defines a saga: its name and its steps, in order."""
+    """Defines a saga by its `name` and its `steps`, in order. Do not rename or remove steps while sagas are running."""
 
     def __init__(self, name: str, steps: Sequence[Step]) -> None:
         self.name = check_name("the name of a saga", name)
@@ -133,7 +139,20 @@ class _SagaInstance:
 
 
 class SagaRunner:
-    """Runs the sagas of a topic step by step, and compensates those that fail. It creates the topic."""
+    """Runs sagas step by step. If a step fails, the runner compensates the completed steps in reverse order.
+
+    * `servers`: gRPC addresses or a `Cluster`.
+    * `topic`: the topic that stores the progress of the sagas. The runner creates it.
+    * `saga`: the `Saga` to run.
+    * `retry` (5 attempts): the `RetryPolicy` for actions.
+    * `compensation_retry` (10 attempts): the `RetryPolicy` for compensations. If all attempts fail, the saga is stuck
+      until you call `retry_stuck`.
+    * `concurrency`: how many sagas run at the same time.
+    * `clock`: a replacement for the system clock, for tests.
+
+    Several runners divide the topic's partitions, and take over the sagas of a runner that crashes. A step can
+    therefore run more than once.
+    """
 
     def __init__(
         self,
@@ -205,10 +224,12 @@ class SagaRunner:
                     promise.cancel()
 
     async def ready(self) -> None:
+        """Wait until the runner has loaded its sagas from the topic, or has stopped."""
         await self._ready.wait()
 
     @from_any_handler
     def stop(self) -> None:
+        """Start no new steps. `run` returns when the running steps have finished."""
         self._stopping.set()
         self._stable.set()
         self._ready.set()
@@ -218,11 +239,14 @@ class SagaRunner:
             instance.changed.set()
 
     async def start(self, saga_id: str, data: Any = None) -> None:
-        """Write a saga's start entry; the runner that owns its partition executes it. Raises OdradekError."""
+        """Start a saga with JSON-serializable `data`, without waiting for its steps. A repeated `saga_id` is
+        ignored."""
         await start_saga(self._open_writer(), self._topic, saga_id, data)
 
     async def outcome(self, saga_id: str) -> Outcome:
-        """Wait for the end of a saga in one of the partitions of this runner."""
+        """Wait for a saga to end, and return its outcome.
+
+        A runner sees only the sagas in its own partitions. The call keeps waiting if another runner has the saga."""
         instance = self._instances.get(check_name("saga_id", saga_id))
         if instance is not None and instance.state.outcome is not None:
             return _outcome(instance.state)

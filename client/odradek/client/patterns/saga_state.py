@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 
 class Kind(Enum):
-    """The type of an entry in a saga's log."""
+    """An enum of the entries in a saga's log. A saga's outcome is `COMPLETED`, `COMPENSATED` or `STUCK`."""
 
     STARTED = "started"
     DONE = "done"
@@ -139,10 +139,14 @@ class SagaState:
 class Outcome(NamedTuple):
     """The result of a saga: how it ended, the results of its steps, and its error."""
 
+    #: `kind.value` is "completed", "compensated" (undone after a failure) or "stuck" (a compensation failed).
     kind: Kind
+    #: The return value of each completed step, by step name.
     results: Mapping[str, Any]
+    #: The failed step's name and error, or "".
     error: str
 
     @property
     def is_completed(self) -> bool:
+        """Whether every step succeeded."""
         return self.kind is Kind.COMPLETED

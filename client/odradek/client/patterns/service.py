@@ -32,7 +32,10 @@ class Service(Protocol):
 
 @asynccontextmanager
 async def running(*services: Service) -> AsyncIterator[None]:
-    """Run services in the background while an `async with` block executes, and stop them when it ends."""
+    """Run services in the background during an `async with` block, and stop them gracefully when the block ends.
+
+    The block starts when all services are ready. If a service fails, `running` cancels the block and raises the error.
+    """
     for service in services:
         check_like("each argument of running", service, "WorkQueue(...)", "run", "ready", "stop")
     try:

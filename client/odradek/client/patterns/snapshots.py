@@ -28,7 +28,7 @@ _POSITION: Final = b"position/"
 
 
 class StateSnapshot(NamedTuple):
-    """The saved state of one aggregate as JSON data, with its version and the position of its last commit."""
+    """The saved state of one aggregate as JSON data, with its version and the position of its latest event."""
 
     state: Any
     version: int
@@ -38,7 +38,7 @@ class StateSnapshot(NamedTuple):
 
 @dataclass(slots=True)
 class Snapshots:
-    """The saved states of aggregates, and for each partition the offset before which they cover every commit."""
+    """The saved states by aggregate id, and for each partition the offset at which the replay of events continues."""
 
     states: dict[str, StateSnapshot] = field(default_factory=dict)
     positions: dict[int, int] = field(default_factory=dict)
@@ -47,9 +47,11 @@ class Snapshots:
 class SnapshotStore(Protocol):
     """Loads and saves the snapshots of an `EventStore`."""
 
-    async def load(self) -> Snapshots: ...
+    async def load(self) -> Snapshots:
+        """Return all saved snapshots."""
+
     async def save(self, snapshots: Snapshots) -> None:
-        """Replace the older snapshots of these aggregates; others stay."""
+        """Save these snapshots, and keep the existing snapshots of other aggregates."""
 
 
 class MemorySnapshots:
@@ -59,21 +61,27 @@ class MemorySnapshots:
         self._kept = Snapshots()
 
     async def load(self) -> Snapshots:
+        """Return all saved snapshots."""
         return Snapshots(dict(self._kept.states), dict(self._kept.positions))
 
     async def save(self, snapshots: Snapshots) -> None:
+        """Save these snapshots, and keep the existing snapshots of other aggregates."""
         self._kept.states.update(snapshots.states)
         self._kept.positions.update(snapshots.positions)
 
 
 class SnapshotTopic:
-    """Keeps the snapshots of an `EventStore` in a compacted topic."""
+    """Keeps the snapshots of an `EventStore` in the compacted topic `topic`, which it creates.
+
+    `servers` is gRPC addresses or a `Cluster`. Switch to a new topic when you change `evolve`, so that the store
+    recomputes the states."""
 
     def __init__(self, servers: str | Log, topic: str) -> None:
         self._log = log_of(servers)
         self._topic = check_topic("topic", topic)
 
     async def load(self) -> Snapshots:
+        """Read all snapshots from the topic. An `EventStore` calls this when you open it."""
         await self._log.create_topic(self._topic, configs={"cleanup.policy": "compact"})
         bounds = await self._log.bounds(self._topic)
         ends = {tp: one.end for tp, one in bounds.items() if one.end > one.start}
@@ -86,6 +94,7 @@ class SnapshotTopic:
         return found
 
     async def save(self, snapshots: Snapshots) -> None:
+        """Write snapshots to the topic. `EventStore.snapshot` calls this."""
         async with self._log.writer() as writer:
             states = [
                 await writer.send(self._topic, json.dumps(state).encode(), _AGGREGATE + name.encode())

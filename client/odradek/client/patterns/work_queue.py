@@ -85,7 +85,7 @@ _ABANDONED_MAX: Final = 100
 
 
 class WorkQueueSettings(TypedDict, total=False):
-    """The keyword arguments of `WorkQueue`."""
+    """The types of the keyword arguments of `WorkQueue`, which explains each option."""
 
     retry: RetryPolicy
     concurrency: int
@@ -98,17 +98,39 @@ class WorkQueueSettings(TypedDict, total=False):
 
 
 class WorkQueue:
-    """One worker of a work queue: handles records concurrently, with retries and a dead letter topic.
+    """A worker that calls a handler for each message of a queue, with retries and a dead-letter queue.
 
-    Give it `queue` and `handler`; `topic` only if the queue has another topic than that of its name. Settings:
+    Each message is handled at least once, in any order, or becomes a dead letter. The arguments are:
 
-    * `retry`: by default the queue's own limit and back-off, else 5 attempts, 1 s to 60 s apart.
-    * `concurrency` (10): handlers that run at once. `waiting` (1000): records of a retry topic that wait in memory.
-    * `attempt_timeout_ms` (None): an attempt that takes longer has failed. An `async` handler is cancelled. A plain
-      function gets 3 s more, and then continues in a thread that no longer counts towards `concurrency`. With 100 more
-      such threads than `concurrency`, the worker stops, and `run` raises RuntimeError.
-    * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_as(Mail)`. A
-      record for which one raises is a dead letter at once.
+    * `servers`: gRPC addresses or a `Cluster`. Under `odradek worker`, the default is the command's cluster.
+    * `queue`: the name of the queue. The worker creates the queue if it is missing.
+    * `handler`: a function that takes a `ConsumerRecord`. An exception causes a retry, except for `Reject`. On a retry,
+      the header `__odradek.errors.attempts` has the number of earlier attempts.
+    * `topic` (the queue's name): the topic that the messages come from.
+    * `retry`: a `RetryPolicy`. By default the worker uses the queue's delivery limit and backoff. A queue that the
+      worker creates allows 5 attempts, with delays that start at 1 second.
+    * `concurrency` (10): how many handlers run at the same time.
+    * `attempt_timeout_ms` (None): the time after which an attempt counts as failed. An `async` handler is cancelled.
+    * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_as(Mail)`. A
+      message that cannot be decoded becomes a dead letter without a retry.
+    * `group_id`: a consumer group to use instead of a queue. The attributes `retry_topic` and `dead_letter_topic` then
+      name the topics for failed records.
+    * `waiting` (1000): with `group_id`, how many records may wait in memory for their retry.
+    * `clock`, `random`: replacements for the system clock and the random number generator, for tests.
+
+    `counts.done`, `counts.retried` and `counts.dead` count this worker's successes, retries and dead letters.
+
+    The queue's delivery limit caps `retry.max_attempts`. A worker with `retry` creates its queue with a limit of
+    `max_attempts` + 5, so that a message that crashes its workers also becomes a dead letter.
+
+    A plain (not `async`) handler runs in a thread, which Python cannot stop. Its attempt fails 3 seconds after
+    `attempt_timeout_ms`, but the thread keeps running, possibly alongside the retry. When `concurrency` + 100 threads
+    hang, `run` raises RuntimeError. A plain handler that fails because it uses the event loop is called again on the
+    loop, so write such a handler as `async def`.
+
+    A handler may start child processes, but a forked child cannot use gRPC. Start such a child with `spawn`. Set
+    `GRPC_ENABLE_FORK_SUPPORT=0` if your program runs without `odradek worker` and connects with another gRPC library
+    before the worker starts.
     """
 
     def __init__(
@@ -210,10 +232,12 @@ class WorkQueue:
             raise self._fatal
 
     async def ready(self) -> None:
+        """Wait until the worker is receiving messages, or has stopped."""
         await self._ready.wait()
 
     @from_any_handler
     def stop(self) -> None:
+        """Take no new messages. `run` returns when the running handlers have finished."""
         self._ready.set()
         self._stopping.set()
         self._leaving.set()

@@ -50,7 +50,7 @@ log = logging.getLogger("odradek.client.producer")  # the name under which progr
 
 
 class ProducerSettings(TypedDict, Generic[V, K], total=False):
-    """The keyword arguments of `Producer`."""
+    """The types of the keyword arguments of `Producer`, which explains each option."""
 
     client_id: str
     security: Security | None
@@ -102,29 +102,35 @@ class _ProducerConfig:
 
 
 class Producer(Generic[V, K]):
-    """Writes records to topics. An async context manager for one event loop. Leaving it waits for all deliveries.
+    """Writes records to topics. Leaving the `async with` block waits until the buffered records are delivered.
 
         async with Producer("localhost:50051") as producer:
             metadata = await producer.publish("greetings", b"hello", key=b"world")
 
-    `bootstrap` is `host:port[,host:port...]`. Settings:
+    `bootstrap` has the gRPC addresses of one or more nodes, such as "a:50051,b:50051". The options are:
 
-    * `acks` ("all"): a record is acknowledged when every in-sync replica has it on disk; "leader": when the leader has.
-    * `linger_ms` (5): how long a batch waits for more records.
-    * `batch_bytes` (512 KiB): a batch of this size, uncompressed, is sent at once.
-    * `compression` ("none"): "gzip", "snappy", "lz4" or "zstd".
-    * `idempotent` (True): a retry does not write a record twice, and the order within a partition is kept.
-    * `delivery_timeout_ms` (120000): a record that is not acknowledged by then fails with DeliveryTimeoutError.
-    * `max_buffered_bytes` (32 MiB): `send` waits while records of this size are not acknowledged.
-    * `partitioner`: a function of the key and the number of partitions; the default is that of Kafka's Java client.
-    * `key_serializer`, `value_serializer`: functions that make bytes of an object, such as `json_serializer`.
-    * `transactional_id`: the producer sends only in a `transaction`, and fences the earlier producer with this name.
-    * `transaction_timeout_ms` (60000): the cluster aborts a transaction so long after its first batch.
-    * `security`: TLS and the login, as a `Security`.
+    * `acks` ("all"): a write succeeds when every in-sync replica has the record on disk. With "leader", only the
+      partition's leader must have the record, so a failure of that node can lose it.
+    * `linger_ms` (5): how long the producer waits for more records before it sends a batch.
+    * `batch_bytes` (512 KiB): the uncompressed size at which the producer sends a batch without waiting.
+    * `compression` ("none"): how batches are compressed: "gzip", "snappy", "lz4" or "zstd".
+    * `idempotent` (True): the producer's retries neither duplicate records nor reorder them within a partition.
+    * `delivery_timeout_ms` (120000): how long the producer retries a record before it reports DeliveryTimeoutError.
+    * `max_buffered_bytes` (32 MiB): the size of the buffer for undelivered records. `send` waits while the buffer is
+      full.
+    * `partitioner`: a function that takes a key and the partition count, and returns a partition. The default hashes
+      the key with murmur2, as Kafka's Java client does.
+    * `key_serializer`, `value_serializer`: functions that convert an object to bytes or str, such as `json_serializer`.
+      They are not called for None.
+    * `transactional_id`: a name that enables transactions. The producer can then send only inside `transaction`. An
+      older producer with the same name gets FencedError.
+    * `transaction_timeout_ms` (60000): how long a transaction may stay open after its first batch before the cluster
+      aborts it.
+    * `client_id`: the name by which the cluster identifies your program, for example in quotas.
+    * `security`: a `Security` with TLS settings and credentials.
 
-    The producer retries until a record is acknowledged, rejected for good, or older than `delivery_timeout_ms`. Every
-    future ends with a result or an error. If a partition has lost the state of this producer, a batch fails with
-    SequenceError only if an earlier attempt may have been written. Otherwise the producer sends it with a new id.
+    If the block raises an exception, the producer waits at most 5 seconds for the buffered records. A producer works
+    only on the event loop that started it, and raises RuntimeError on any other loop.
     """
 
     _sender: Sender | None = None
@@ -188,7 +194,7 @@ class Producer(Generic[V, K]):
         warnings.warn(f"unclosed Producer: {advice}", ResourceWarning, stacklevel=1, source=self)
 
     def start(self) -> None:
-        """Start on the running event loop. The producer connects at the first record."""
+        """Start the producer, if you do not use `async with`. The producer connects when you send the first record."""
         if self._is_closed:
             raise ClosedError("the producer is closed")
         if self._sender is None:
@@ -210,7 +216,7 @@ class Producer(Generic[V, K]):
 
     @property
     def buffered_bytes(self) -> int:
-        """The size of the records that are neither acknowledged nor failed."""
+        """The total size of the records whose delivery is still in progress."""
         return self._taken_bytes - self._accumulator.freed_bytes
 
     async def send(
@@ -224,18 +230,20 @@ class Producer(Generic[V, K]):
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],
     ) -> asyncio.Future[RecordMetadata]:
-        """Buffer a record, and return a future for its delivery. Waits only while the buffer is full.
+        """Add a record to the buffer, and return a future for its delivery. Waits only while the buffer is full.
 
-        A record without `value` is a tombstone. `partition` comes before `key`; without both the producer chooses a
-        partition. `timestamp_ms` is the current time unless given. Cancelling the future does not stop the delivery.
+        * `value`: the content of the record. None makes a tombstone, which deletes the key from a compacted topic.
+        * `key`: records with the same key go to the same partition. Records without a key are spread batch by batch.
+        * `headers`: a list of (name, value) pairs. A name is a str, and a value is bytes or None.
+        * `partition`: the partition to write to, regardless of the key.
+        * `timestamp_ms`: the record's timestamp. The default is the current time.
+        * `options`: `delay`, `priority` and the other `QueueOptions`.
 
-        `options` are for queues: see `QueueOptions`. The first record with them waits until the topic is looked up.
-        Raises UnknownTopicError or InvalidRecordError if it is no queue topic, or does not allow the delay.
+        If the call itself raises an exception, the record is not sent. An invalid argument raises TypeError or
+        ValueError, and a record larger than the buffer raises RecordTooLargeError.
 
-        Raises TypeError or ValueError for a wrong argument, RecordTooLargeError for a record larger than the buffer,
-        ClosedError, and RuntimeError on another event loop. The record is not sent then. The future fails with
-        DeliveryTimeoutError, UnknownTopicError (no such partition, or no such topic while `auto.create.topics.enable`
-        is false), RecordTooLargeError, InvalidRecordError, SequenceError, or another OdradekError.
+        The future can fail with DeliveryTimeoutError, UnknownTopicError, RecordTooLargeError, InvalidRecordError,
+        SequenceError or another OdradekError. Cancelling the future does not stop the delivery.
         """
         # One lookup of the running loop serves the future and the check. It is paid for every record.
         promise: asyncio.Future[RecordMetadata] = asyncio.Future()
@@ -261,14 +269,14 @@ class Producer(Generic[V, K]):
         timestamps_ms: Iterable[int | None] | None = None,
         **options: Unpack[QueueOptions],
     ) -> asyncio.Future[Sequence[RecordMetadata]]:
-        """Buffer a record for each of `values`, and return one future for all. Many times as fast as `send`.
+        """Add a record for each of `values` to the buffer, and return one future for the whole list.
 
-        `keys`, `headers` and `timestamps_ms` have an item for each value, and `options` apply to all. Order, retries
-        and transactions are those of `send`. The call buffers all records or none: it waits until the buffer has room
-        for the list, or is empty.
+        This is much faster than calling `send` for each record, and has the same guarantees and errors. `keys`,
+        `headers` and `timestamps_ms` need one item for each value. `partition` and `options` apply to all records. The
+        call waits until the buffer has room for the whole list, or is empty.
 
-        Raises the errors of `send`. The future ends when every record has a result: with a sequence in the order of
-        `values`, or with SendFailedError, which says which records have failed and which are written.
+        The future's result has a `RecordMetadata` for each value, in order. If any record fails, the future raises
+        SendFailedError, which lists the failed and the written records.
         """
         if not self._is_closed:
             check_loop(self._loop)
@@ -349,7 +357,7 @@ class Producer(Generic[V, K]):
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],
     ) -> RecordMetadata:
-        """Send a record and wait until it is acknowledged. Raises the errors of `send` and of its future."""
+        """Send one record, and wait until the cluster has stored it. See `send` for the arguments and errors."""
         return await (
             await self.send(
                 topic, value, key, headers=headers, partition=partition, timestamp_ms=timestamp_ms, **options
@@ -358,13 +366,17 @@ class Producer(Generic[V, K]):
 
     @asynccontextmanager
     async def transaction(self, consumer: Consumer[Any, Any] | None = None) -> AsyncIterator[None]:
-        """Commit the records that are sent in the block. An exception, a cancellation or a failed record aborts them.
+        """Run an `async with` block as a transaction: all records that the block sends are committed, or none.
 
-        With a `consumer`, which needs `exactly_once=True`, the transaction also commits the offsets of the records
-        consumed since the previous transaction. After an abort the consumer delivers those records again.
+        An exception, a cancellation or a failed record aborts the transaction. A producer has one transaction at a
+        time, which includes the records of all tasks and threads.
 
-        Raises TransactionAbortedError if the next transaction may succeed, and the error of a record that the cluster
-        rejects. After FencedError and CommitUnknownError the producer can only be closed.
+        If you pass a `consumer` with `exactly_once=True`, the transaction also commits the offsets of the records
+        consumed since the previous transaction. After an abort, the consumer redelivers those records.
+
+        After TransactionAbortedError or the error of a rejected record, you can start the next transaction. After
+        FencedError or CommitUnknownError, close the producer. If you cancel the task during the commit itself, the
+        transaction may still commit.
         """
         await self._begin(consumer)
         try:
@@ -444,7 +456,9 @@ class Producer(Generic[V, K]):
             consumer._settle(is_committed=is_committed)
 
     async def flush(self) -> None:
-        """Send all buffered records at once, and wait until each is acknowledged or has failed."""
+        """Send all buffered records now, and wait until each is stored or has failed.
+
+        `flush` does not raise delivery errors. Check the futures that `send` returned."""
         if self._sender is None or self._is_closed:
             return
         check_loop(self._loop)

@@ -9,7 +9,7 @@ from odradek.client.sync.background import BlockingClient, blocking
 
 
 class Admin(BlockingClient[admin.Admin]):
-    """The blocking form of `odradek.client.Admin`. Methods that are async iterators there return lists."""
+    """The blocking form of `odradek.client.Admin`. Its methods return lists in place of async iterators."""
 
     def __init__(
         self,

@@ -66,10 +66,13 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
 
 
 class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
-    """The blocking form of `odradek.client.Consumer`: a context manager and an iterator.
+    """The blocking form of `odradek.client.Consumer`. Use it in a `with` block and a `for` loop.
 
-    Threads that share it get different records. With `auto_commit`, the next call of any of them acknowledges the
-    records of all. `stop`, from a signal handler or another thread, ends the iteration.
+    Give each thread its own consumer. In a shared consumer, one thread can acknowledge records that another thread is
+    still processing. Call `stop` from a signal handler or another thread to end the loop.
+
+    `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. Deserializers run in a
+    background thread, and must not block.
     """
 
     def __init__(self, bootstrap: str, **settings: Unpack[consumer.ConsumerSettings[V, K]]) -> None:

@@ -192,7 +192,15 @@ class _QueueProducer(producer.Producer[Any, Any]):
 
 
 class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
-    """The blocking form of `odradek.client.Producer`. The records of each thread keep their order."""
+    """The blocking form of `odradek.client.Producer`. Threads can share it, and each thread's records keep their order.
+
+    `send` and `send_many` return a `concurrent.futures.Future`, and log a warning if the delivery fails. Serializers
+    run in the calling thread. The partitioner and the callbacks of futures run in a background thread, and must not
+    block.
+
+    The producer starts at its first use. At a normal exit, the process waits up to 10 seconds for buffered records.
+    `os._exit` and an unhandled SIGTERM lose buffered records.
+    """
 
     def __init__(self, bootstrap: str, **settings: Unpack[producer.ProducerSettings[V, K]]) -> None:
         super().__init__(lambda: _QueueProducer(bootstrap, settings))

@@ -11,11 +11,10 @@ from odradek.client.sync.background import BlockingClient, blocking
 
 
 class QueueConsumer(BlockingClient[queue_consumer.QueueConsumer[Any, Any]], Generic[V, K]):
-    """The blocking form of `odradek.client.QueueConsumer`: a context manager and an iterator.
+    """The blocking form of `odradek.client.QueueConsumer`. Use it in a `with` block and a `for` loop.
 
-    Threads that share it get different messages: give it one `credit` for each. `stop`, from a signal handler or
-    another thread, ends the iteration.
-    """
+    Threads that share the consumer get different messages, so set `credit` to the number of threads. Call `stop` from a
+    signal handler or another thread to end the loop."""
 
     def __init__(
         self, bootstrap: str, queue: str, **settings: Unpack[queue_consumer.QueueConsumerSettings[V, K]]
