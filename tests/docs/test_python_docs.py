@@ -22,7 +22,7 @@ EXPECTED = {
         "notified of b'parcel 1'",
         "KeyError b'pears'",
         "paid b'100'",
-        "70 {'alice': 70}",
+        "70 deposited",
         "completed {'flight': 'trip-1/flight for alice', 'hotel': 'trip-1/hotel for alice', "
         "'payment': 'trip-1/payment for alice'}",
     ],

@@ -318,7 +318,7 @@ class Admin:
         await self._call(request)
 
     async def remove_group_member(self, group_id: str, *, member_id: str = "", instance_id: str = "") -> None:
-        """Remove a member from a group, by one of its ids."""
+        """Remove a member from a group. Pass either its `member_id` or its `instance_id`."""
         if bool(member_id) == bool(instance_id):
             raise ValueError("give either member_id or instance_id")
         request = group_pb.RemoveGroupMemberRequest(group_id=group_id)
@@ -520,8 +520,8 @@ class Admin:
         return quorum_of(await self._call(cluster_pb.GetQuorumRequest()))
 
     async def probe_quorum(self) -> QuorumProbe:
-        """Describe the metadata quorum, and probe each voter: whether it runs, and whether its coordinator shards have
-        caught up. Without an active controller, `quorum.leader_id` is -1."""
+        """Like `get_quorum`, but also check that each voter is running and has an up-to-date copy of the groups and
+        transactions. Without an active controller, `quorum.leader_id` is -1."""
         return probe_of(await self._call(cluster_pb.GetQuorumRequest(ask_voters=True)))
 
     async def list_reassignments(self) -> AsyncIterator[Reassignment]:
@@ -578,7 +578,7 @@ class Admin:
         self._connection.learn(format_address(one.host, one.port) for one in listeners)
 
     async def add_voter(self, node_id: int) -> None:
-        """Make a running controller a voter. Needs level 1 of the feature `kraft.version`."""
+        """Give a running controller a vote in the metadata quorum. Needs level 1 of the feature `kraft.version`."""
         await self._call_once(cluster_pb.AddVoterRequest(node_id=node_id))
 
     async def remove_voter(self, node_id: int) -> None:
@@ -644,7 +644,7 @@ class Admin:
                 yield value_of(User, message)
 
     async def set_user(self, name: str, password: str) -> None:
-        """Create a user, or change its password, for both SCRAM mechanisms."""
+        """Create a user who authenticates with a password (SCRAM), or change the user's password."""
         await self._call(security_pb.SetUserRequest(name=name, password=password))
 
     async def delete_user(self, name: str) -> None:
@@ -680,7 +680,7 @@ class Admin:
         await self._call_once(security_pb.DeleteTokenRequest(token_id=token_id))
 
     async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
-        """Yield all ACLs, or only those of `principal`."""
+        """Yield all access control rules, or only the rules of a `principal` such as "User:alice"."""
         async for page in self._pages(security_pb.ListAclsRequest(principal=principal)):
             for message in page.acls:
                 yield _acl_of(message)

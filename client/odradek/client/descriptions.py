@@ -260,7 +260,7 @@ class GroupOffset(ExtendedTuple, _GroupOffsetItems):
 
 
 class Transaction(NamedTuple):
-    """A transactional id with its latest transaction."""
+    """The latest transaction of the producer with this `transactional_id`."""
 
     transactional_id: str
     #: "empty", "ongoing", "prepare_commit", "prepare_abort", "complete_commit" or "complete_abort".
@@ -278,7 +278,7 @@ class Transaction(NamedTuple):
 
 
 class Listener(NamedTuple):
-    """An advertised listener of a node."""
+    """An address at which a node tells clients to connect."""
 
     #: "GRPC", or the name of a Kafka listener.
     name: str
@@ -367,7 +367,7 @@ class QuorumVoter(NamedTuple):
 
 
 class Quorum(NamedTuple):
-    """The state of the metadata quorum: leader, term, commit index and voters."""
+    """The controllers that replicate the cluster's metadata with Raft: their leader, Raft term and commit index."""
 
     leader_id: int
     term: int
@@ -396,7 +396,7 @@ class QuorumProbe(NamedTuple):
 
 
 class Reassignment(NamedTuple):
-    """An ongoing reassignment of one partition."""
+    """A partition that is being moved to other nodes."""
 
     topic: str
     partition: int

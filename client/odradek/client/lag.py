@@ -16,7 +16,8 @@ class Lag:
 
     #: The number of stored offsets after the committed offset. Without a commit, the whole partition counts.
     records: int = 0
-    #: The part of `records` in partitions without a commit. A consumer that began at the end does not read them.
+    #: How many of `records` are in partitions without a commit. A consumer that started at "latest" skips those
+    #: records.
     uncertain_records: int = 0
     #: Partitions that are not counted, because their leader did not answer.
     unknown_partitions: int = 0
@@ -50,7 +51,7 @@ class TopicLag:
 
 @dataclass(frozen=True)
 class GroupLag:
-    """The lag of a group in the topics that the user may describe."""
+    """The consumer lag of a group, in the topics for which you have the Describe permission."""
 
     group_id: str
     lag: Lag = Lag()

@@ -96,7 +96,8 @@ class QueueCounts(ExtendedTuple, _QueueCountsItems):
 
 
 class QueuePartition(NamedTuple):
-    """The messages of a queue in one partition. With `error`, its leader did not answer and the numbers are 0."""
+    """The message counts of a queue in one partition. If the partition is unreachable, `error` is set and the counts
+    are 0."""
 
     topic: str
     partition: int

@@ -198,10 +198,9 @@ class Broker:
     async def create_topic(
         self, name: str, partitions: int = 1, configs: Mapping[str, Setting] = _NO_SETTINGS
     ) -> str:
-        """Create a topic and return its name. The topic is ready for use. Faults do not apply.
+        """Create a topic and return its name. Injected faults do not affect this call.
 
-        Raises TopicExistsError, InvalidRequestError (see `odradek.client`).
-        """
+        Raises TopicExistsError if the name is taken, and InvalidRequestError for an invalid name or setting."""
         create: Any = request_class(ApiKey.CREATE_TOPICS)
         topic = create.CreatableTopic(
             name=name,

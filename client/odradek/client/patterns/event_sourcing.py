@@ -58,7 +58,7 @@ _NOT_OPEN: Final = "the store is not open: use `async with EventStore(...) as st
 
 
 class Committed(NamedTuple):
-    """The position of a command's events in the log, and the version of the aggregate after them."""
+    """Says where an `EventStore` wrote new events, and which version the aggregate has reached."""
 
     topic: str
     partition: int

@@ -82,7 +82,7 @@ class ReadModel:
         return max(0, self._follower.position(TopicPartition(self._topic, partition)))
 
     async def lag(self) -> int:
-        """How many records the view is behind the log."""
+        """Return how many records of the topic the view has not processed yet."""
         bounds = await self._log.bounds(self._topic)
         return sum(max(0, bounds[tp].end - self.position(tp.partition)) for tp in self._follower.partitions)
 

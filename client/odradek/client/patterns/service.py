@@ -21,7 +21,7 @@ class Service(Protocol):
     """A pattern that consumes records until it is stopped, such as a `WorkQueue` or a `Subscriber`."""
 
     async def run(self) -> None:
-        """Work until `stop` is called and the records in progress are finished. Cancelling it abandons them."""
+        """Process records until `stop` is called. Cancelling this call leaves the current records to be redelivered."""
 
     async def ready(self) -> None:
         """Wait until the service is consuming, and so will get every record written from now on, or has stopped."""
