@@ -36,6 +36,7 @@ PAGES = [path.relative_to(ROOT).as_posix() for path in DOCUMENTS if INDEX.parent
 FOR_READING = [
     "docs/README.md",
     "docs/benchmarks.md",
+    "docs/operate/production.md",
     "docs/operate/upgrades.md",
     "docs/reference/anomalies.md",
     "docs/reference/cli.md",
