@@ -2,7 +2,11 @@
 
 Only static settings are resolved. A client that may change settings could otherwise read any file of the node
 (CVE-2024-31141). Kafka leaves an unresolved reference as it is. Here it stops the start, because the reference's text
-would otherwise become the password."""
+would otherwise become the password.
+
+`config.providers.NAME.param.allowed.paths` restricts the files that a provider may read, and
+`config.providers.NAME.param.allowlist.pattern` restricts the variables.
+"""
 
 from __future__ import annotations
 

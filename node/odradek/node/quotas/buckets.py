@@ -3,8 +3,8 @@
 Kafka measures a rate over windows, so a client above its quota alternates between bursts and long pauses. Here each
 quota is a token bucket, which spreads the same rate evenly. Its capacity is the quota for all windows together.
 
-A broker proves its exemption with its incarnation id, which clients cannot learn. A client id or a replica id therefore
-exempts nobody, even on an open listener.
+For bytes and request time, a new client starts with one window's worth, where Kafka gives it ten. Request time is
+work on the event loop: it excludes TLS, and waiting for disks, replicas, records or the controller.
 """
 
 from __future__ import annotations

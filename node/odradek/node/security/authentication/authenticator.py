@@ -1,4 +1,9 @@
-"""Authenticates clients, by SASL on Kafka connections and by the `Authorization` header on gRPC and HTTP."""
+"""Authenticates clients, by SASL on Kafka connections and by the `Authorization` header on gRPC and HTTP.
+
+The node reports wrong credentials only when it is sure. It tells the client to retry while the node starts, when the
+active controller or the OAuth provider cannot be asked about an unknown credential, when the password changed during
+the login, and when too many passwords wait to be checked.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,11 @@
 """Validates signed OAUTHBEARER tokens against the JSON Web Key Set of their provider (RFC 7517).
 
 The type of a key decides which algorithms count, so a token cannot have a public key taken for an HMAC secret. Source
-of the required claims and settings: Kafka 4.4.0's BrokerJwtValidator. Of keys: RFC 7518 and 8037."""
+of the required claims and settings: Kafka 4.4.0's BrokerJwtValidator. Of keys: RFC 7518 and 8037.
+
+A key is usable only if its `use`, `key_ops` and `alg` allow the signature; Kafka ignores `alg`. Tokens that name an
+unknown key cause at most one fetch per second.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Makes the `ssl.SSLContext`s of a listener from its `ssl.*` settings. It reads files, so it blocks."""
+"""Makes the `ssl.SSLContext`s of a listener from its `ssl.*` settings. It reads files, so it blocks.
+
+Unlike in Kafka, `ssl.cipher.suites` cannot reorder the suites of TLS 1.3, and the node does not tell clients which
+CAs it trusts. The default suites of TLS 1.2 use ECDHE and no SHA-1.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Reads key stores and trust stores in PEM, PKCS12 and JKS. The content decides the format, not `ssl.*store.type`."""
+"""Reads key stores and trust stores in PEM, PKCS12 and JKS. The content decides the format, not `ssl.*store.type`.
+
+The node uses the first key of a key store. As in Java, it trusts every certificate of a PEM trust store. In PKCS12
+and JKS it trusts the imported certificates and each key's own certificate, but not the issuers in a key's chain.
+Unlike Java, it also trusts all certificates of a file from `openssl pkcs12 -nokeys`.
+"""
 
 from __future__ import annotations
 
