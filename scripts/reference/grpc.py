@@ -21,8 +21,9 @@ _INTRODUCTION = """\
 This page describes every service and message of the package `odradek.v1`. [gRPC](../use/grpc.md) shows how to generate
 a client and use it, and [Concepts](../start/concepts.md) explains terms such as partition, offset and replica.
 
-Errors are written as the gRPC status code, followed by Odradek's more specific reason in parentheses. Fields whose names
-end in `_ms` are in milliseconds. Unix time counts from 1970-01-01 UTC.
+Errors are written as the gRPC status code, followed by a more specific reason in parentheses. Fields whose names end in
+`_ms` are in milliseconds, and Unix time counts from 1970-01-01 UTC. Permissions such as Read or Describe apply only if
+the cluster uses [ACLs](../secure/permissions.md). Of the fields in a `oneof`, a message can have only one.
 """
 _FIRST = ("RecordService", "QueueService", "TopicService", "GroupService")
 

@@ -8,8 +8,8 @@ from odradek.v1 import backup_service_pb2 as odradek_dot_v1_dot_backup__service_
 
 
 class BackupServiceStub:
-    """What `odradek backup` and `odradek migrate` need beyond the other services. Every call needs Alter on the cluster,
-    and may be repeated. Any node serves all calls but RestoreRecords.
+    """Provides the low-level calls behind `odradek backup` and `odradek migrate`. Every call needs Alter on the cluster,
+    and is safe to repeat. You can call any node, except for RestoreRecords.
     """
 
     def __init__(self, channel):
@@ -66,75 +66,82 @@ class BackupServiceStub:
 
 
 class BackupServiceServicer:
-    """What `odradek backup` and `odradek migrate` need beyond the other services. Every call needs Alter on the cluster,
-    and may be repeated. Any node serves all calls but RestoreRecords.
+    """Provides the low-level calls behind `odradek backup` and `odradek migrate`. Every call needs Alter on the cluster,
+    and is safe to repeat. You can call any node, except for RestoreRecords.
     """
 
     def GetSnapshot(self, request, context):
-        """Everything but the records, as of one moment. LogService's Fetch reads the records up to the offsets of the answer.
-        The call waits for the markers of transactions that have ended, and by default needs a leader for each partition.
+        """Returns a consistent snapshot of the cluster's state, without the records. Read the records up to the snapshot's
+        offsets with LogService.Fetch. The call waits until ended transactions are recorded in their partitions. By
+        default, every partition must have a leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReserveProducerIds(self, request, context):
-        """Sets producer ids aside, so that no producer of this cluster gets one that restored batches have.
+        """Reserves producer ids for restored batches, so that the cluster never gives them to a new producer.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreRecords(self, request, context):
-        """Appends batches with the offsets that they have, and answers when all in-sync replicas have them. Ask the leader.
-        FAILED_PRECONDITION (POLICY_VIOLATION): the topic's `internal.restore.id` is not that of the request.
+        """Appends batches at their original offsets, and responds when all in-sync replicas have them. Call the partition's
+        leader. Fails with FAILED_PRECONDITION (POLICY_VIOLATION) if `restore_id` differs from the topic's
+        `internal.restore.id`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreGroup(self, request, context):
-        """Sets a group's offsets or a queue's state, but at most to the ends of the partitions. FAILED_PRECONDITION
-        (NON_EMPTY_GROUP): the group has members, and a topic is not being restored. Members are assigned a topic only
-        when its restore has ended. REBALANCE_IN_PROGRESS: one still has the deleted topic of that name, so call again.
+        """Restores a group's offsets or a queue's state. Offsets beyond the end of a partition are lowered to the end.
+        Members receive a topic's partitions only after its restore has finished.
+
+        The call fails with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members and one of the topics is not
+        being restored. Retry after REBALANCE_IN_PROGRESS, which means that a member still holds a deleted topic of the
+        same name.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreQueueNotes(self, request, context):
-        """Adds to what the cluster remembers for queues. Call it only if no node runs 0.3.0, which would drop its part.
+        """Adds QueueNotes from a snapshot to the cluster. Do not call it while a node runs release 0.3.0, which would discard
+        them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreAmqp(self, request, context):
-        """Adds the AMQP exchanges, queues and bindings that the cluster lacks, and raises `odradek.data.version` to 14.
-        FAILED_PRECONDITION (POLICY_VIOLATION): a queue's topic is not being restored, or its name stands for something
-        else. NOT_FOUND: an end of a binding is missing. Nothing is added in these cases.
+        """Adds missing AMQP exchanges, queues and bindings, and raises `odradek.data.version` to 14. Fails with
+        FAILED_PRECONDITION (POLICY_VIOLATION) if a queue's topic is not being restored or its name is used for something
+        else. Fails with NOT_FOUND if a binding's source or destination is missing. After these errors, nothing was added.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreSettings(self, request, context):
-        """Replaces all settings of topics, and gives other resources those that they lack, in one change of the metadata. It
-        also needs AlterConfigs on each.
+        """Restores settings atomically. A topic's settings are replaced, whereas other resources gain only the settings that
+        they lack. The caller also needs AlterConfigs on each resource.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreUsers(self, request, context):
-        """Adds SCRAM users. A user that the cluster has keeps its password.
+        """Adds SCRAM users. Existing users keep their passwords.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetMigrationNotes(self, request, context):
-        """Changes the `migration_notes` of later snapshots, and raises `odradek.data.version` to 15.
+        """Stores the progress of `odradek migrate`, which later snapshots return as `migration_notes`. The call raises
+        `odradek.data.version` to 15.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -197,8 +204,8 @@ def add_BackupServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class BackupService:
-    """What `odradek backup` and `odradek migrate` need beyond the other services. Every call needs Alter on the cluster,
-    and may be repeated. Any node serves all calls but RestoreRecords.
+    """Provides the low-level calls behind `odradek backup` and `odradek migrate`. Every call needs Alter on the cluster,
+    and is safe to repeat. You can call any node, except for RestoreRecords.
     """
 
     @staticmethod

@@ -8,7 +8,7 @@ from odradek.v1 import cluster_service_pb2 as odradek_dot_v1_dot_cluster__servic
 
 
 class ClusterServiceStub:
-    """The nodes, and the placement of partitions on them. Any node serves every call.
+    """Inspects and manages nodes and the placement of partitions. You can call any node.
     """
 
     def __init__(self, channel):
@@ -95,119 +95,126 @@ class ClusterServiceStub:
 
 
 class ClusterServiceServicer:
-    """The nodes, and the placement of partitions on them. Any node serves every call.
+    """Inspects and manages nodes and the placement of partitions. You can call any node.
     """
 
     def GetCluster(self, request, context):
-        """The cluster, its nodes, and their health.
+        """Returns the cluster's nodes and a summary of its health.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetQuorum(self, request, context):
-        """The Raft group that holds the metadata. UNAVAILABLE while it has no leader, except with `ask_voters`.
+        """Returns the state of the quorum, the controllers that replicate the metadata with Raft. Without `ask_voters`, the
+        call fails with UNAVAILABLE while the quorum has no leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListReassignments(self, request, context):
-        """Partitions that are being reassigned. Pages as in TopicService.
+        """Lists the partitions that are being moved between nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AlterReassignments(self, request, context):
-        """Moves partitions to other nodes, or cancels a move. Each partition succeeds or fails alone.
+        """Moves partitions to other nodes, or cancels moves. Each partition succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ElectLeaders(self, request, context):
-        """Makes the preferred replica the leader, or any live replica where records may be lost (see ElectionType). Each
-        partition succeeds or fails alone.
+        """Elects new partition leaders. Each partition succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListLogDirs(self, request, context):
-        """The log directories of one node and their partitions. NOT_FOUND: no such node. UNAVAILABLE: it does not answer.
+        """Lists a node's data directories and their partitions. Fails with NOT_FOUND for an unknown node, and with
+        UNAVAILABLE if the node does not respond.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UnregisterNode(self, request, context):
-        """Removes a node that does not come back from the list of nodes. Partitions that are placed on it keep their replicas:
-        reassign them before. NOT_FOUND: no such node.
+        """Removes a permanently stopped node from the cluster. Reassign its partitions first, because this call does not move
+        them. Fails with NOT_FOUND for an unknown node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListNodes(self, request, context):
-        """All brokers and controllers, by id. The answering node asks each of them, which takes 2 s if one is frozen. It needs
-        no active controller.
+        """Lists all brokers and controllers, sorted by id. The call contacts each node, and takes 2 seconds if a node hangs.
+        It works without an active controller.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AddVoter(self, request, context):
-        """Makes a running controller a voter, once it has the metadata. Needs level 1 of the feature `kraft.version`.
-        ALREADY_EXISTS: it is a voter. DEADLINE_EXCEEDED: the change may be complete, or not.
+        """Gives a running controller a vote in the quorum, once it has copied the metadata. The feature `kraft.version` must
+        be at level 1. Fails with ALREADY_EXISTS if the controller already votes. After DEADLINE_EXCEEDED, the change may
+        still have been made.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveVoter(self, request, context):
-        """Makes a voter an observer. Needs `kraft.version` too, and a running majority of the other voters. NOT_FOUND: it is no
-        voter.
+        """Turns a voting controller into a non-voting observer. The feature `kraft.version` must be at level 1, and a
+        majority of the other voters must be running. Fails with NOT_FOUND if the node is not a voter.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RetireNode(self, request, context):
-        """Stops a running node for good: it does not start again until its directories are emptied. INVALID_ARGUMENT: it has
-        replicas, is a voter, is a broker without a cordon, or cannot get the current metadata.
+        """Stops a running node permanently. The node cannot start again until you empty its data directories. Fails with
+        INVALID_ARGUMENT if the node has replicas, is a voter, or cannot get the current metadata. A broker must first be
+        closed to new replicas with `cordoned.log.dirs`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UnregisterController(self, request, context):
-        """Removes a controller that is no voter and does not come back. NOT_FOUND: no such controller.
+        """Removes a permanently stopped controller that is not a voter. Fails with NOT_FOUND for an unknown controller.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListFeatures(self, request, context):
-        """The features that the answering node knows, by name, with their levels in this cluster.
+        """Lists the features that the responding node supports, sorted by name, with their levels in this cluster.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UpgradeFeatures(self, request, context):
-        """Raises the levels of features: all of them, or none. Afterwards no node can go back to a release without these
-        levels. INVALID_ARGUMENT: an unknown feature, or a level that is too high or below the present one.
-        FAILED_PRECONDITION (INVALID_UPDATE_VERSION): a node runs an earlier release, or does not answer.
+        """Raises feature levels atomically. Afterwards, you cannot downgrade a node to a release that lacks these levels.
+        Fails with INVALID_ARGUMENT for an unknown feature, or a level that is too high or below the current level. Fails
+        with FAILED_PRECONDITION (INVALID_UPDATE_VERSION) if a node runs an older release or does not respond.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetHistory(self, request, context):
-        """Throughput, produce latency and lag of the whole cluster in the last hour. Nodes with an HTTP listener keep them in
-        memory, and any other node asks one of these. FAILED_PRECONDITION (POLICY_VIOLATION): no running node keeps
-        a history.
+        """Returns the cluster's throughput, write latency and consumer lag for the last hour, with a sample every 5 seconds.
+        The console plots this data. The caller needs Describe on the cluster.
+
+        Nodes with an HTTP listener keep the history in memory, unless `odradek.http.api` is `off`. A starting node copies
+        the history from another node, so the history is lost when all nodes stop. The call fails with FAILED_PRECONDITION
+        (POLICY_VIOLATION) if no running node keeps a history. The sampling appears in the request metrics as
+        `ReportTraffic` and `ReportOffsets`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -300,7 +307,7 @@ def add_ClusterServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ClusterService:
-    """The nodes, and the placement of partitions on them. Any node serves every call.
+    """Inspects and manages nodes and the placement of partitions. You can call any node.
     """
 
     @staticmethod

@@ -8,7 +8,8 @@ from odradek.v1 import config_service_pb2 as odradek_dot_v1_dot_config__service_
 
 
 class ConfigServiceStub:
-    """Settings, by the names that Apache Kafka gives them. Any node serves every call.
+    """Reads and changes the settings of topics, groups and nodes. You can call any node. Calls fail with NOT_FOUND if the
+    resource does not exist.
     """
 
     def __init__(self, channel):
@@ -30,19 +31,20 @@ class ConfigServiceStub:
 
 
 class ConfigServiceServicer:
-    """Settings, by the names that Apache Kafka gives them. Any node serves every call.
+    """Reads and changes the settings of topics, groups and nodes. You can call any node. Calls fail with NOT_FOUND if the
+    resource does not exist.
     """
 
     def ListConfigs(self, request, context):
-        """All settings of a resource, by name, with the source of each value. Pages as in TopicService. NOT_FOUND.
+        """Lists a resource's settings, sorted by name, with the source of each value.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UpdateConfigs(self, request, context):
-        """Changes settings of a resource: all of the changes, or none. NOT_FOUND. INVALID_ARGUMENT
-        (INVALID_CONFIG): an unknown name, or an invalid value; the message says which values are allowed.
+        """Changes a resource's settings atomically. Fails with INVALID_ARGUMENT (INVALID_CONFIG) for an unknown name or an
+        invalid value. The error message says which values are allowed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -70,7 +72,8 @@ def add_ConfigServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ConfigService:
-    """Settings, by the names that Apache Kafka gives them. Any node serves every call.
+    """Reads and changes the settings of topics, groups and nodes. You can call any node. Calls fail with NOT_FOUND if the
+    resource does not exist.
     """
 
     @staticmethod

@@ -8,10 +8,8 @@ from odradek.v1 import group_service_pb2 as odradek_dot_v1_dot_group__service__p
 
 
 class GroupServiceStub:
-    """Groups of all types: their members, rebalances and committed offsets. Any node serves every call, and forwards it to
-    the coordinator of the group.
-
-    Every call may end with UNAVAILABLE (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS: retry).
+    """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
+    UNAVAILABLE while the group's coordinator is being elected or is loading, and can be retried.
     """
 
     def __init__(self, channel):
@@ -63,68 +61,67 @@ class GroupServiceStub:
 
 
 class GroupServiceServicer:
-    """Groups of all types: their members, rebalances and committed offsets. Any node serves every call, and forwards it to
-    the coordinator of the group.
-
-    Every call may end with UNAVAILABLE (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS: retry).
+    """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
+    UNAVAILABLE while the group's coordinator is being elected or is loading, and can be retried.
     """
 
     def ListGroups(self, request, context):
-        """Groups by name. Pages as in TopicService.
+        """Lists groups, sorted by name. The result omits members, epochs, rebalances and topologies, which GetGroup returns.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetGroup(self, request, context):
-        """One group with its members and last rebalances. NOT_FOUND (GROUP_ID_NOT_FOUND). PERMISSION_DENIED
-        (TOPIC_AUTHORIZATION_FAILED): a consumer or streams group has a topic that the caller may not describe.
+        """Returns a group with its members and recent rebalances. Fails with NOT_FOUND (GROUP_ID_NOT_FOUND) for an unknown
+        group. Fails with PERMISSION_DENIED (TOPIC_AUTHORIZATION_FAILED) if a consumer or streams group reads a topic that
+        the caller may not describe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteGroup(self, request, context):
-        """Deletes a group and its offsets, and the configs of a share group. NOT_FOUND. FAILED_PRECONDITION
-        (NON_EMPTY_GROUP): it has members.
+        """Deletes a group and its offsets. For a queue, the call also deletes the settings but keeps the topics. The caller
+        needs Delete on the group. Fails with NOT_FOUND for an unknown group, and with FAILED_PRECONDITION
+        (NON_EMPTY_GROUP) if the group has members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListGroupOffsets(self, request, context):
-        """The committed offsets of a group by topic and partition, with the high watermarks. The list is empty for a group
-        that does not exist. Pages as in TopicService.
+        """Lists a group's committed offsets, sorted by topic and partition. The list is empty for an unknown group.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListGroupLags(self, request, context):
-        """The lag of groups, by name. It leaves out groups and topics that the caller may not describe. PERMISSION_DENIED:
-        the request names one. Pages as in TopicService.
+        """Lists the consumer lag of groups, sorted by name. Groups and topics that the caller may not describe are omitted.
+        Naming such a group or topic in the request gives PERMISSION_DENIED.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetGroupOffsets(self, request, context):
-        """Sets committed offsets of a group. FAILED_PRECONDITION (NON_EMPTY_GROUP): it has members.
+        """Resets a group's committed offsets. Fails with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteGroupOffsets(self, request, context):
-        """Deletes committed offsets of a group. NOT_FOUND. FAILED_PRECONDITION (GROUP_SUBSCRIBED_TO_TOPIC): members read the
-        topic.
+        """Deletes committed offsets of a group. Fails with NOT_FOUND for an unknown group, and with FAILED_PRECONDITION
+        (GROUP_SUBSCRIBED_TO_TOPIC) if members still read the topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveGroupMember(self, request, context):
-        """Removes a member from a group. NOT_FOUND (UNKNOWN_MEMBER_ID).
+        """Removes a member from a group. Fails with NOT_FOUND (UNKNOWN_MEMBER_ID) if there is no such member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -182,10 +179,8 @@ def add_GroupServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class GroupService:
-    """Groups of all types: their members, rebalances and committed offsets. Any node serves every call, and forwards it to
-    the coordinator of the group.
-
-    Every call may end with UNAVAILABLE (COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS: retry).
+    """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
+    UNAVAILABLE while the group's coordinator is being elected or is loading, and can be retried.
     """
 
     @staticmethod

@@ -8,11 +8,11 @@ from odradek.v1 import log_service_pb2 as odradek_dot_v1_dot_log__service__pb2
 
 
 class LogServiceStub:
-    """Direct access to the log, for fast client libraries. Records travel as encoded record batches, in the format of the
-    files and of Apache Kafka's protocol (magic 2): the node checks them and does not open them.
+    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in Kafka's
+    format version 2 ("magic 2"). The node validates the batches, and the client must encode and decode them.
 
-    A partition is written and read at its leader, which Metadata names. Other nodes answer NOT_LEADER_OR_FOLLOWER, with
-    the leader if they know it.
+    Send reads and writes to each partition's leader, which Metadata names. Other nodes return NOT_LEADER_OR_FOLLOWER,
+    and name the leader if they know it.
     """
 
     def __init__(self, channel):
@@ -49,51 +49,52 @@ class LogServiceStub:
 
 
 class LogServiceServicer:
-    """Direct access to the log, for fast client libraries. Records travel as encoded record batches, in the format of the
-    files and of Apache Kafka's protocol (magic 2): the node checks them and does not open them.
+    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in Kafka's
+    format version 2 ("magic 2"). The node validates the batches, and the client must encode and decode them.
 
-    A partition is written and read at its leader, which Metadata names. Other nodes answer NOT_LEADER_OR_FOLLOWER, with
-    the leader if they know it.
+    Send reads and writes to each partition's leader, which Metadata names. Other nodes return NOT_LEADER_OR_FOLLOWER,
+    and name the leader if they know it.
     """
 
     def Produce(self, request, context):
-        """Appends one record batch to each partition, and answers when they are written as `acks` requires. Each partition
-        succeeds or fails alone. The node waits until the deadline of the call. REQUEST_TIMED_OUT then means that the batch
-        may be written, or not.
+        """Appends one record batch to each partition, and responds when the batches are stored as `acks` requires. Each
+        partition succeeds or fails independently. At the call's deadline, REQUEST_TIMED_OUT means that the batch may or
+        may not have been written.
 
-        The node may carry out concurrent calls in any order. A producer that needs the order, as every idempotent producer
-        does, sends the next batch for a partition after the answer to the last one.
+        The node can execute concurrent calls in any order. To preserve order, wait for a partition's response before you
+        send its next batch. Idempotent producers must always wait in this way.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Fetch(self, request, context):
-        """Reads record batches, or waits for new ones. The bytes of a partition begin with the batch that holds the requested
-        offset, and that batch may hold earlier records too. They end with a whole batch.
+        """Reads whole record batches, or waits for new batches. A partition's first batch contains the requested offset, and
+        can also contain earlier records.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Metadata(self, request, context):
-        """Nodes, topics, partitions and their leaders.
+        """Returns the nodes, topics, partitions and partition leaders.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListOffsets(self, request, context):
-        """Offsets by time, and the ends of partitions. Ask the leader, or any node with `ask_leaders`.
+        """Finds the offset at a time, or at the start or end of a partition. Call the partition's leader, or set
+        `ask_leaders` to call any node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def InitProducerId(self, request, context):
-        """A new id for an idempotent producer. A batch with this id is written once, even if it is sent several times. Number
-        the records of each partition from 0, in the field `baseSequence` of the batch. A producer with transactions gets
-        its id from TransactionService instead.
+        """Returns a new id for an idempotent producer. A batch with this id is written once, even if you send it several
+        times. Number each partition's records from 0 in the batch field `baseSequence`. A transactional producer gets its
+        id from TransactionService instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -136,11 +137,11 @@ def add_LogServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class LogService:
-    """Direct access to the log, for fast client libraries. Records travel as encoded record batches, in the format of the
-    files and of Apache Kafka's protocol (magic 2): the node checks them and does not open them.
+    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in Kafka's
+    format version 2 ("magic 2"). The node validates the batches, and the client must encode and decode them.
 
-    A partition is written and read at its leader, which Metadata names. Other nodes answer NOT_LEADER_OR_FOLLOWER, with
-    the leader if they know it.
+    Send reads and writes to each partition's leader, which Metadata names. Other nodes return NOT_LEADER_OR_FOLLOWER,
+    and name the leader if they know it.
     """
 
     @staticmethod

@@ -8,12 +8,14 @@ from odradek.v1 import queue_service_pb2 as odradek_dot_v1_dot_queue__service__p
 
 
 class QueueServiceStub:
-    """Queues: each message goes to one of any number of workers, and comes again until one of them accepts it. A queue is
-    a share group of Apache Kafka, and its messages are the records of topics. RecordService.Publish sends a message, and
-    GroupService.DeleteGroup deletes a queue. Any node serves every call.
+    """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
+    worker fails. A queue is a Kafka share group, and its messages are the records of a topic. Send messages with
+    RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
 
-    Every call may end with UNAVAILABLE (a leader or a coordinator is being elected: retry), and with UNIMPLEMENTED
-    (UNSUPPORTED_VERSION: the cluster's `share.version` is 0).
+    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
+    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if the cluster's `share.version` is 0.
+
+    Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
     """
 
     def __init__(self, channel):
@@ -85,120 +87,133 @@ class QueueServiceStub:
 
 
 class QueueServiceServicer:
-    """Queues: each message goes to one of any number of workers, and comes again until one of them accepts it. A queue is
-    a share group of Apache Kafka, and its messages are the records of topics. RecordService.Publish sends a message, and
-    GroupService.DeleteGroup deletes a queue. Any node serves every call.
+    """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
+    worker fails. A queue is a Kafka share group, and its messages are the records of a topic. Send messages with
+    RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
 
-    Every call may end with UNAVAILABLE (a leader or a coordinator is being elected: retry), and with UNIMPLEMENTED
-    (UNSUPPORTED_VERSION: the cluster's `share.version` is 0).
+    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
+    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if the cluster's `share.version` is 0.
+
+    Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
     """
 
     def Receive(self, request_iterator, context):
-        """Receives messages for as long as the stream is open. The first request has `join` and `credit`.
+        """Receives messages for as long as the stream is open. The first request must contain `join` and `credit`.
 
-        The worker answers each message with a `Settlement`. The message uses one credit from its delivery until the node
-        has answered an accept, release or reject of it with `Settled`, even if its lock has ended before.
-        `Join.max_pending_accepts` frees it sooner.
+        The worker must settle each message: accept, release or reject it with a `Settlement`. A message uses one credit
+        until the node confirms its settlement with `Settled`, even if its lock has expired.
 
-        Half-closing the stream completes the settlements that were sent, releases all other messages, and ends the stream
-        with OK. A stream that breaks or fails releases its messages too. Each such release counts as a delivery.
-        `Join.resume` keeps the messages over a break, and `last_seen_id` spares those that the worker has not looked at.
+        When the worker half-closes the stream, the node stores the pending settlements, releases all other messages and
+        ends the stream with OK. A broken stream also releases its messages. Each released message loses one delivery
+        attempt, unless you use `Join.resume` or `last_seen_id`. If the stream's node dies, the messages wait until their
+        locks expire.
 
-        INVALID_ARGUMENT: a request is malformed. NOT_FOUND (GROUP_ID_NOT_FOUND): `join` names no topics, and there is no
-        such queue. FAILED_PRECONDITION (INCONSISTENT_GROUP_PROTOCOL): a group of another type has the name.
-        FAILED_PRECONDITION (INVALID_GROUP_ID): neither `join` nor the queue has a topic. RESOURCE_EXHAUSTED
-        (SHARE_SESSION_LIMIT_REACHED): a leader has `group.share.max.share.sessions` workers.
-        DEADLINE_EXCEEDED: no first request came within 30 s. UNAVAILABLE: open the stream again, at any node.
+        INVALID_ARGUMENT means that a request is malformed. DEADLINE_EXCEEDED means that no request arrived within 30
+        seconds. FAILED_PRECONDITION means that another type of group has the queue's name (INCONSISTENT_GROUP_PROTOCOL),
+        or that the queue has no topic (INVALID_GROUP_ID). RESOURCE_EXHAUSTED (SHARE_SESSION_LIMIT_REACHED) means that a
+        broker already has `group.share.max.share.sessions` workers. After UNAVAILABLE, reopen the stream at any node.
+
+        Locks survive a change of leader. The new leader delivers nothing for 1.5 seconds, so that streams can reclaim
+        their newest locks. Until a hung leader is replaced, it can delay messages from other leaders by 7 seconds at a
+        time. If the queue's only topic is deleted, the stream waits for the topic to be recreated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CreateQueue(self, request, context):
-        """Creates what is missing of a queue: its topic, its dead-letter topic and its share group. It switches
-        `odradek.queue.enable` on for a topic that exists. Every worker may call it at its start, and a call that failed
-        can be repeated. For a queue that exists, it changes the settings that the request names, and moves no offsets.
+        """Creates a queue, its topic and its dead-letter topic, unless they exist. On an existing topic, the call enables
+        `odradek.queue.enable`. On an existing queue, it changes only the settings in the request and keeps the queue's
+        position. The call is safe to repeat, so every worker can make it at startup.
 
-        FAILED_PRECONDITION (INCONSISTENT_GROUP_PROTOCOL): a group of another type has the name. INVALID_ARGUMENT: a name,
-        number, pattern or config is not allowed, the topic is compacted, or the call would give an AMQP queue another
-        topic, bindings, a dead-letter topic or a second queue on its topic. Nothing is changed in these cases.
+        Besides Read, the caller needs AlterConfigs on a group or topic that the call changes, and Create on a new topic.
+
+        FAILED_PRECONDITION (INCONSISTENT_GROUP_PROTOCOL) means that another type of group has the name. INVALID_ARGUMENT
+        means that a value is not allowed or the topic is compacted. You also cannot change the topic, bindings or
+        dead-letter topic of an AMQP queue, or add a second queue to its topic. A call that is rejected for these reasons
+        changes nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def BindQueue(self, request, context):
-        """Adds and removes bindings. Concurrent calls do not undo each other, and a call that failed can be repeated.
-        NOT_FOUND. INVALID_ARGUMENT: a pattern is not allowed, or none would be left, which would mean all messages.
+        """Adds and removes bindings, the patterns that select a queue's messages by route. The call is safe to repeat, and
+        concurrent calls do not undo each other. Besides Read, it needs AlterConfigs on the group. It fails with
+        INVALID_ARGUMENT if a pattern is invalid or no binding would remain.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DescribeQueue(self, request, context):
-        """One queue with its settings, workers and numbers of messages. NOT_FOUND (GROUP_ID_NOT_FOUND).
+        """Returns a queue's settings, workers and message counts. The caller needs Describe on the group and its topics.
+        Settings and bindings also need DescribeConfigs on the group.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListQueues(self, request, context):
-        """Queues by name. Pages as in TopicService.
+        """Lists queues, sorted by name. It needs the same permissions as GroupService.ListGroups.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListExchanges(self, request, context):
-        """AMQP's exchanges with their bindings, by `resource`. Pages as in TopicService, but each binding counts too, so an
-        exchange can continue on the next page. It needs Describe on the `resource` as a topic, and so does the destination
-        of a binding. An exchange that every virtual host has, such as "amq.topic", is listed only with bindings.
+        """Lists AMQP exchanges with their bindings, sorted by `resource`. Bindings count toward the page size, so an exchange
+        can continue on the next page. The caller sees only exchanges and destinations on whose topic names it has
+        Describe. Built-in exchanges, such as "amq.topic", are listed only if they have bindings.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PeekQueue(self, request, context):
-        """Shows messages, and changes nothing. NOT_FOUND.
+        """Returns messages without taking them from the queue. For dead messages, the caller also needs Read on the
+        dead-letter topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PurgeQueue(self, request, context):
-        """Drops messages of a queue. Their records stay in the topic, and other groups still get them.
-        NOT_FOUND. After a failure, some partitions may be purged.
+        """Drops a queue's messages. The records stay in the topic, and other groups still receive them. A failed call may
+        have purged some partitions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RedriveQueue(self, request, context):
-        """Makes dead messages ready again in this queue only, with a new delivery count. A call that failed can be repeated.
-        NOT_FOUND.
+        """Retries a queue's dead messages with a reset delivery count, without affecting other queues. You can repeat a
+        failed call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CancelMessage(self, request, context):
-        """Takes one message that is delayed, ready or backing off out of this queue only. NOT_FOUND (RESOURCE_NOT_FOUND): it
-        does not wait there. FAILED_PRECONDITION (INVALID_RECORD_STATE): a worker has it. INVALID_ARGUMENT: a malformed id.
+        """Removes one waiting message from this queue. Fails with NOT_FOUND (RESOURCE_NOT_FOUND) if the message is not
+        waiting, and with FAILED_PRECONDITION (INVALID_RECORD_STATE) if a worker holds it. A malformed id gives
+        INVALID_ARGUMENT.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RedriveMessage(self, request, context):
-        """Like RedriveQueue, for one dead message. NOT_FOUND (RESOURCE_NOT_FOUND): the queue has no dead letter of it.
-        OUT_OF_RANGE: it stays dead, because the topic no longer has it.
+        """Retries one dead message. Fails with NOT_FOUND (RESOURCE_NOT_FOUND) if the queue has no such dead message, and with
+        OUT_OF_RANGE if the topic no longer contains the original.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DropMessage(self, request, context):
-        """Drops one dead message. Its letter stays in the dead-letter topic. NOT_FOUND as for RedriveMessage.
+        """Removes one dead message from the queue. Its copy stays in the dead-letter topic. Fails with NOT_FOUND
+        (RESOURCE_NOT_FOUND) if the queue has no such dead message.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -276,12 +291,14 @@ def add_QueueServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class QueueService:
-    """Queues: each message goes to one of any number of workers, and comes again until one of them accepts it. A queue is
-    a share group of Apache Kafka, and its messages are the records of topics. RecordService.Publish sends a message, and
-    GroupService.DeleteGroup deletes a queue. Any node serves every call.
+    """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
+    worker fails. A queue is a Kafka share group, and its messages are the records of a topic. Send messages with
+    RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
 
-    Every call may end with UNAVAILABLE (a leader or a coordinator is being elected: retry), and with UNIMPLEMENTED
-    (UNSUPPORTED_VERSION: the cluster's `share.version` is 0).
+    You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
+    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if the cluster's `share.version` is 0.
+
+    Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
     """
 
     @staticmethod

@@ -8,14 +8,10 @@ from odradek.v1 import record_service_pb2 as odradek_dot_v1_dot_record__service_
 
 
 class RecordServiceStub:
-    """Writes and reads records: all that most programs need. Any node serves any topic and any group. It forwards what
-    other nodes lead.
+    """Writes and reads records. You can call any node for any topic or group, and the node forwards the work as needed.
 
-    Put many records into one message: a message costs as much as a thousand records.
-
-    Every call may end with these statuses, besides those named at each: UNAVAILABLE (the node is stopping, or a leader
-    is being elected: retry, perhaps at another node), DEADLINE_EXCEEDED, CANCELLED, RESOURCE_EXHAUSTED (the message is
-    larger than `socket.request.max.bytes` of the node).
+    Any call can fail with UNAVAILABLE while a node stops or a leader is elected. Retry such a call, preferably at
+    another node. A request that is too large fails with RESOURCE_EXHAUSTED.
     """
 
     def __init__(self, channel):
@@ -47,68 +43,68 @@ class RecordServiceStub:
 
 
 class RecordServiceServicer:
-    """Writes and reads records: all that most programs need. Any node serves any topic and any group. It forwards what
-    other nodes lead.
+    """Writes and reads records. You can call any node for any topic or group, and the node forwards the work as needed.
 
-    Put many records into one message: a message costs as much as a thousand records.
-
-    Every call may end with these statuses, besides those named at each: UNAVAILABLE (the node is stopping, or a leader
-    is being elected: retry, perhaps at another node), DEADLINE_EXCEEDED, CANCELLED, RESOURCE_EXHAUSTED (the message is
-    larger than `socket.request.max.bytes` of the node).
+    Any call can fail with UNAVAILABLE while a node stops or a leader is elected. Retry such a call, preferably at
+    another node. A request that is too large fails with RESOURCE_EXHAUSTED.
     """
 
     def Publish(self, request, context):
-        """Writes records, and answers when they are written as `acks` requires.
+        """Writes records, and responds when they are stored as `acks` requires. Put many records into each request for
+        throughput. The node waits for replicas until the call's deadline, or for 30 seconds if there is no deadline.
 
-        INVALID_ARGUMENT: no topic or no records, a partition that does not exist, or a record that the topic rejects
-        (INVALID_RECORD, MESSAGE_TOO_LARGE, INVALID_TIMESTAMP). NOT_FOUND (UNKNOWN_TOPIC_OR_PARTITION): the topic does not
-        exist, and `auto.create.topics.enable` is false. ABORTED (OUT_OF_ORDER_SEQUENCE_NUMBER): see `sequence`.
-        UNAVAILABLE (NOT_ENOUGH_REPLICAS, LEADER_NOT_AVAILABLE): no record is written; retry. After DEADLINE_EXCEEDED
-        (REQUEST_TIMED_OUT) or a broken connection, some or all records may be written: retry with the same producer name
-        and sequence, so that none is written twice. Records of a partition are written in order and in batches. A request
-        that fails for another reason may have been written in part, too.
+        INVALID_ARGUMENT means that the request lacks a topic or records, names an unknown partition, or contains a record
+        that the topic rejects. NOT_FOUND means that the topic does not exist and `auto.create.topics.enable` is false.
+        ABORTED (OUT_OF_ORDER_SEQUENCE_NUMBER) means that `sequence` is too low.
+
+        After UNAVAILABLE (NOT_ENOUGH_REPLICAS, LEADER_NOT_AVAILABLE), no record was written, and you can retry. After a
+        timeout, a broken connection or another error, some or all records may have been written. Retry with the same
+        `producer_name` and `sequence` to avoid duplicates.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PublishStream(self, request_iterator, context):
-        """The same for many requests, with one answer after the last of them. The statuses are those of Publish. The details
-        of a failure hold the number of records that were written before it (`records`, in the metadata of the ErrorInfo).
-        After a broken connection that number is unknown. With a producer name, a stream of at most five requests can be
-        repeated as a whole. For longer streams that must not be written twice, call Publish for each request.
+        """Writes the records of many requests, and responds once after the last request. It fails with the same statuses as
+        Publish. The entry `records` in the ErrorInfo's metadata says how many records were written before the failure.
+
+        After a broken connection, the number of written records is unknown. With a `producer_name`, you can safely repeat
+        a whole stream of up to five requests. For more requests, use Publish to avoid duplicates.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Consume(self, request_iterator, context):
-        """Reads records for as long as the stream is open. The first request names what to read: `subscribe` or `assign`.
+        """Reads records for as long as the stream is open. The first request must grant credit and contain `subscribe` or
+        `assign`. The node never sends more records than the client has granted credit for.
 
-        In a group, the partitions of the topics are divided among the streams (and Kafka consumers) of the group. The
-        stream is a member for as long as it is open: the node sends the heartbeats. The node never sends
-        more records than the client has granted credit for.
+        A group divides its partitions among its streams and Kafka consumers. The node sends the group heartbeats for the
+        stream. When the client half-closes the stream, the node commits the acknowledged offsets, leaves the group and
+        ends the stream with OK.
 
-        Half-closing the stream commits what was acknowledged, leaves the group and ends the stream with OK.
+        INVALID_ARGUMENT means that the first request is incomplete or has an invalid value. DEADLINE_EXCEEDED means that
+        no request arrived within 30 seconds. NOT_FOUND means that `assign` names an unknown topic or partition.
+        OUT_OF_RANGE means that the position is outside the partition and `offset_reset` is OFFSET_RESET_NONE.
 
-        INVALID_ARGUMENT: the first request has neither `subscribe` nor `assign`, grants no credit, has an invalid regular
-        expression, or a timeout out of bounds. NOT_FOUND: a topic or partition in `assign` does not exist (a topic in
-        `subscribe` may be created later). FAILED_PRECONDITION (INVALID_GROUP_ID): a commit without a group.
-        ABORTED (FENCED_INSTANCE_ID): another stream with the same `instance_id` replaced this one. OUT_OF_RANGE
-        (OFFSET_OUT_OF_RANGE): the partition does not hold the position, and `offset_reset` is OFFSET_RESET_NONE.
-        DEADLINE_EXCEEDED: no first request came within 30 s. UNAVAILABLE: open the stream again, at any node.
+        FAILED_PRECONDITION means that you committed without a group (INVALID_GROUP_ID), or that the group cannot use the
+        requested protocol (INCONSISTENT_GROUP_PROTOCOL). ABORTED (FENCED_INSTANCE_ID) means that another stream with the
+        same `instance_id` replaced this stream. After UNAVAILABLE, reopen the stream at any node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadRecords(self, request, context):
-        """Reads one page of a topic's records, forward or backward, and all of them or those that match a filter. It needs no
-        group and changes nothing. Call it again with `next_page_token`, at any node: no record is skipped or repeated.
+        """Reads one page of a topic's records, forward or backward, with an optional filter. The call needs Read on the
+        topic, uses no group and changes nothing. It can also read `__consumer_offsets`.
 
-        NOT_FOUND: the topic or a partition does not exist (UNKNOWN_TOPIC_OR_PARTITION), or the token is of a topic that
-        was deleted and created again (UNKNOWN_TOPIC_ID). INVALID_ARGUMENT: a field is out of bounds, or the token belongs
-        to another request.
+        To continue, pass `next_page_token` to any node. No record is skipped or repeated between pages. Prefer calling a
+        broker, because a dedicated controller reads much more slowly and may fail on batches above 16 MiB.
+
+        NOT_FOUND means that the topic or partition does not exist, or that the topic was recreated after the token was
+        issued. INVALID_ARGUMENT means that a field is out of range or the token belongs to a different request.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -146,14 +142,10 @@ def add_RecordServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class RecordService:
-    """Writes and reads records: all that most programs need. Any node serves any topic and any group. It forwards what
-    other nodes lead.
+    """Writes and reads records. You can call any node for any topic or group, and the node forwards the work as needed.
 
-    Put many records into one message: a message costs as much as a thousand records.
-
-    Every call may end with these statuses, besides those named at each: UNAVAILABLE (the node is stopping, or a leader
-    is being elected: retry, perhaps at another node), DEADLINE_EXCEEDED, CANCELLED, RESOURCE_EXHAUSTED (the message is
-    larger than `socket.request.max.bytes` of the node).
+    Any call can fail with UNAVAILABLE while a node stops or a leader is elected. Retry such a call, preferably at
+    another node. A request that is too large fails with RESOURCE_EXHAUSTED.
     """
 
     @staticmethod

@@ -8,8 +8,11 @@ from odradek.v1 import security_service_pb2 as odradek_dot_v1_dot_security__serv
 
 
 class SecurityServiceStub:
-    """Users, tokens, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in
-    TopicService.
+    """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
+
+    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster has no authorizer. The token methods
+    fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers that are
+    anonymous or authenticated with a delegation token.
     """
 
     def __init__(self, channel):
@@ -81,89 +84,95 @@ class SecurityServiceStub:
 
 
 class SecurityServiceServicer:
-    """Users, tokens, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in
-    TopicService.
+    """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
+
+    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster has no authorizer. The token methods
+    fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers that are
+    anonymous or authenticated with a delegation token.
     """
 
     def ListUsers(self, request, context):
-        """The users that have SCRAM credentials, by name.
+        """Lists the users that have SCRAM passwords, sorted by name.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetUser(self, request, context):
-        """Creates a user, or changes its password, for both SCRAM mechanisms. The node does not keep the password.
+        """Creates a user or changes a password, for both SCRAM mechanisms. The node does not store the password itself.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteUser(self, request, context):
-        """Deletes the credentials of a user. Its ACLs and quotas stay. NOT_FOUND.
+        """Deletes a user's credentials, but keeps the user's ACLs and quotas. Fails with NOT_FOUND for an unknown user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CreateToken(self, request, context):
-        """Creates a delegation token, which logs in as its owner. All calls of tokens give FAILED_PRECONDITION without
-        `delegation.token.secret.key`, and to a caller without a login or with that of a token.
+        """Creates a delegation token, a temporary credential that authenticates as its owner.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListTokens(self, request, context):
-        """The tokens that the caller owns, has requested, may renew or may describe, by id.
+        """Lists the tokens that the caller owns, requested, may renew or may describe, sorted by id.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RenewToken(self, request, context):
-        """Prolongs a token, at most to its `max_time_ms`. Only its owner and its renewers may. NOT_FOUND.
+        """Extends a token's validity, at most until its `max_time_ms`. Only the owner and the renewers may do this. Fails
+        with NOT_FOUND for an unknown token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteToken(self, request, context):
-        """Deletes a token. Only its owner and its renewers may. NOT_FOUND.
+        """Revokes a token. Only the owner and the renewers may do this. Fails with NOT_FOUND for an unknown token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListAcls(self, request, context):
-        """FAILED_PRECONDITION (SECURITY_DISABLED) without an authorizer, as for the other calls of ACLs.
+        """Lists ACLs, the rules that allow or deny operations.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CreateAcls(self, request, context):
-        """An ACL that exists already is no error. INVALID_ARGUMENT: the other ACLs of the request may have been created.
+        """Creates ACLs, and ignores ACLs that already exist. After INVALID_ARGUMENT, the request's valid ACLs may have been
+        created.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteAcls(self, request, context):
-        """Deletes exactly these ACLs. One that does not exist is no error.
+        """Deletes the ACLs that match exactly, and ignores ACLs that do not exist.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListQuotas(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Lists all quotas.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UpdateQuotas(self, request, context):
-        """Changes the quotas of one entity: all of the changes, or none. INVALID_ARGUMENT.
+        """Changes the quotas of one user, client id or address atomically. Fails with INVALID_ARGUMENT if a change is
+        invalid.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -241,8 +250,11 @@ def add_SecurityServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class SecurityService:
-    """Users, tokens, ACLs and quotas: the same that Kafka's tools administer. Any node serves every call. Pages as in
-    TopicService.
+    """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
+
+    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster has no authorizer. The token methods
+    fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers that are
+    anonymous or authenticated with a delegation token.
     """
 
     @staticmethod

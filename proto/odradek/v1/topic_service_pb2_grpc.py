@@ -8,13 +8,14 @@ from odradek.v1 import topic_service_pb2 as odradek_dot_v1_dot_topic__service__p
 
 
 class TopicServiceStub:
-    """Topics and their partitions. Any node serves every call, and forwards it to the active controller if necessary.
+    """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
+    while the cluster has no active controller, and can be retried.
 
-    Lists have pages: `page_size` is the largest number of entries (default 100, at most 1000). `next_page_token` of an
-    answer is the `page_token` of the next request; an empty one ends the list. A token of another list is
-    rejected with INVALID_ARGUMENT.
+    In all services, administrative calls wait while a controller or coordinator is being elected. The node gives up
+    shortly before the deadline, so that you receive the reason. A call that creates or deletes something ends with
+    DEADLINE_EXCEEDED if its outcome is unknown.
 
-    Every call may end with UNAVAILABLE (NOT_CONTROLLER: the cluster has no active controller at the moment, retry).
+    Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
     """
 
     def __init__(self, channel):
@@ -61,63 +62,65 @@ class TopicServiceStub:
 
 
 class TopicServiceServicer:
-    """Topics and their partitions. Any node serves every call, and forwards it to the active controller if necessary.
+    """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
+    while the cluster has no active controller, and can be retried.
 
-    Lists have pages: `page_size` is the largest number of entries (default 100, at most 1000). `next_page_token` of an
-    answer is the `page_token` of the next request; an empty one ends the list. A token of another list is
-    rejected with INVALID_ARGUMENT.
+    In all services, administrative calls wait while a controller or coordinator is being elected. The node gives up
+    shortly before the deadline, so that you receive the reason. A call that creates or deletes something ends with
+    DEADLINE_EXCEEDED if its outcome is unknown.
 
-    Every call may end with UNAVAILABLE (NOT_CONTROLLER: the cluster has no active controller at the moment, retry).
+    Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
     """
 
     def ListTopics(self, request, context):
-        """Topics by name. They have their configs only with `include_configs`.
+        """Lists topics, sorted by name.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetTopic(self, request, context):
-        """One topic, with the configs that were set for it. NOT_FOUND (UNKNOWN_TOPIC_OR_PARTITION).
+        """Returns a topic with its own settings. Fails with NOT_FOUND (UNKNOWN_TOPIC_OR_PARTITION) if it does not exist.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CreateTopic(self, request, context):
-        """ALREADY_EXISTS (TOPIC_ALREADY_EXISTS). INVALID_ARGUMENT: a name, number, assignment or config that is not allowed
-        (INVALID_TOPIC_EXCEPTION, INVALID_PARTITIONS, INVALID_REPLICATION_FACTOR, INVALID_REPLICA_ASSIGNMENT,
-        INVALID_CONFIG, POLICY_VIOLATION).
+        """Creates a topic. Fails with ALREADY_EXISTS (TOPIC_ALREADY_EXISTS) if the name is taken. Fails with INVALID_ARGUMENT
+        if the name, a count, the replica assignment or a setting is not allowed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteTopic(self, request, context):
-        """NOT_FOUND. FAILED_PRECONDITION (TOPIC_DELETION_DISABLED): the cluster's `delete.topic.enable` is false.
+        """Deletes a topic with all its records. Fails with NOT_FOUND if the topic does not exist, and with
+        FAILED_PRECONDITION (TOPIC_DELETION_DISABLED) if `delete.topic.enable` is false.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListPartitions(self, request, context):
-        """The partitions of one topic, or of all, in order. NOT_FOUND.
+        """Lists the partitions of one topic or of all topics, in order. Fails with NOT_FOUND for an unknown topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CreatePartitions(self, request, context):
-        """Gives a topic more partitions. Keys may go to other partitions afterwards. NOT_FOUND. INVALID_ARGUMENT
-        (INVALID_PARTITIONS): not more than the topic has.
+        """Adds partitions to a topic. Keys may map to different partitions afterwards. Fails with NOT_FOUND for an unknown
+        topic, and with INVALID_ARGUMENT (INVALID_PARTITIONS) unless the count increases.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteRecords(self, request, context):
-        """Deletes the records before an offset. NOT_FOUND. OUT_OF_RANGE (OFFSET_OUT_OF_RANGE). FAILED_PRECONDITION
-        (POLICY_VIOLATION): `cleanup.policy` of the topic does not include "delete".
+        """Deletes the records before an offset. Fails with NOT_FOUND for an unknown partition, and with OUT_OF_RANGE for an
+        offset beyond its end. Fails with FAILED_PRECONDITION (POLICY_VIOLATION) if the topic's `cleanup.policy` does not
+        include "delete".
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -170,13 +173,14 @@ def add_TopicServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class TopicService:
-    """Topics and their partitions. Any node serves every call, and forwards it to the active controller if necessary.
+    """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
+    while the cluster has no active controller, and can be retried.
 
-    Lists have pages: `page_size` is the largest number of entries (default 100, at most 1000). `next_page_token` of an
-    answer is the `page_token` of the next request; an empty one ends the list. A token of another list is
-    rejected with INVALID_ARGUMENT.
+    In all services, administrative calls wait while a controller or coordinator is being elected. The node gives up
+    shortly before the deadline, so that you receive the reason. A call that creates or deletes something ends with
+    DEADLINE_EXCEEDED if its outcome is unknown.
 
-    Every call may end with UNAVAILABLE (NOT_CONTROLLER: the cluster has no active controller at the moment, retry).
+    Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
     """
 
     @staticmethod

@@ -8,17 +8,16 @@ from odradek.v1 import transaction_service_pb2 as odradek_dot_v1_dot_transaction
 
 
 class TransactionServiceStub:
-    """Transactions: records in any partitions and offsets of groups, which become visible together or never. Any node
-    serves every call, and forwards it to the coordinator. For a program that only reads, computes and writes, `Transact`
-    on a Consume stream is simpler.
+    """Runs transactions, which commit records and group offsets together or not at all. You can call any node. If your
+    program only reads, transforms and writes records, `Transact` on a Consume stream is simpler.
 
-    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets, and ends
-    with CommitTransaction or AbortTransaction, whose answer is the next one.
+    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets.
+    CommitTransaction and AbortTransaction end it, and return the `Transaction` to use next.
 
-    After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat a call as it is. ABORTED (PRODUCER_FENCED,
-    INVALID_PRODUCER_ID_MAPPING): another producer has taken the id, or the id has expired; this producer must stop.
-    ABORTED (INVALID_PRODUCER_EPOCH) of a write means the same, or that the transaction has timed out: abort it, which
-    succeeds in that case.
+    After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
+    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
+    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the transaction may only have timed
+    out. In that case, abort the transaction, and continue if the abort succeeds.
     """
 
     def __init__(self, channel):
@@ -65,69 +64,72 @@ class TransactionServiceStub:
 
 
 class TransactionServiceServicer:
-    """Transactions: records in any partitions and offsets of groups, which become visible together or never. Any node
-    serves every call, and forwards it to the coordinator. For a program that only reads, computes and writes, `Transact`
-    on a Consume stream is simpler.
+    """Runs transactions, which commit records and group offsets together or not at all. You can call any node. If your
+    program only reads, transforms and writes records, `Transact` on a Consume stream is simpler.
 
-    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets, and ends
-    with CommitTransaction or AbortTransaction, whose answer is the next one.
+    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets.
+    CommitTransaction and AbortTransaction end it, and return the `Transaction` to use next.
 
-    After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat a call as it is. ABORTED (PRODUCER_FENCED,
-    INVALID_PRODUCER_ID_MAPPING): another producer has taken the id, or the id has expired; this producer must stop.
-    ABORTED (INVALID_PRODUCER_EPOCH) of a write means the same, or that the transaction has timed out: abort it, which
-    succeeds in that case.
+    After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
+    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
+    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the transaction may only have timed
+    out. In that case, abort the transaction, and continue if the abort succeeds.
     """
 
     def InitTransactions(self, request, context):
-        """Takes a transactional id. It fences the producer that had the id, and aborts its open transaction.
-        INVALID_ARGUMENT (INVALID_TRANSACTION_TIMEOUT).
+        """Claims a transactional id. The id's previous producer can no longer write, and its open transaction is aborted.
+        Fails with INVALID_ARGUMENT (INVALID_TRANSACTION_TIMEOUT) if the timeout is not allowed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SendOffsets(self, request, context):
-        """Offsets that a group gets when the transaction commits. ABORTED (ILLEGAL_GENERATION): the member may have lost its
-        partitions; abort, and read again from the committed offsets.
+        """Adds a group's offsets to the transaction, so that they are committed with it. ABORTED (ILLEGAL_GENERATION) means
+        that the member may have lost its partitions. In that case, abort and read again from the committed offsets.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CommitTransaction(self, request, context):
-        """Call it when all writes have succeeded. Never abort after a commit without an answer: repeat the commit. If that
-        ends with ABORTED, the outcome stays unknown. FAILED_PRECONDITION (INVALID_TXN_STATE): the transaction is empty,
-        aborted or has timed out; abort it to get the next one.
+        """Commits the transaction. Call it only after all writes have succeeded. The records become visible shortly after the
+        response.
+
+        If a commit gets no response, repeat the commit and never abort. If the repeated commit fails with ABORTED, the
+        outcome stays unknown. FAILED_PRECONDITION (INVALID_TXN_STATE) means that the transaction is empty, aborted or
+        timed out. Abort such a transaction before you start the next.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AbortTransaction(self, request, context):
-        """FAILED_PRECONDITION (INVALID_TXN_STATE): the transaction is committed.
+        """Aborts the transaction. Fails with FAILED_PRECONDITION (INVALID_TXN_STATE) if it is already committed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListTransactions(self, request, context):
-        """Transactional ids by name, each with its latest transaction. Pages as in TopicService.
+        """Lists transactional ids, sorted by name, each with its latest transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetTransaction(self, request, context):
-        """NOT_FOUND (TRANSACTIONAL_ID_NOT_FOUND).
+        """Returns the latest transaction of a transactional id. Fails with NOT_FOUND (TRANSACTIONAL_ID_NOT_FOUND) for an
+        unknown id.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TerminateTransaction(self, request, context):
-        """For administrators: aborts the open transaction of an id, and fences its producer. A commit at the same moment may
-        still succeed. NOT_FOUND. FAILED_PRECONDITION (INVALID_TXN_STATE): no transaction is open.
-        The coordinator then does not fence the producer.
+        """Lets an administrator abort an open transaction and block its producer from further writes. A simultaneous commit
+        may still succeed. Fails with NOT_FOUND for an unknown id. If no transaction is open, the call changes nothing and
+        fails with FAILED_PRECONDITION (INVALID_TXN_STATE).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -180,17 +182,16 @@ def add_TransactionServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class TransactionService:
-    """Transactions: records in any partitions and offsets of groups, which become visible together or never. Any node
-    serves every call, and forwards it to the coordinator. For a program that only reads, computes and writes, `Transact`
-    on a Consume stream is simpler.
+    """Runs transactions, which commit records and group offsets together or not at all. You can call any node. If your
+    program only reads, transforms and writes records, `Transact` on a Consume stream is simpler.
 
-    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets, and ends
-    with CommitTransaction or AbortTransaction, whose answer is the next one.
+    A producer calls InitTransactions once. A transaction begins with its first Publish, Produce or SendOffsets.
+    CommitTransaction and AbortTransaction end it, and return the `Transaction` to use next.
 
-    After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat a call as it is. ABORTED (PRODUCER_FENCED,
-    INVALID_PRODUCER_ID_MAPPING): another producer has taken the id, or the id has expired; this producer must stop.
-    ABORTED (INVALID_PRODUCER_EPOCH) of a write means the same, or that the transaction has timed out: abort it, which
-    succeeds in that case.
+    After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
+    (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
+    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the transaction may only have timed
+    out. In that case, abort the transaction, and continue if the abort succeeds.
     """
 
     @staticmethod

@@ -105,10 +105,15 @@ async def test_the_openapi_description_is_valid_has_the_comments_and_fits_the_an
     document = (await api.send("GET", "/openapi.json")).json
     validate(document)
     assert set(document["paths"]) == {PATHS[name] for name in UNARY}
-    assert document["paths"][PATHS["Metadata"]]["post"]["description"].startswith("Nodes, topics, partitions")
+    assert document["paths"][PATHS["Metadata"]]["post"]["description"].startswith("Returns the nodes")
     schemas = document["components"]["schemas"]
-    assert schemas["Header"]["properties"]["value"]["description"] == "Absent is not the same as empty."
-    assert schemas["Position"]["properties"]["edge"]["description"].startswith("At an end. Not together with")
+    assert (
+        schemas["Header"]["properties"]["value"]["description"]
+        == "The header's value. An absent value differs from an empty value."
+    )
+    assert schemas["Position"]["properties"]["edge"]["description"].startswith(
+        "The start or the end of the partition. Not together with"
+    )
     assert "`EDGE_EARLIEST`: At the oldest" in schemas["Edge"]["description"]
     for name, request, status in (
         ("Publish", {"topic": "t", "records": [{"value": "YQ==", "timestampMs": 5}]}, "200"),
