@@ -20,6 +20,11 @@ This page lists every command and option. Add `--help` to a command to read the 
 [Command line](../use/command-line.md) shows how to do common tasks, and [Concepts](../start/concepts.md) explains terms
 such as partition, offset and replica.
 """
+_CONNECTING = """\
+Commands that connect to a cluster accept these options, before or after the name of the command. You can also set each
+security option in a profile, or as an environment variable such as `ODRADEK_TLS_CA` for `--tls-ca`. Options override
+variables, and variables override the profile.
+"""
 _SHARED = {
     (action.dest, action.help): action for action in cluster_options().values() if action.dest != "help"
 }
@@ -32,8 +37,7 @@ def _prose(text: str) -> str:
 
 
 def _sentence(text: str | None) -> str:
-    if not text:
-        return ""
+    assert text, "every command and argument needs a help text"
     text = re.sub(r"^[a-z](?=[a-z-]*(?:[ ,;:]|$))", lambda found: found[0].upper(), text.replace("%%", "%"))
     return _prose(text if text.endswith((".", ":")) else f"{text}.")
 
@@ -79,8 +83,8 @@ def _subcommands(parser: argparse.ArgumentParser) -> Iterator[tuple[str, argpars
 
 
 def _link(command: str) -> str:
-    anchor = command.replace(".", "").replace(" -", " ").replace(" ", "-")
-    return f"[`{command}`](#{anchor.removeprefix('python-m-')})"
+    anchor = command.removeprefix("python -m ").replace(".", "").replace(" ", "-")
+    return f"[`{command}`](#{anchor})"
 
 
 def _overview(command: str, parser: argparse.ArgumentParser) -> str:
@@ -109,8 +113,12 @@ def _section(command: str, parser: argparse.ArgumentParser, summary: str, level:
         words = [command, *(_spelling(action, action.option_strings[-1:]) for action in needed)]
         words += ["[OPTIONS]"] * (needed != own) + ["[CONNECTION OPTIONS]"] * connects
         yield f"```text\n{' '.join(words)}\n```\n"
-    if own:
-        yield _arguments(own)
+    groups = parser._action_groups[2:]  # after argparse's own two: positionals and options
+    if general := [action for action in own if not any(action in one._group_actions for one in groups)]:
+        yield _arguments(general)
+    for titled in groups:
+        if actions := [action for action in own if action in titled._group_actions]:
+            yield from (f"{_sentence(f'{titled.title}:')}\n", _arguments(actions))
     for group in parser._mutually_exclusive_groups:
         names = [f"`{(action.option_strings or [_value(action)])[-1]}`" for action in group._group_actions]
         yield f"Give {'exactly' if group.required else 'at most'} one of {', '.join(names[:-1])} and {names[-1]}.\n"
@@ -128,7 +136,7 @@ def pages() -> dict[Path, str]:
         _overview("odradek", root),
         f"`odradek --version` prints the version. {_link('python -m odradek.jepsen')} runs fault tests.\n",
         "## Connection options\n",
-        "Commands that connect to a cluster accept these options, before or after the name of the command.\n",
+        _CONNECTING,
         _arguments(_SHARED.values()),
         "## Exit codes\n",
         *_paragraphs(exits.EXPLANATION),

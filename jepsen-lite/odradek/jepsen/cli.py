@@ -95,34 +95,40 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         run.add_argument(name, type=type(default), default=default, metavar=metavar, help=text)
 
     add("--nodes", 3, "N", "size of the cluster")
-    add("--controllers", 0, "N", "so many of the nodes are only controllers, and the others only brokers")
+    add("--controllers", 0, "N", "run N nodes as dedicated controllers, and the rest as brokers")
     add(
         "--workload",
         "queue",
         "W,...",
-        "queue, idempotent, groups, transactions, compaction, share, amqp, metadata, or all",
+        "the workloads to run: queue, idempotent, groups, transactions, compaction, share, amqp,"
+        " metadata, or all",
     )
-    add("--nemesis", "all", "N,...", "kinds or groups of faults, or none")
+    add("--nemesis", "all", "N,...", "the kinds or groups of faults to inject, or none")
     add("--seconds", 60, "S", "how long faults are injected")
     run.add_argument(
         "--seed",
         type=int,
         metavar="K",
-        help="repeats the plan of faults and of the clients (default: random)",
+        help="the random seed; reuse it to repeat a run's plan of faults and clients (default: random)",
     )
-    add("--cluster", "odradek", "odradek|kafka", "what the nodes run")
-    add("--at-least", "", "KIND=N,...", "least number of faults of a kind or group; all counts every fault")
-    add("--acknowledged", 1, "N", "the verdict is unknown with fewer acknowledged records")
+    add("--cluster", "odradek", "odradek|kafka", "the broker to test")
+    add(
+        "--at-least",
+        "",
+        "KIND=N,...",
+        "the minimum number of faults of a kind or group; all=N counts every fault",
+    )
+    add("--acknowledged", 1, "N", "report the verdict unknown if fewer than N records were acknowledged")
     add("--rate", 1_000, "N", "records that the producers send per second")
     add("--interval", "15-30", "LO-HI", "length of a fault period in seconds")
     add("--spacing", "3-9", "LO-HI", "seconds between two faults of a period")
-    add("--quiet", 0.25, "P", "share of periods without faults, 0 to 1")
-    add("--command", "", "COMMAND", "starts a node, in place of odradek")
+    add("--quiet", 0.25, "P", "fraction of periods without faults, 0 to 1")
+    add("--command", "", "COMMAND", "the command that starts a node, instead of odradek")
     add("--image-mib", 256, "N", "size of each node's disk in MiB")
     run.add_argument(
         "--secure",
         action="store_true",
-        help="TLS, SCRAM and ACLs on all listeners; adds the workload access, which tries who gets in",
+        help="enable TLS, SCRAM and ACLs on all listeners, and add a workload that tests access control",
     )
     for name, text in (
         ("--set", "a line for server.properties"),
@@ -130,31 +136,34 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
     ):
         run.add_argument(name, action="append", default=[], metavar="NAME=VALUE", help=f"{text}; repeatable")
     run.add_argument(
-        "--folder", type=Path, metavar="DIR", help=f"new folder for the results (default: {RESULTS}/...)"
+        "--folder", type=Path, metavar="DIR", help=f"a new directory for the results (default: {RESULTS}/...)"
     )
     run.set_defaults(do=_run)
 
 
 def _add_others(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     again = commands.add_parser("check", help="run the checkers again on the results of a run")
-    again.add_argument("folder", type=Path, help="results of a run, or a folder with *.jsonl files")
+    again.add_argument(
+        "folder", type=Path, help="a run's results directory, or any directory with *.jsonl files"
+    )
     again.set_defaults(do=_check)
     canary = commands.add_parser(
-        "canary", help="exit 0 if the checkers find the losses of a cluster that does not sync its logs"
+        "canary",
+        help="test the checkers: run a cluster without fsync, and exit with 0 if they detect its data loss",
     )
-    canary.add_argument("--seed", type=int, default=1, metavar="K", help="default: 1")
-    canary.add_argument("--folder", type=Path, metavar="DIR", help="new folder for the results")
+    canary.add_argument("--seed", type=int, default=1, metavar="K", help="the random seed (default: 1)")
+    canary.add_argument("--folder", type=Path, metavar="DIR", help="a new directory for the results")
     canary.set_defaults(do=_canary)
     sweep = commands.add_parser(
         "sweep", help="remove processes, namespaces and disks that killed runs left on this machine"
     )
     sweep.set_defaults(do=_sweep)
     capabilities = commands.add_parser(
-        "capabilities", help="what this machine supports, and which faults it cannot run"
+        "capabilities", help="show which faults this machine can and cannot inject"
     )
     capabilities.set_defaults(do=_capabilities)
     outcomes = commands.add_parser(
-        "outcomes", help="which client error counts as which outcome, as a table in Markdown"
+        "outcomes", help="print a Markdown table of how the checkers classify each client error"
     )
     outcomes.set_defaults(do=_outcomes)
 

@@ -34,7 +34,7 @@ examples:
   odradek start --config server.properties      a configuration of Apache Kafka 4 (KRaft)
   odradek start --listen 0.0.0.0:9092 --data /var/lib/odradek --set num.partitions=3
 
-The command line wins over KAFKA_* variables, and those win over the file.
+Options override `KAFKA_*` environment variables, which override the configuration file.
 """
 
 
@@ -102,49 +102,54 @@ def _parser() -> CommandParser:
         epilog=_START_EXAMPLES,
     )
     start.add_argument(
-        "--config", metavar="FILE", help="the settings, as a server.properties of Apache Kafka"
+        "--config", metavar="FILE", help="a configuration file in the format of Kafka's server.properties"
     )
     start.add_argument(
-        "--set", metavar="NAME=VALUE", action="append", default=[], help="a single setting; repeatable"
+        "--set", metavar="NAME=VALUE", action="append", default=[], help="set one setting; repeatable"
     )
-    start.add_argument("--data", metavar="DIR", help="data directory, in place of log.dirs")
+    start.add_argument("--data", metavar="DIR", help="the data directory; overrides log.dirs")
     start.add_argument(
-        "--listen", metavar="HOST:PORT", help="address for Kafka clients, in place of listeners"
+        "--listen",
+        metavar="HOST:PORT",
+        help="the address for Kafka clients; overrides the setting `listeners`",
     )
     start.add_argument(
-        "--grpc", metavar="HOST:PORT", help="address for gRPC, in place of odradek.grpc.listener"
+        "--grpc", metavar="HOST:PORT", help="the address for gRPC; overrides odradek.grpc.listener"
     )
     start.add_argument(
         "--processes",
         metavar="N|auto",
-        help="run N brokers on this host, or one for each core, in place of odradek.processes; default: 1",
+        help="run N brokers on this host, or one per core with auto; overrides odradek.processes; default: 1",
     )
     start.add_argument(
         "--force-voters",
         action="store_true",
-        help="make this node the only voter, after most voters are lost for good. Name it alone in"
-        " controller.quorum.voters first. Metadata that only the others had is LOST",
+        help="recover from the permanent loss of most controllers by making this node the only voter. First"
+        " list only this node in controller.quorum.voters. Metadata that only the other controllers had is"
+        " LOST",
     )
     start.add_argument(
         "--lost-directory",
         metavar="ID",
         action="append",
         default=[],
-        help="start without a log directory that is lost for good, by its directory.id. Partitions without another"
-        " replica begin EMPTY; repeatable",
+        help="start without the permanently lost data directory that had this directory.id. Its partitions"
+        " start EMPTY unless they have another replica; repeatable",
     )
     start.add_argument(
         "--log-level",
         choices=("debug", "info", "warning", "error"),
         default="info",
-        help="least severe messages to log; default: info",
+        help="the lowest severity to log; default: info",
     )
     start.set_defaults(run=_start)
     commands.add_parser(
-        "make-secrets", help="make certificates and a password for a cluster", fill=_fill_secrets
+        "make-secrets", help="create certificates and a password for a cluster", fill=_fill_secrets
     )
     commands.add_parser(
-        "migrate", help="move in from a running Kafka, with the same offsets", fill=_fill_migrate
+        "migrate",
+        help="copy topics and groups from a running Kafka, keeping their offsets",
+        fill=_fill_migrate,
     )
     mount(commands, parser)
     return parser

@@ -18,7 +18,7 @@ INTERRUPTED: Final = 130
 #: The text about exit codes in `--help`.
 EXPLANATION: Final = (
     "exit codes: 0 success, 1 failure, 2 wrong usage, 3 not found, 4 cluster not reachable,\n"
-    "5 partial failure, 6 login, TLS or permission refused, 130 Ctrl-C"
+    "5 partial failure, 6 authentication, TLS or permission failure, 130 Ctrl-C"
 )
 
 _NOT_FOUND_REASONS: Final = frozenset(

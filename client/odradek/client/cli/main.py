@@ -35,16 +35,16 @@ COMMANDS: Final = (
     ("worker", "run a WorkQueue or another service of a Python module"),
     ("group", "list, describe and delete consumer groups, and change their offsets"),
     ("transaction", "list, describe and abort transactions"),
-    ("cluster", "nodes, health, partitions, reassignments, elections, disks, quorum"),
-    ("backup", "create, list, verify and restore backups in a folder or an S3 bucket"),
+    ("cluster", "inspect the cluster, move partitions, and add or remove nodes"),
+    ("backup", "create, list, verify and restore backups in a directory or an S3 bucket"),
     ("config", "read and change settings of topics, nodes and the cluster"),
     ("user", "list, set and delete users and their passwords"),
     ("token", "create, list, renew and delete delegation tokens"),
     ("acl", "list, add and delete permissions"),
     ("quota", "list, set and delete quotas"),
     ("bench", "measure throughput and latency"),
-    ("doctor", "find problems of the cluster, and say what to do about them"),
-    ("profile", "keep the addresses of clusters, and how to log in, under names"),
+    ("doctor", "diagnose problems in the cluster, and suggest fixes"),
+    ("profile", "save cluster addresses and credentials as named profiles"),
     ("completion", "print the completion script for bash, zsh or fish"),
 )
 
@@ -143,9 +143,12 @@ class CommandParser(argparse.ArgumentParser):
 
 
 class Verbs:
-    """Adds the subcommands (verbs) of a command, such as `create` of `topic`."""
+    """Adds the subcommands (verbs) of a command, such as `create` of `topic`.
 
-    def __init__(self, parser: CommandParser) -> None:
+    `details` has further paragraphs for the `--help` of some verbs, by name."""
+
+    def __init__(self, parser: CommandParser, details: Mapping[str, str] | None = None) -> None:
+        self._details = details or {}
         self._subparsers = parser.add_subparsers(
             title="verbs", metavar="VERB", required=True, parser_class=CommandParser
         )
@@ -155,18 +158,23 @@ class Verbs:
     ) -> CommandParser:
         """Add a verb with the common flags, and return its parser for further arguments."""
         parser: CommandParser = self._subparsers.add_parser(
-            name, help=help_text, description=_sentence(help_text)
+            name, help=help_text, description=self._description(name, help_text)
         )
         return leaf(parser, run, examples=examples, output=output)
 
     def add_filled(self, name: str, help_text: str, fill: Callable[[CommandParser], None]) -> None:
-        self._subparsers.add_parser(name, help=help_text, description=_sentence(help_text), fill=fill)
+        self._subparsers.add_parser(
+            name, help=help_text, description=self._description(name, help_text), fill=fill
+        )
+
+    def _description(self, name: str, help_text: str) -> str:
+        return f"{_sentence(help_text)}\n\n{self._details.get(name, '')}".rstrip()
 
 
 def leaf(parser: CommandParser, run: Run, *, examples: str = "", output: bool = False) -> CommandParser:
     """Set `run` as the function that a subcommand executes, and add the flags that all subcommands share."""
     parts = [f"examples:\n{examples}"] if examples else []
-    parser.epilog = "\n".join([*parts, exits.EXPLANATION])
+    parser.epilog = "\n\n".join([*parts, exits.EXPLANATION])
     add_cluster_options(parser)
     if output:
         parser.add_argument(
@@ -181,7 +189,7 @@ def leaf(parser: CommandParser, run: Run, *, examples: str = "", output: bool = 
 
 
 def add_cluster_options(parser: argparse.ArgumentParser) -> None:
-    cluster = parser.add_argument_group("cluster (these may also stand before the command)")
+    cluster = parser.add_argument_group("cluster (these options can also come before the command)")
     completes(
         cluster.add_argument(
             "-s",

@@ -32,29 +32,32 @@ def fill(parser: CommandParser) -> None:
         "plan", plan, "show what would be copied and what cannot be", examples=examples, output=True
     )
     of_copy = verbs.add(
-        "copy", copy, "copy and follow Kafka while it serves; may be stopped and repeated", examples=examples
+        "copy",
+        copy,
+        "copy continuously while Kafka is in use; you can stop and restart the copy",
+        examples=examples,
     )
     of_finish = verbs.add(
         "finish",
         finish,
-        "once the applications are stopped: copy the rest, compare, and open the topics",
+        "after you stop the applications, copy the remaining records, verify, and open the topics for use",
         examples=examples,
     )
     for verb in (of_plan, of_copy, of_finish):
         verb.add_argument(
-            "source", metavar="KAFKA", type=argument(_addresses), help="its brokers, as HOST:PORT,..."
+            "source", metavar="KAFKA", type=argument(_addresses), help="the Kafka brokers, as HOST:PORT,..."
         )
-        config_help = "a Java client's client.properties, with TLS and the login for Kafka"
+        config_help = "a Java client.properties file with the TLS settings and credentials for Kafka"
         completes(verb.add_argument("--source-config", metavar="FILE", help=config_help), "file")
         verb.add_argument(
             "--source-registry",
             metavar="URL",
-            help="its schema registry; default: schema.registry.url of FILE",
+            help="Kafka's schema registry; default: schema.registry.url in --source-config",
         )
         for flag, text in (
-            ("--topic", "only these topics, such as 'orders-*'; default: all"),
-            ("--exclude", "not these topics"),
-            ("--skip-group", "not these groups"),
+            ("--topic", "copy only matching topics, such as 'orders-*'; default: all"),
+            ("--exclude", "do not copy matching topics"),
+            ("--skip-group", "do not copy matching groups"),
         ):
             verb.add_argument(
                 flag, metavar="PATTERN", action="append", default=[], help=f"{text}; may be repeated"
@@ -64,18 +67,24 @@ def fill(parser: CommandParser) -> None:
             "--replicas",
             metavar="N",
             type=argument(positive),
-            help="default: as in Kafka, if there are enough nodes",
+            help="replicas per partition; default: as many as in Kafka, if there are enough nodes",
         )
         verb.add_argument(
             "--throttle",
             metavar="RATE",
             type=argument(parse_rate),
             default=0,
-            help="bytes a second, such as 50MiB",
+            help="limit copying to this many bytes per second, such as 50MiB",
         )
         add_registry_option(verb)
-    of_copy.add_argument("--once", action="store_true", help="end when what Kafka has now is copied")
-    of_finish.add_argument("--force", action="store_true", help="Kafka is gone: open the copies as they are")
+    of_copy.add_argument(
+        "--once", action="store_true", help="exit after copying the records that Kafka has now"
+    )
+    of_finish.add_argument(
+        "--force",
+        action="store_true",
+        help="if Kafka is lost, open the copied topics even though records may be missing",
+    )
 
 
 def _addresses(text: str) -> list[tuple[str, int]]:

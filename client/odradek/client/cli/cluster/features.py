@@ -14,16 +14,19 @@ _NO_WAY_BACK = "There is no way back: afterwards no node can run a release witho
 
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
-    verbs.add("list", _list, "the level of each feature, and that of a new cluster", output=True)
+    verbs.add(
+        "list", _list, "show each feature's current level, and the level that a new cluster gets", output=True
+    )
     upgrade = verbs.add(
         "upgrade",
         _upgrade,
-        "raise feature levels; there is no way back to a release without them",
+        "raise feature levels; you can then no longer downgrade to a release that lacks them",
         examples="  odradek cluster features upgrade --dry-run\n  odradek cluster features upgrade group.version",
     )
     upgrade.add_argument(
         "features", nargs="*", metavar="NAME[=LEVEL]", type=argument(_parse_feature),
-        help="without a level: the highest; default: all features, to the levels of a new cluster",
+        help="a feature to raise, to LEVEL or else to its highest level; default: raise all features to the"
+        " levels of a new cluster",
     )  # fmt: skip
     upgrade.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
     add_yes(upgrade)

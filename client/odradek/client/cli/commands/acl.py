@@ -51,19 +51,29 @@ _EXAMPLES: Final = """\
   odradek acl add User:ops --operation describe --cluster
   odradek acl add '*' --deny --operation delete --topic prod. --prefixed"""
 
+_DETAILS: Final = {
+    "add": """\
+The cluster matches names exactly. The command therefore rejects names that can never match, and
+warns about names that look mistyped. Write `--topic prod --prefixed` instead of `--topic 'prod*'`,
+and repeat an option instead of listing names with commas.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     listing = verbs.add("list", _list, "list ACLs", output=True)
     listing.add_argument(
-        "principal", nargs="?", type=_principal, metavar="PRINCIPAL", help="only those that name it"
+        "principal", nargs="?", type=_principal, metavar="PRINCIPAL", help="list only this user's ACLs"
     )
     add = verbs.add("add", _add, "allow or deny operations", examples=_EXAMPLES)
-    delete = verbs.add("delete", _delete, "delete the ACLs that `add` makes of the same arguments")
+    delete = verbs.add("delete", _delete, "delete ACLs; give the same arguments as you gave to `acl add`")
     add_yes(delete)
     for verb in (add, delete):
         verb.add_argument(
-            "principal", type=_principal, metavar="PRINCIPAL", help="alice or User:alice; * is everyone"
+            "principal",
+            type=_principal,
+            metavar="PRINCIPAL",
+            help="the user, such as alice or User:alice; * means everyone",
         )
         verb.add_argument(
             "--operation",
@@ -72,29 +82,46 @@ def fill(parser: CommandParser) -> None:
             action="append",
             default=[],
             metavar="NAME",
-            help=f"repeatable: {', '.join(_OPERATIONS)}",
+            help=f"the operation to allow or deny; repeatable; one of {', '.join(_OPERATIONS)}",
         )
         verb.add_argument(
-            "--producer", action="store_true", help="what a producer needs on topics and transactional ids"
+            "--producer",
+            action="store_true",
+            help="the producer role: Write, Describe and Create on topics; Write and Describe on transactional ids",
         )
         verb.add_argument(
-            "--consumer", action="store_true", help="what a consumer needs on topics and groups"
+            "--consumer",
+            action="store_true",
+            help="the consumer role: Read and Describe on topics; Read on groups",
         )
         for kind, words in _RESOURCES.items():
             flag = f"--{kind.replace('_', '-')}"
             completes(
                 verb.add_argument(
-                    flag, action="append", default=[], metavar="NAME", help="repeatable; * is all"
+                    flag,
+                    action="append",
+                    default=[],
+                    metavar="NAME",
+                    help=f"apply the ACL to this {kind.replace('_', ' ')}, or to all with *; repeatable",
                 ),
                 words,
             )
         verb.add_argument(
-            "--cluster", action="store_const", const=["kafka-cluster"], default=[], help="the cluster itself"
+            "--cluster",
+            action="store_const",
+            const=["kafka-cluster"],
+            default=[],
+            help="apply the ACL to the cluster itself",
         )
-        verb.add_argument("--prefixed", action="store_true", help="all names that begin with those given")
-        verb.add_argument("--deny", action="store_true", help="deny, which counts before allow")
+        verb.add_argument("--prefixed", action="store_true", help="treat the resource names as prefixes")
         verb.add_argument(
-            "--host", default="*", metavar="IP", help="only for clients at this address or in this range"
+            "--deny", action="store_true", help="deny instead of allow; a deny overrides any allow"
+        )
+        verb.add_argument(
+            "--host",
+            default="*",
+            metavar="IP",
+            help="apply the ACL only to clients at this IP address or in this range",
         )
 
 

@@ -44,38 +44,63 @@ def fill(parser: CommandParser) -> None:
     examples = (
         "  odradek backup create /mnt/backups/orders --keep 14\n  odradek backup create s3://backups/orders"
     )
-    verb = verbs.add("create", create, "copy what is new in the cluster", examples=examples, output=True)
+    verb = verbs.add(
+        "create",
+        create,
+        "back up the cluster, copying only records that earlier backups lack",
+        examples=examples,
+        output=True,
+    )
     _add_location(verb)
     verb.add_argument(
-        "--full", action="store_true", help="write all records again, and rely on no earlier file"
+        "--full", action="store_true", help="copy all records instead of reusing earlier backups"
     )
     verb.add_argument(
-        "--keep", type=argument(positive), metavar="N", help="then delete all but N backups of this cluster"
+        "--keep",
+        type=argument(positive),
+        metavar="N",
+        help="afterwards, keep only the newest N backups of this cluster",
     )
     _add_location(verbs.add("list", list_backups, "list the backups of a location", output=True))
-    verb = verbs.add("prune", prune, "delete old backups, and the files that no other needs")
+    verb = verbs.add("prune", prune, "delete old backups, and the files that no remaining backup needs")
     _add_location(verb)
-    verb.add_argument("--keep", type=argument(positive), metavar="N", required=True, help="how many stay")
+    verb.add_argument(
+        "--keep", type=argument(positive), metavar="N", required=True, help="keep the newest N backups"
+    )
     verb = verbs.add("verify", verify, "read backups, and compare all their checksums")
     _add_location(verb)
-    verb.add_argument("--backup", metavar="ID", help="only this one")
+    verb.add_argument("--backup", metavar="ID", help="verify only this backup")
     examples = "  odradek backup restore /mnt/backups/orders --until 2026-01-31T08:00:00Z"
     examples += "\n  odradek backup restore /mnt/backups/orders --topic orders --as orders-restored"
-    _fill_restore(verbs.add("restore", restore, "fill a cluster from a backup", examples=examples))
+    _fill_restore(verbs.add("restore", restore, "restore a backup into a running cluster", examples=examples))
 
 
 def _fill_restore(verb: CommandParser) -> None:
     _add_location(verb)
-    verb.add_argument("--backup", metavar="ID", help="default: the newest, or the first one after --until")
-    verb.add_argument("--until", type=argument(_time_ms), metavar="TIME", help="leave out later records")
+    verb.add_argument(
+        "--backup",
+        metavar="ID",
+        help="the backup to restore; default: the newest, or the first one after --until",
+    )
+    verb.add_argument(
+        "--until",
+        type=argument(_time_ms),
+        metavar="TIME",
+        help="restore to this point in time, leaving out later records",
+    )
     verb.add_argument(
         "--topic",
         action="append",
         default=[],
         metavar="NAME",
-        help="only this topic, with its groups and queues",
+        help="restore only this topic, with its groups and queues; repeatable",
     )
-    verb.add_argument("--as", dest="new_name", metavar="NAME", help="another name for the one --topic")
+    verb.add_argument(
+        "--as",
+        dest="new_name",
+        metavar="NAME",
+        help="restore the topic under this name; needs exactly one --topic",
+    )
     verb.add_argument(
         "--skip-group", action="append", default=[], metavar="NAME", help="leave out this group or queue"
     )
@@ -83,17 +108,22 @@ def _fill_restore(verb: CommandParser) -> None:
     verb.add_argument(
         "--keep-expired",
         action="store_true",
-        help="lift the retention and ttls that would remove records at once",
+        help="remove the retention limits and TTLs that would immediately delete restored records",
     )
     verb.add_argument(
         "--replicas",
         "--replication-factor",
         type=argument(positive),
         metavar="N",
-        help="of every topic; default: as many as it had, if the cluster has room",
+        help="replicas per partition; default: as in the backup, if there are enough nodes",
     )
     verb.add_argument(
-        "-c", "--config", action="append", default=[], metavar="KEY=VALUE", help="a setting for every topic"
+        "-c",
+        "--config",
+        action="append",
+        default=[],
+        metavar="KEY=VALUE",
+        help="a setting for every restored topic",
     )
     verb.add_argument("-y", "--yes", action="store_true", help="do not ask whether to keep expired records")
     verb.add_argument(
@@ -103,7 +133,7 @@ def _fill_restore(verb: CommandParser) -> None:
 
 def _add_location(verb: CommandParser) -> None:
     completes(
-        verb.add_argument("location", metavar="LOCATION", help="a folder, or s3://BUCKET/PREFIX"), "file"
+        verb.add_argument("location", metavar="LOCATION", help="a directory, or s3://BUCKET/PREFIX"), "file"
     )
 
 

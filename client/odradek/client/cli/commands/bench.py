@@ -44,7 +44,7 @@ def fill(parser: CommandParser) -> None:
         "  odradek bench produce load -n 5000000 --list 1000          with send_many\n"
         "  odradek bench produce load --rate 1000 --duration 30s      latency at a given load",
     )
-    completes(produce.add_argument("topic", metavar="TOPIC"), "topic")
+    completes(produce.add_argument("topic", metavar="TOPIC", help="the topic for the test records"), "topic")
     produce.add_argument(
         "-n", "--num", type=int, default=100_000, metavar="N", help="how many records; default: 100000"
     )
@@ -66,8 +66,19 @@ def fill(parser: CommandParser) -> None:
     produce.add_argument(
         "--list", type=int, metavar="N", help="send lists of N records; default: each record by itself"
     )
-    produce.add_argument("-z", "--compression", choices=COMPRESSIONS, default="none")
-    produce.add_argument("--acks", choices=("all", "leader"), default="all")
+    produce.add_argument(
+        "-z",
+        "--compression",
+        choices=COMPRESSIONS,
+        default="none",
+        help="compression of the batches; default: none",
+    )
+    produce.add_argument(
+        "--acks",
+        choices=("all", "leader"),
+        default="all",
+        help="wait for all in-sync replicas (default), or only for the leader",
+    )
     produce.add_argument(
         "--linger",
         metavar="DURATION",
@@ -82,7 +93,7 @@ def fill(parser: CommandParser) -> None:
         help="size of a full batch; default: 512KiB",
     )
     consume = verbs.add("consume", _consume, "read records, and measure how fast they arrive", output=True)
-    completes(consume.add_argument("topic", metavar="TOPIC"), "topic")
+    completes(consume.add_argument("topic", metavar="TOPIC", help="the topic for the test records"), "topic")
     consume.add_argument("-n", "--num", type=int, metavar="N", help="how many records; default: all")
     consume.add_argument("--duration", metavar="DURATION", type=period_ms, help="stop after this time")
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.partitions import parse_move, parse_topic_partitions
@@ -33,26 +33,54 @@ if TYPE_CHECKING:
     from odradek.client.descriptions import Cluster, NodeStatus, PartitionOutcome
     from odradek.client.records import TopicPartition
 
+_DETAILS: Final = {
+    "health": """\
+With `-o json`, the output includes these keys:
+
+  healthy                 all nodes are up, and all quorums and partitions are fully in sync
+  nodes_down              brokers that missed their heartbeats, and unreachable controllers
+  controllers_lagging     voters that are behind on the metadata or a coordinator shard
+  quorums_without_leader  "metadata", or coordinator shards such as "shard 3"
+  any_node_may_stop       you can safely stop any one node
+  nodes_that_may_stop     you can safely stop one of these nodes
+  without                 the result of --without, and what would fail if the node stopped
+
+A broker that has just crashed can count as running for up to broker.session.timeout.ms.""",
+    "reassign": """\
+In a terminal, the command asks before it reduces a partition's replicas or leaves fewer than
+min.insync.replicas. Without a terminal, it only warns. If a node that is down blocks a move, --wait
+names the node and keeps waiting.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
     leaf(parser, _info, output=True)
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     verbs._subparsers.required = False
-    verbs.add("info", _info, "the cluster, its nodes and their releases; the default", output=True)
+    verbs.add(
+        "info", _info, "show the cluster, its nodes and their versions (the default command)", output=True
+    )
     health = verbs.add(
         "health",
         _health,
-        "whether all nodes and partitions are healthy, and which nodes may stop; exit code 1 if not healthy",
+        "check all nodes and partitions, and show which nodes can safely stop; exit with 1 if unhealthy",
         output=True,
         examples="  odradek cluster health\n  odradek cluster health --without 2 && systemctl restart odradek",
     )
     without = health.add_argument(
-        "--without", type=int, metavar="NODE", help="exit code 0 only if the cluster works without this node"
+        "--without", type=int, metavar="NODE", help="exit with 0 only if this node can safely stop"
     )
     completes(without, "node")
-    verbs.add("brokers", _brokers, "the brokers, their releases and addresses", output=True)
-    partitions = verbs.add("partitions", _partitions, "partitions, their leaders and replicas", output=True)
-    completes(partitions.add_argument("topics", nargs="*", metavar="TOPIC", help="default: all"), "topic")
+    verbs.add("brokers", _brokers, "list the brokers with their versions and addresses", output=True)
+    partitions = verbs.add(
+        "partitions", _partitions, "list partitions with their leaders and replicas", output=True
+    )
+    completes(
+        partitions.add_argument(
+            "topics", nargs="*", metavar="TOPIC", help="the topics to show; default: all"
+        ),
+        "topic",
+    )
     partitions.add_argument(
         "--unhealthy",
         action="store_true",
@@ -60,10 +88,32 @@ def fill(parser: CommandParser) -> None:
     )
     add_cluster_verbs(verbs)
     _fill_reassign(verbs)
+    _fill_elect_leaders(verbs)
+    logdirs = verbs.add(
+        "logdirs", _logdirs, "show the nodes' data directories and largest partitions", output=True
+    )
+    completes(
+        logdirs.add_argument(
+            "nodes", nargs="*", type=int, metavar="NODE", help="ids of nodes; default: all live nodes"
+        ),
+        "node",
+    )
+    logdirs.add_argument("--partitions", action="store_true", help="show every partition")
+    verbs.add("quorum", _quorum, "show the state of the controllers that replicate the metadata", output=True)
+    unregister = verbs.add(
+        "unregister", _unregister, "remove a node that is permanently down and has no replicas"
+    )
+    completes(unregister.add_argument("node", type=int, metavar="NODE", help="the node's id"), "node")
+    verbs.add_filled(
+        "features", "list and raise the feature levels, after an upgrade of all nodes", features.fill
+    )
+
+
+def _fill_elect_leaders(verbs: Verbs) -> None:
     elect = verbs.add(
         "elect-leaders",
         _elect_leaders,
-        "elect the preferred replicas as leaders",
+        "make each partition's first (preferred) replica its leader",
         output=True,
         examples="  odradek cluster elect-leaders\n  odradek cluster elect-leaders orders/0,2 --unclean",
     )
@@ -73,7 +123,7 @@ def fill(parser: CommandParser) -> None:
             nargs="*",
             metavar="TOPIC[/0,2]",
             type=argument(parse_topic_partitions),
-            help="default: all",
+            help="the topics or partitions; default: all",
         ),
         "topic",
     )
@@ -82,22 +132,6 @@ def fill(parser: CommandParser) -> None:
         help="elect any live replica for partitions without a leader: records that it lacks are LOST",
     )  # fmt: skip
     add_yes(elect)
-    logdirs = verbs.add(
-        "logdirs", _logdirs, "the log directories of nodes, and the largest partitions", output=True
-    )
-    completes(
-        logdirs.add_argument("nodes", nargs="*", type=int, metavar="NODE", help="default: all live nodes"),
-        "node",
-    )
-    logdirs.add_argument("--partitions", action="store_true", help="show every partition")
-    verbs.add("quorum", _quorum, "the Raft group that holds the metadata", output=True)
-    unregister = verbs.add(
-        "unregister", _unregister, "remove a node that is down for good, and has no replicas"
-    )
-    completes(unregister.add_argument("node", type=int, metavar="NODE"), "node")
-    verbs.add_filled(
-        "features", "list and raise the feature levels, after an upgrade of all nodes", features.fill
-    )
 
 
 def _fill_reassign(verbs: Verbs) -> None:
@@ -111,7 +145,14 @@ def _fill_reassign(verbs: Verbs) -> None:
         "  odradek cluster reassign --cancel orders/0",
     )
     completes(
-        reassign.add_argument("moves", nargs="*", metavar="TOPIC/0:1,2,3", type=argument(parse_move)), "topic"
+        reassign.add_argument(
+            "moves",
+            nargs="*",
+            metavar="TOPIC/0:1,2,3",
+            type=argument(parse_move),
+            help="a partition and the ids of the nodes that should store it, the preferred leader first",
+        ),
+        "topic",
     )
     reassign.add_argument(
         "--cancel", metavar="TOPIC[/0]", type=argument(parse_topic_partitions), action="append", default=[],

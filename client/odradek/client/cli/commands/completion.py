@@ -85,8 +85,10 @@ def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
     for shell in SCRIPTS:
         verbs.add(shell, _script, f"print the script for {shell}").set_defaults(shell=shell)
-    words = verbs.add("words", _words, "print completions of the last word")
-    words.add_argument("words", nargs=argparse.REMAINDER, metavar="-- WORD")
+    words = verbs.add("words", _words, "print completions of the last word (used by the scripts)")
+    words.add_argument(
+        "words", nargs=argparse.REMAINDER, metavar="-- WORD", help="the command line typed so far"
+    )
 
 
 def _script(options: argparse.Namespace) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.setting_values import parse_settings
@@ -34,9 +34,16 @@ _EXAMPLES = """\
 _RESOURCES = "topic:NAME, group:ID, node:ID, loggers:NODE, client-metrics:NAME or cluster"
 _OF_LISTENER = re.compile(r"^listener\.name\.[^.]+\.([^.]+\.(?=sasl\.|connections\.))?")
 
+_DETAILS: Final = {
+    "set": """\
+Durations accept the units ms, s, min, h, d and w. Sizes accept KiB, MiB, GiB and TiB, or kB, MB, GB
+and TB for powers of 1000. Ambiguous values are rejected, such as a retention of 6m, which could
+mean minutes or months.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     listing = verbs.add(
         "list", _list, "list settings with their values and sources", output=True, examples=_EXAMPLES
     )
@@ -47,14 +54,16 @@ def fill(parser: CommandParser) -> None:
     listing.add_argument("--docs", action="store_true", help="explain each setting")
     get = verbs.add("get", _get, "print the values of settings", output=True)
     _resource(get)
-    get.add_argument("names", nargs="+", metavar="NAME")
+    get.add_argument("names", nargs="+", metavar="NAME", help="names of settings")
     change = verbs.add("set", _set, "change settings: all of them, or none if one is rejected")
     _resource(change)
-    change.add_argument("settings", nargs="+", metavar="NAME=VALUE")
+    change.add_argument(
+        "settings", nargs="+", metavar="NAME=VALUE", help="the settings with their new values"
+    )
     change.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
     delete = verbs.add("delete", _delete, "reset settings to their defaults")
     _resource(delete)
-    delete.add_argument("names", nargs="+", metavar="NAME")
+    delete.add_argument("names", nargs="+", metavar="NAME", help="names of settings")
     delete.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
 
 
@@ -64,7 +73,7 @@ def _resource(parser: CommandParser) -> None:
             "resource",
             metavar="RESOURCE",
             type=argument(parse_resource),
-            help=_RESOURCES,
+            help=f"the owner of the settings: {_RESOURCES}",
         ),
         "resource",
     )

@@ -44,15 +44,31 @@ _EXAMPLES = r"""  odradek consume orders -e                                all r
   odradek consume orders -o @-1h --pretty                  since an hour ago
   odradek consume orders --decode                          Avro, Protobuf and JSON Schema as JSON
   odradek consume orders payments -g billing               in a group, from its committed offsets
-format (-f): %t topic %p partition %o offset %k key %s value %T timestamp in ms %h headers
-  %K %S length of key and value (-1: none), %R that of the value as 4 bytes, %%; \n \t \xHH; or json"""
+
+The format (-f) is json, or a pattern with these placeholders:
+  %k %s       key, value
+  %t %p %o    topic, partition, offset
+  %T          timestamp in ms since 1970
+  %h          headers, as name=value,name=value; a missing value is NULL, and a comma is \x2c
+  %K %S       length in bytes of the key or value, or -1 if it is missing
+  %R          length of the value as 4 bytes, big-endian
+  %% \n \t    percent sign, newline, tab; \xHH is any byte
+
+With -e, the command stops at the offsets where the partitions ended when it started. It fails if a
+partition sends nothing for 30 seconds before then.
+
+With -g in a pipeline, the command commits only records that the next program has read from the
+pipe."""
 
 
 def fill(parser: CommandParser) -> None:
     leaf(parser, _run, examples=_EXAMPLES)
-    completes(parser.add_argument("topics", nargs="+", metavar="TOPIC"), "topic")
+    completes(parser.add_argument("topics", nargs="+", metavar="TOPIC", help="the topics to read"), "topic")
     parser.add_argument(
-        "-r", "--regex", action="store_true", help="TOPIC is a regular expression that matches whole names"
+        "-r",
+        "--regex",
+        action="store_true",
+        help="treat TOPIC as a regular expression that must match whole names",
     )
     completes(
         parser.add_argument(
@@ -65,8 +81,9 @@ def fill(parser: CommandParser) -> None:
     )
     parser.add_argument(
         "-o", "--offset", metavar="POSITION", default="start",
-        help="start (default), end, an offset N, +N (after the start), -N (before the end), or @TIME: "
-        f"{TIMES}. With -g: start or end, for partitions without a committed offset",
+        help="where to begin: start (default), end, an offset N, +N (after the start), -N (before the end),"
+        f" or @TIME. TIME is {TIMES}. With -g, only start and end are allowed, and they apply to partitions"
+        " without a committed offset",
     )  # fmt: skip
     parser.add_argument(
         "--from-beginning", dest="offset", action="store_const", const="start", help="the same as -o start"
@@ -81,6 +98,20 @@ def fill(parser: CommandParser) -> None:
     )
     parser.add_argument("-n", "--num", "--max-messages", type=int, metavar="N", help="stop after N records")
     parser.add_argument("-e", "--exit", action="store_true", help="stop at the current end of the topic")
+    _add_format_flags(parser)
+    parser.add_argument(
+        "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_uncommitted",
+        help="hide aborted transactions, and read no further than the oldest open transaction",
+    )  # fmt: skip
+    parser.add_argument(
+        "--group-protocol", choices=("classic", "consumer"),
+        help="the rebalance protocol for -g: classic (default) pauses all partitions, and consumer pauses only"
+        " the partitions that move",
+    )  # fmt: skip
+    parser.add_argument("--no-commit", action="store_true", help="with -g, do not save the group's position")
+
+
+def _add_format_flags(parser: CommandParser) -> None:
     parser.add_argument(
         "-f",
         "--format",
@@ -100,18 +131,13 @@ def fill(parser: CommandParser) -> None:
         help="print keys and values that have a schema in the registry as JSON",
     )
     parser.add_argument(
-        "--decode-only", dest="decode", nargs=1, choices=("key", "value"), help="the same for one of them"
+        "--decode-only",
+        dest="decode",
+        nargs=1,
+        choices=("key", "value"),
+        help="decode only the key or only the value",
     )
     add_registry_option(parser)
-    parser.add_argument(
-        "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_uncommitted",
-        help="no records of aborted transactions; a partition ends before its oldest open transaction",
-    )  # fmt: skip
-    parser.add_argument(
-        "--group-protocol", choices=("classic", "consumer"),
-        help="with -g: classic (default), or consumer, in which a rebalance stops only the partitions that move",
-    )  # fmt: skip
-    parser.add_argument("--no-commit", action="store_true", help="with -g: do not commit")
 
 
 def printer_of(template: str) -> RecordPrinter:

@@ -37,7 +37,15 @@ _EXAMPLES = """\
   odradek doctor
   odradek doctor --watch 30s -g billing                  watch one group for longer
   odradek doctor --data /var/lib/odradek -o json         also measure a disk of this machine
-doctor exits with 0 without findings or with notes only, 5 if the worst finding is a warning, and 1 if it is critical"""
+
+The command checks nodes, controllers, advertised addresses, partitions, groups, queues, disks,
+clocks and security settings. It detects the conditions of all the bundled Prometheus alerts, and
+warns about topics that cannot survive the loss of a node.
+
+At most 200 groups are examined, starting with groups that are rebalancing or have the most lag. Use
+--group to choose others.
+
+The exit code is 1 if a finding is critical, 5 if the worst finding is a warning, and otherwise 0."""
 
 
 def fill(parser: CommandParser) -> None:
@@ -57,9 +65,7 @@ def fill(parser: CommandParser) -> None:
         ),
         "group",
     )
-    parser.add_argument(
-        "--data", metavar="DIR", help="also measure the fsync time of this directory of this machine"
-    )
+    parser.add_argument("--data", metavar="DIR", help="also measure fsync latency in this local directory")
 
 
 async def _doctor(options: argparse.Namespace) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.partitions import parse_topic_partitions
@@ -47,8 +47,26 @@ def _snake_case(name: str) -> str:
     return re.sub("(?<=[a-z])(?=[A-Z])", "_", name).lower()
 
 
+_DETAILS: Final = {
+    "describe": """\
+The tables include these columns:
+
+  LAG       the number of records after the committed offset
+  BEHIND    the age of the first unread record, or - if the age is unknown (lag_ms in JSON)
+  TARGET    the partitions that a member will have after the rebalance, or "reached"
+  PROTOCOL  whether a member still uses the classic protocol
+
+The total lag says "or less" if it includes partitions without a committed offset. The total
+excludes topics that no member subscribes to any more. In a Kafka Streams group, 0_3 is the task of
+subtopology 0 that reads partition 3.
+
+Describing a consumer, share or streams group needs the Describe permission on all its topics. To
+see the messages of a queue (share group), use `odradek queue describe`.""",
+}
+
+
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     listing = verbs.add("list", _list, "list groups", output=True)
     for flag, names, which in ("--state", STATES, "in this state"), ("--type", TYPES, "of this type"):
         text = f"only groups {which}; repeatable"
@@ -68,12 +86,13 @@ def fill(parser: CommandParser) -> None:
         "  odradek group seek billing --to @2026-01-31T08:00:00Z\n"
         "  odradek group seek billing --to-group billing-old",
     )
-    completes(seek.add_argument("group", metavar="GROUP"), "group")
+    completes(seek.add_argument("group", metavar="GROUP", help="the group's name"), "group")
     target = seek.add_mutually_exclusive_group(required=True)
     target.add_argument(
         "--to",
         metavar="POSITION",
-        help=f"start, end, an offset N, +N (after the start), -N (before the end), or @TIME: {TIMES}",
+        help="the new position: start, end, an offset N, +N (after the start), -N (before the end),"
+        f" or @TIME. TIME is {TIMES}",
     )
     completes(
         target.add_argument("--to-group", metavar="GROUP", help="copy the committed offsets of this group"),
@@ -82,7 +101,7 @@ def fill(parser: CommandParser) -> None:
     completes(
         seek.add_argument(
             "-t", "--topic", metavar="TOPIC[/0,2]", type=argument(parse_topic_partitions), action="append", default=[],
-            help="repeatable; default: partitions with a committed offset",
+            help="the topic or partitions to change; repeatable; default: all that have a committed offset",
         ),
         "topic",
     )  # fmt: skip
@@ -98,24 +117,26 @@ def fill(parser: CommandParser) -> None:
     _groups(delete)
     add_yes(delete)
     forget = verbs.add("offset-delete", _offset_delete, "delete committed offsets of a group")
-    completes(forget.add_argument("group", metavar="GROUP"), "group")
+    completes(forget.add_argument("group", metavar="GROUP", help="the group's name"), "group")
     completes(
         forget.add_argument(
             "-t", "--topic", metavar="TOPIC[/0,2]", type=argument(parse_topic_partitions), action="append",
-            required=True, help="repeatable",
+            required=True, help="the topic or partitions whose offsets to delete; repeatable",
         ),
         "topic",
     )  # fmt: skip
     add_yes(forget)
     remove = verbs.add("remove-member", _remove_member, "remove a member from a group")
-    completes(remove.add_argument("group", metavar="GROUP"), "group")
+    completes(remove.add_argument("group", metavar="GROUP", help="the group's name"), "group")
     who = remove.add_mutually_exclusive_group(required=True)
-    who.add_argument("--member", metavar="ID", default="", help="its member id")
-    who.add_argument("--instance", metavar="ID", default="", help="its instance id")
+    who.add_argument("--member", metavar="ID", default="", help="the member id, as `group describe` shows it")
+    who.add_argument(
+        "--instance", metavar="ID", default="", help="the member's instance id (group.instance.id)"
+    )
 
 
 def _groups(parser: CommandParser) -> None:
-    completes(parser.add_argument("groups", nargs="+", metavar="GROUP"), "group")
+    completes(parser.add_argument("groups", nargs="+", metavar="GROUP", help="names of groups"), "group")
 
 
 async def _list(options: argparse.Namespace) -> int:

@@ -50,33 +50,48 @@ _EXAMPLES = r"""  echo hello | odradek produce greetings
   odradek consume orders -e --committed -f json | odradek produce copy -f json
   odradek produce users -k 42 --tombstone
   echo remind | odradek produce mails --delay 1h --priority 7
-format (-f): %t topic %p partition %k key %s value %T timestamp, as for -T %h headers name=value,...
-  %K %S length of the key or value that follows, %R that of the value as 4 bytes; \n \t \xHH
-  json: lines as `odradek consume -f json` writes them; their topics are used if TOPIC is -
-  csv: a header row, and then a record for each row"""
+
+The format (-f) is json, csv, or a pattern with these placeholders:
+  %k %s    key, value
+  %t %p    topic, partition
+  %T       timestamp, in any form that -T accepts
+  %h       headers, as name=value,name=value
+  %K %S    length in bytes of the key or value that follows
+  %R       length of the value as 4 bytes, big-endian
+  \n \t    newline, tab; \xHH is any byte
+
+With `-f json`, each line is an object as `odradek consume -f json` or `kcat -J` prints it. Only the
+field `value` is required. If the topic is new, it grows to include the partitions that the lines
+name. If an existing topic lacks a partition, the command warns and places those records by key.
+
+With `-f csv`, quoting follows RFC 4180. Empty rows and repeated header rows are skipped. CSV files
+are validated before the first record is written, but standard input is written up to the first bad
+row.
+
+Input can be UTF-8, or UTF-16 with a byte-order mark. Lines can end in LF or CRLF.
+
+Without -p or --partitioner, --tombstone searches the topic for up to 10 seconds, and writes to
+every partition that contains the key. If the search is denied or times out, the command warns and
+uses the default hash. It exits with 5 if the search timed out before it found the key."""
 
 
 def fill(parser: CommandParser) -> None:
     leaf(parser, _produce, examples=_EXAMPLES)
     completes(
         parser.add_argument(
-            "topic", metavar="TOPIC", help="or - if the input names the topic of each record (%%t or json)"
+            "topic",
+            metavar="TOPIC",
+            help="the topic to write to, or - if the input names each record's topic (%%t or json)",
         ),
         "topic",
     )
     completes(
-        parser.add_argument("files", nargs="*", default=[], metavar="FILE", help="default: stdin"), "file"
+        parser.add_argument(
+            "files", nargs="*", default=[], metavar="FILE", help="the input files; default: stdin"
+        ),
+        "file",
     )
-    parser.add_argument("-k", "--key", metavar="KEY", help="the key of every record")
-    parser.add_argument(
-        "-K",
-        "--key-delimiter",
-        metavar="TEXT",
-        type=argument(unescape),
-        help="each line is a key, this text, and a value",
-    )
-    # As in kcat, -K= makes "=" the key delimiter. argparse alone would read it as -K with an empty value.
-    parser.add_argument("-K=", dest="key_delimiter", action="store_const", const=b"=", help=argparse.SUPPRESS)
+    _add_key_flags(parser)
     parser.add_argument(
         "-H", "--header", metavar="NAME=VALUE", type=argument(parse_header), action="append", default=[],
         help="add a header to every record; repeatable",
@@ -87,9 +102,16 @@ def fill(parser: CommandParser) -> None:
     _add_partition_flags(parser)
     parser.add_argument(
         "-T", "--timestamp", type=argument(parse_timestamp), metavar="TIME",
-        help=f"the timestamp of every record: {TIMES} (ms if below 1000000000); -1: none; default: now",
+        help=f"the timestamp of every record: {TIMES}. Numbers below 1000000000 are ms, and -1 means"
+        " no timestamp; default: now",
     )  # fmt: skip
-    parser.add_argument("-z", "--compression", choices=COMPRESSIONS, default="none", help="default: none")
+    parser.add_argument(
+        "-z",
+        "--compression",
+        choices=COMPRESSIONS,
+        default="none",
+        help="compression of the batches; default: none",
+    )
     parser.add_argument(
         "--acks",
         choices=("all", "leader"),
@@ -99,7 +121,7 @@ def fill(parser: CommandParser) -> None:
     parser.add_argument(
         "--tombstone",
         action="store_true",
-        help="write the key of -k without a value, to each partition that has it",
+        help="delete the key given by -k from a compacted topic, by writing it without a value",
     )
     parser.add_argument(
         "--empty-is-tombstone", action="store_true", help="write records with an empty value as tombstones"
@@ -120,63 +142,102 @@ def fill(parser: CommandParser) -> None:
     _add_queue_flags(parser)
 
 
+def _add_key_flags(parser: CommandParser) -> None:
+    parser.add_argument("-k", "--key", metavar="KEY", help="the key of every record")
+    parser.add_argument(
+        "-K",
+        "--key-delimiter",
+        metavar="TEXT",
+        type=argument(unescape),
+        help="split each line into key and value at the first TEXT; a line without TEXT has no key",
+    )
+    # As in kcat, -K= makes "=" the key delimiter. argparse alone would read it as -K with an empty value.
+    parser.add_argument("-K=", dest="key_delimiter", action="store_const", const=b"=", help=argparse.SUPPRESS)
+
+
 def _add_partition_flags(parser: CommandParser) -> None:
     add = parser.add_mutually_exclusive_group().add_argument
-    add("-p", "--partition", type=int, metavar="N", help="of every record; default: chosen by the key")
+    add(
+        "-p",
+        "--partition",
+        type=int,
+        metavar="N",
+        help="write every record to this partition; default: chosen by the key",
+    )
     add(
         "--partitioner", choices=("murmur2", "crc32", "fnv1a"),
-        help="the hash of keys: that of Java's client (default), of librdkafka and kcat, or of sarama",
+        help="the hash that maps keys to partitions: murmur2 (default, as in Kafka's Java client), crc32"
+        " (librdkafka, kcat) or fnv1a (sarama)",
     )  # fmt: skip
 
 
 def _add_csv_flags(parser: CommandParser) -> None:
     add = parser.add_argument_group(
-        "with -f csv (a COLUMN is a name of the header row, or a number from 1)"
+        "options for -f csv (a COLUMN is a column's name, or its number starting at 1)"
     ).add_argument
-    add("--key-column", metavar="COLUMN", help="default: no key")
-    add("--value-column", metavar="COLUMN", help="default: the whole row as a JSON object")
+    add("--key-column", metavar="COLUMN", help="the column that becomes the key; default: no key")
+    add(
+        "--value-column",
+        metavar="COLUMN",
+        help="the column that becomes the value; default: the whole row as a JSON object",
+    )
     add(
         "--header-column",
         metavar="COLUMN",
         action="append",
         default=[],
-        help="add it as a header; repeatable",
+        help="a column that becomes a header; repeatable",
     )
-    add("--timestamp-column", metavar="COLUMN", help="a time as for -T; default: now")
-    add("--no-header", action="store_true", help="the first row is a record too, and rows become JSON arrays")
+    add(
+        "--timestamp-column",
+        metavar="COLUMN",
+        help="the column with the timestamp, from which retention counts; default: now",
+    )
+    add("--no-header", action="store_true", help="the file has no header row; each row becomes a JSON array")
     add(
         "--delimiter", metavar="CHARACTER", type=argument(_delimiter),
-        help="default: the comma, semicolon, tab or | that the first rows have",
+        help="the column separator; default: detect a comma, semicolon, tab or vertical bar",
     )  # fmt: skip
     add(
         "--encoding", metavar="NAME", type=argument(_encoding),
-        help="such as cp1252; default: UTF-8, or what a byte-order mark says",
+        help="the file's encoding, such as cp1252; default: UTF-8, or as its byte-order mark says",
     )  # fmt: skip
 
 
 def _add_queue_flags(parser: CommandParser) -> None:
-    queue = parser.add_argument_group("for every record of a queue topic")
+    queue = parser.add_argument_group("options for topics that have a queue")
     due = queue.add_mutually_exclusive_group()
     due.add_argument(
         "--delay",
         metavar="DURATION",
         type=argument(parse_duration_with_unit_ms),
-        help="deliver it after this time, such as 90s or 1h",
+        help="deliver each message after this delay, such as 90s or 1h",
     )
     due.add_argument(
         "--deliver-at", metavar="TIME", type=argument(lambda text: parse_time_ms(text, int(time.time() * 1000))),
-        help="deliver it at this time, such as 2026-01-31T08:00:00Z",
+        help="deliver each message at this time, such as 2026-01-31T08:00:00Z",
     )  # fmt: skip
     queue.add_argument(
         "--ttl",
         metavar="DURATION",
         type=argument(parse_duration_with_unit_ms),
-        help="it expires this long after it is due",
+        help="expire a message that no worker has received this long after it became due",
     )
-    queue.add_argument("--priority", metavar="N", type=int, help="0 to 7, higher first; default: 4")
-    queue.add_argument("--tenant", metavar="NAME", help="the backlog of one tenant does not delay the others")
     queue.add_argument(
-        "--route", metavar="WORDS", help="what the bindings of a queue match, such as order.paid"
+        "--priority",
+        metavar="N",
+        type=int,
+        help="the priority, 0 to 7; higher priorities are delivered first; default: 4",
+    )
+    queue.add_argument(
+        "--tenant",
+        metavar="NAME",
+        help="the customer that the messages belong to; the queue serves tenants in turn",
+    )
+    queue.add_argument(
+        "--route",
+        metavar="WORDS",
+        help="the routing key, such as order.paid, which queues match against their bindings",
     )
 
 

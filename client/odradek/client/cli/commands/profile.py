@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
-from typing import Any
+from typing import Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
@@ -36,21 +36,28 @@ from odradek.common import text_files
 
 _COLUMNS = ("name", "in_use", "servers", "client_id")
 
+_DETAILS: Final = {
+    "create": """\
+Profiles are stored in ~/.config/odradek/profiles.toml, or in the file that ODRADEK_CONFIG names.
+Security settings from variables such as ODRADEK_PASSWORD are saved too. A file that contains a
+secret is readable only by its owner.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     create = verbs.add(
         "create",
         _create,
-        "save the addresses of a cluster and the security settings under a name, and use them",
+        "save addresses and security settings as a profile, and make it the current profile",
         examples="  odradek profile create staging --servers staging-1:50051,staging-2:50051",
     )
-    create.add_argument("name", metavar="NAME")
+    create.add_argument("name", metavar="NAME", help="the profile's name")
     create.add_argument(
         "--servers",
         metavar="HOST:PORT,...",
         type=argument(parse_servers),
-        help="gRPC addresses; default: those of -s",
+        help="the nodes' gRPC addresses; default: the value of -s",
     )
     create.add_argument(
         "--client-id",
@@ -60,16 +67,16 @@ def fill(parser: CommandParser) -> None:
     create.add_argument("--no-use", action="store_true", help="do not change the current profile")
     create.add_argument("--force", action="store_true", help="replace a profile of the same name")
     use = verbs.add("use", _use, "make a profile the current one")
-    completes(use.add_argument("name", metavar="NAME"), "profile")
+    completes(use.add_argument("name", metavar="NAME", help="the profile's name"), "profile")
     verbs.add("list", _list, "list the profiles", output=True)
     shown = verbs.add(
-        "show", _show, "show a profile, or without a name the addresses that commands use", output=True
+        "show", _show, "show a profile; without NAME, show the addresses that commands use now", output=True
     )
-    completes(shown.add_argument("name", nargs="?", metavar="NAME"), "profile")
+    completes(shown.add_argument("name", nargs="?", metavar="NAME", help="the profile's name"), "profile")
     delete = verbs.add("delete", _delete, "delete a profile")
-    completes(delete.add_argument("name", metavar="NAME"), "profile")
+    completes(delete.add_argument("name", metavar="NAME", help="the profile's name"), "profile")
     add_yes(delete)
-    verbs.add("edit", _edit, "open the file in $VISUAL or $EDITOR, and check it afterwards")
+    verbs.add("edit", _edit, "open the profiles file in $VISUAL or $EDITOR, and validate it afterwards")
 
 
 def _create(options: argparse.Namespace) -> int:

@@ -43,9 +43,33 @@ _PEEKED_STATES: Final = {
     "dead": "that are dead, each with its reason",
 }
 
+_DETAILS: Final = {
+    "create": """\
+For a new queue, the command also creates the topic and the dead-letter topic. For an existing
+queue, a different --topic adds that topic to the queue. Durations need a unit.
+
+You can change the settings of an AMQP queue here, but not its topic, bindings or dead-letter topic.""",
+    "describe": """\
+The command exits with 5 if the counts are incomplete. This happens when a partition's leader does
+not respond, or when you may not describe any of the queue's topics. For an AMQP queue, the output
+also shows the AMQP name, flags, arguments and bindings.""",
+    "purge": """\
+The records stay in the topic, so other queues and consumers still receive them.""",
+    "redrive": """\
+If messages stay dead for a reason other than --limit, the command explains why. It then exits with
+5, or with 1 if it retried no message.""",
+    "delete": """\
+The queue's settings are deleted, and its topics remain.
+
+An AMQP queue is different: its topic, messages and bindings are deleted too, and its consumers are
+cancelled. This needs the Delete permission on the topic.""",
+    "exchanges": """\
+Built-in exchanges, such as amq.topic, are listed only if they have bindings.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     verbs.add("list", _list, "list queues with their numbers of messages", output=True)
     _fill_create(verbs)
     _fill_bind(verbs)
@@ -55,7 +79,7 @@ def fill(parser: CommandParser) -> None:
     peek = verbs.add(
         "peek",
         _peek,
-        "show the ready messages of a queue, or those in another state, and leave them there",
+        "show a queue's messages without taking them; by default the ready messages",
         examples="  odradek queue peek mails\n  odradek queue peek mails --dead --full -n 1",
         output=True,
     )
@@ -63,12 +87,19 @@ def fill(parser: CommandParser) -> None:
     states = peek.add_mutually_exclusive_group()
     for state, which in _PEEKED_STATES.items():
         flag = f"--{state.replace('_', '-')}"
-        states.add_argument(flag, dest="state", action="store_const", const=state, help=f"those {which}")
+        states.add_argument(
+            flag, dest="state", action="store_const", const=state, help=f"show messages {which}"
+        )
     peek.add_argument(
-        "-n", "--limit", type=_up_to(1000), default=10, metavar="N", help="at most N, up to 1000; default: 10"
+        "-n",
+        "--limit",
+        type=_up_to(1000),
+        default=10,
+        metavar="N",
+        help="show at most N messages, up to 1000; default: 10",
     )
     peek.add_argument("--full", action="store_true", help="show keys, headers and whole values")
-    purge = verbs.add("purge", _purge, "drop the messages of queues that are ready, backing off or delayed")
+    purge = verbs.add("purge", _purge, "drop all waiting messages: ready, delayed, and waiting for a retry")
     _queues(purge)
     purge.add_argument("--dead", action="store_true", help="drop the dead messages instead")
     add_yes(purge)
@@ -76,13 +107,13 @@ def fill(parser: CommandParser) -> None:
     redrive = verbs.add(
         "redrive",
         _redrive,
-        "make the dead messages of a queue ready again, in this queue only",
+        "retry the dead messages of a queue, without affecting other queues",
         examples="  odradek queue redrive mails --limit 100\n  odradek queue redrive mails mails/0@17",
     )
     _queue(redrive)
     queue_messages.add_ids(redrive, "*")
     redrive.add_argument(
-        "-n", "--limit", type=_up_to(_INT32_MAX), metavar="N", help="at most N; default: all"
+        "-n", "--limit", type=_up_to(_INT32_MAX), metavar="N", help="retry at most N messages; default: all"
     )
     redrive.add_argument(
         "--copy",
@@ -92,7 +123,7 @@ def fill(parser: CommandParser) -> None:
     delete = verbs.add(
         "delete",
         _delete,
-        "delete queues that have no workers, and leave their topics; an AMQP queue goes as a whole",
+        "delete queues that have no workers",
     )
     _queues(delete)
     add_yes(delete)
@@ -107,47 +138,39 @@ def _fill_create(verbs: Verbs) -> None:
         "  odradek queue create audit --topic events --bind 'order.#' --bind '*.failed'",
     )
     _queues(create)
-    add, duration = create.add_argument, argument(_duration_ms)
-    completes(add("-t", "--topic", help="where messages are published; default: the queue's name"), "topic")
+    add = create.add_argument
+    completes(add("-t", "--topic", help="the topic that the queue reads; default: the queue's name"), "topic")
     add(
         "--bind", metavar="PATTERN", action="append", default=[],
-        help="take only messages whose route matches; * is one word, # any number; repeatable; default: all; "
-        "it drops waiting messages that do not match, which `queue bind --replace --dry-run` counts",
+        help="receive only messages whose route matches; * matches one word and # any number of words;"
+        " repeatable. On an existing queue, this replaces the bindings and drops waiting messages that no"
+        " longer match; count them first with `queue bind --replace --dry-run`",
     )  # fmt: skip
     starts = create.add_mutually_exclusive_group()
     for flag, edge, text in (
         (
             "--from-start",
             "earliest",
-            "a new queue gets all that its topic has, also what a deleted queue has finished",
+            "start a new queue at the topic's oldest message, even if a deleted queue processed it",
         ),
-        ("--from-end", "latest", "a new queue gets only later messages, also from the topic of its own name"),
+        ("--from-end", "latest", "give a new queue only messages that are published from now on"),
     ):
         starts.add_argument(flag, dest="start", action="store_const", const=edge, help=text)
-    add("--max-deliveries", type=_up_to(32767), metavar="N", help="a message is dead after N; default: 5")
-    add(
-        "--backoff", type=duration, metavar="DURATION",
-        help="the pause before the second delivery, such as 30s; it doubles with each further one; default: 0",
-    )  # fmt: skip
-    add(
-        "--backoff-max",
-        type=duration,
-        metavar="DURATION",
-        help="the longest pause; default: 15m, or a longer --backoff",
-    )
-    add(
-        "--lock", type=duration, metavar="DURATION",
-        help="a worker loses a message that it has not answered or renewed for so long; up to 12h; default: 30s",
-    )  # fmt: skip
-    letters = create.add_mutually_exclusive_group()
-    completes(
-        letters.add_argument("--dead-letter-topic", metavar="TOPIC", help="default: dlq.QUEUE"), "topic"
-    )
-    letters.add_argument("--no-dead-letters", action="store_true", help="drop dead messages")
+    _add_retry_flags(create)
     count = _up_to(_INT32_MAX)
-    add("-p", "--partitions", type=count, metavar="N", help="of a new topic; default: num.partitions")
     add(
-        "-r", "--replicas", type=count, metavar="N", help="of new topics; default: default.replication.factor"
+        "-p",
+        "--partitions",
+        type=count,
+        metavar="N",
+        help="partitions of a new topic; default: num.partitions",
+    )
+    add(
+        "-r",
+        "--replicas",
+        type=count,
+        metavar="N",
+        help="replicas per partition of new topics; default: default.replication.factor",
     )
     for flags, owner in (("-c", "--config"), "the queue's group"), (("--topic-config",), "a new topic"):
         add(
@@ -159,27 +182,79 @@ def _fill_create(verbs: Verbs) -> None:
         )
 
 
+def _add_retry_flags(create: CommandParser) -> None:
+    add, duration = create.add_argument, argument(_duration_ms)
+    add(
+        "--max-deliveries",
+        type=_up_to(32767),
+        metavar="N",
+        help="dead-letter a message after N delivery attempts; default: 5",
+    )
+    add(
+        "--backoff", type=duration, metavar="DURATION",
+        help="the delay before the first retry, such as 30s, which doubles with each retry; default: 0",
+    )  # fmt: skip
+    add(
+        "--backoff-max",
+        type=duration,
+        metavar="DURATION",
+        help="the longest delay between retries; default: 15m, or --backoff if that is longer",
+    )
+    add(
+        "--lock", type=duration, metavar="DURATION",
+        help="redeliver a message if its worker neither finishes it nor renews its lock in this time; up to"
+        " 12h; default: 30s",
+    )  # fmt: skip
+    letters = create.add_mutually_exclusive_group()
+    completes(
+        letters.add_argument(
+            "--dead-letter-topic", metavar="TOPIC", help="the topic for dead messages; default: dlq.QUEUE"
+        ),
+        "topic",
+    )
+    letters.add_argument(
+        "--no-dead-letters", action="store_true", help="discard dead messages instead of storing them"
+    )
+
+
 def _fill_bind(verbs: Verbs) -> None:
-    bind = verbs.add("bind", _bind, "add bindings to a queue; with its first, it no longer gets all messages")
+    bind = verbs.add(
+        "bind", _bind, "add bindings to a queue, which then receives only messages with a matching route"
+    )
     bind.add_argument("--replace", action="store_true", help="remove all other bindings")
-    unbind = verbs.add("unbind", _bind, "remove bindings from a queue, but not its last one")
+    unbind = verbs.add("unbind", _bind, "remove bindings from a queue; at least one binding must remain")
     for parser, patterns in (bind, "add"), (unbind, "remove"):
         parser.set_defaults(add=[], remove=[], replace=False)
         _queue(parser)
-        parser.add_argument(patterns, nargs="+", metavar="PATTERN", help="* is one word, # any number")
-        completes(parser.add_argument("-t", "--topic", default="", help="if the queue has several"), "topic")
         parser.add_argument(
-            "--dry-run", action="store_true", help="only say how many messages it would drop and add"
+            patterns,
+            nargs="+",
+            metavar="PATTERN",
+            help="a route pattern; * matches one word and # any number of words",
+        )
+        completes(
+            parser.add_argument(
+                "-t",
+                "--topic",
+                default="",
+                help="the topic that the bindings apply to, if the queue reads several",
+            ),
+            "topic",
+        )
+        parser.add_argument(
+            "--dry-run",
+            action="store_true",
+            help="only count the messages that the queue would lose and gain",
         )
         add_yes(parser)
 
 
 def _queue(parser: CommandParser) -> None:
-    completes(parser.add_argument("queue", metavar="QUEUE"), "queue")
+    completes(parser.add_argument("queue", metavar="QUEUE", help="the queue's name"), "queue")
 
 
 def _queues(parser: CommandParser) -> None:
-    completes(parser.add_argument("queues", nargs="+", metavar="QUEUE"), "queue")
+    completes(parser.add_argument("queues", nargs="+", metavar="QUEUE", help="names of queues"), "queue")
 
 
 def _up_to(most: int) -> Callable[[str], int]:

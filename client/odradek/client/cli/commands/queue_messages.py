@@ -14,17 +14,17 @@ def add_verbs(verbs: Verbs) -> None:
         (
             "cancel",
             _cancel,
-            "take messages that are delayed, ready or backing off out of a queue, by their ids",
+            "remove waiting messages from a queue, by id",
         ),
         ("drop", _drop, "drop dead messages of a queue, by their ids"),
     ):
         parser = verbs.add(verb, run, text, examples=f"  odradek queue {verb} mails mails/0@17")
-        completes(parser.add_argument("queue", metavar="QUEUE"), "queue")
+        completes(parser.add_argument("queue", metavar="QUEUE", help="the queue's name"), "queue")
         add_ids(parser, "+")
 
 
 def add_ids(parser: CommandParser, nargs: str) -> None:
-    text = "a message as `peek` and `produce -v` show it, such as mails/0@17"
+    text = "a message id such as mails/0@17, as `queue peek` and `produce -v` show it"
     parser.add_argument("ids", nargs=nargs, default=[], type=argument(_checked), metavar="ID", help=text)
 
 

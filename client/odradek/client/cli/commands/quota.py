@@ -33,18 +33,24 @@ _EXAMPLES: Final = f"""\
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
     verbs.add("list", _list, "list quotas", output=True)
-    change = verbs.add("set", _set, "set quotas, which count for each node", examples=_EXAMPLES)
+    change = verbs.add("set", _set, "set quotas, which each node enforces separately", examples=_EXAMPLES)
     change.add_argument(
-        "values", nargs="+", type=argument(_parse), metavar="NAME=VALUE", help=", ".join(_NAMES)
+        "values",
+        nargs="+",
+        type=argument(_parse),
+        metavar="NAME=VALUE",
+        help=f"the quotas: {', '.join(_NAMES)}",
     )
     delete = verbs.add("delete", _delete, "delete quotas")
-    delete.add_argument("names", nargs="+", choices=_NAMES, metavar="NAME", help=", ".join(_NAMES))
+    delete.add_argument(
+        "names", nargs="+", choices=_NAMES, metavar="NAME", help=f"the quotas: {', '.join(_NAMES)}"
+    )
     for verb in (change, delete):
         for kind in _KINDS:
             verb.add_argument(
                 f"--{kind.replace('_', '-')}",
                 metavar="NAME",
-                help=f"{_DEFAULT}: each one without a quota of its own",
+                help=f"the {kind.replace('_', ' ')} to limit; {_DEFAULT} covers all that have no quota of their own",
             )
 
 

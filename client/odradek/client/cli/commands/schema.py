@@ -26,45 +26,62 @@ def fill(parser: CommandParser) -> None:
         add_registry_option(verb)
         if run is not _import:
             nargs = "?" if run in (_list, _get) else None
-            completes(verb.add_argument("subject", nargs=nargs, metavar="SUBJECT"), "subject")
+            completes(
+                verb.add_argument(
+                    "subject",
+                    nargs=nargs,
+                    metavar="SUBJECT",
+                    help="the name under which a schema's versions are registered, such as orders-value",
+                ),
+                "subject",
+            )
         return verb
 
-    listing = add("list", _list, "list the subjects, or the versions of one", "orders-value")
+    listing = add("list", _list, "list all subjects, or the versions of one subject", "orders-value")
     get = add("get", _get, "print a schema", "orders-value --version 1")
-    get.add_argument("--version", metavar="N", help="default: latest")
-    get.add_argument("--id", type=int, help="the schema with this id, instead of a subject's")
+    get.add_argument("--version", metavar="N", help="the version to print; default: latest")
+    get.add_argument("--id", type=int, help="look the schema up by id instead of by subject")
     for verb in (listing, get):
-        verb.add_argument("--deleted", action="store_true", help="also softly deleted versions")
+        verb.add_argument("--deleted", action="store_true", help="include soft-deleted versions")
     for verb in (
         add("register", _register, "add a schema to a subject", "orders-value order.avsc"),
         add(
             "check",
             _check,
-            "test whether a schema is compatible; exit with 1 if not",
+            "test whether a schema is compatible with its subject; exit with 1 if not",
             "orders-value order.avsc",
         ),
     ):
-        verb.add_argument("file", metavar="FILE", help="the schema; - for stdin")
+        verb.add_argument("file", metavar="FILE", help="the schema file, or - for stdin")
         verb.add_argument(
             "--type", type=str.lower, choices=("avro", "protobuf", "json"),
-            help="default: by the file's name or content",
+            help="the schema's format; default: detected from the file's name or content",
         )  # fmt: skip
         verb.add_argument(
             "--reference", action="append", default=[], type=_reference, metavar="NAME=SUBJECT:VERSION",
-            help="a schema that this one uses, by its type name, import path or $ref; repeatable",
+            help="a registered schema that FILE refers to; NAME is the type name, import path or $ref; repeatable",
         )  # fmt: skip
     copy = add(
-        "import", _import, "copy another registry, with the same ids", "http://registry:8081 --dry-run"
+        "import",
+        _import,
+        "copy all schemas from another registry, keeping their ids",
+        "http://registry:8081 --dry-run",
     )
-    copy.add_argument("url", metavar="URL", help="the source, which is only read")
+    copy.add_argument("url", metavar="URL", help="the source registry, which is not modified")
     copy.add_argument("--dry-run", action="store_true", help="check and count, but change nothing")
-    copy.add_argument("--drop-rules", action="store_true", help="copy schemas that have rules without them")
+    copy.add_argument(
+        "--drop-rules",
+        action="store_true",
+        help="import schemas that have data contract rules, and discard the rules",
+    )
     group = copy.add_argument_group(
-        "security of the source (also as variables, such as ODRADEK_SOURCE_PASSWORD)"
+        "credentials for the source (or use variables such as ODRADEK_SOURCE_PASSWORD)"
     )
     for name in _SOURCE_SETTINGS:
         flag, kind = name.replace("_", "-"), "NAME" if name == "username" else "FILE"
-        group.add_argument(f"--source-{flag}", metavar=kind, help=f"as --{flag}")
+        group.add_argument(
+            f"--source-{flag}", metavar=kind, help=f"like --{flag}, but for the source registry"
+        )
 
 
 def _reference(text: str) -> dict[str, Any]:

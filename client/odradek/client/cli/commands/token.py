@@ -28,20 +28,27 @@ def fill(parser: CommandParser) -> None:
         output=True,
         examples="  odradek token create --lifetime 12h --renewer scheduler",
     )
-    create.add_argument("--owner", default="", type=_principal, metavar="USER", help="default: you")
+    create.add_argument(
+        "--owner",
+        default="",
+        type=_principal,
+        metavar="USER",
+        help="the user that the token authenticates as; default: you",
+    )
     create.add_argument(
         "--renewer", action="append", default=[], type=_principal, metavar="USER",
-        help="another user who may renew and delete it; repeatable",
+        help="another user who may renew and delete the token; repeatable",
     )  # fmt: skip
     create.add_argument(
         "--lifetime", default=0, type=argument(_duration_ms), metavar="DURATION",
-        help="when it ends even if it is renewed; default and limit: delegation.token.max.lifetime.ms",
+        help="the token's maximum lifetime, including renewals; default and limit:"
+        " delegation.token.max.lifetime.ms",
     )  # fmt: skip
     verbs.add("list", _list, "list the tokens that you may see", output=True)
-    renew = verbs.add("renew", _renew, "prolong tokens by delegation.token.expiry.time.ms")
-    renew.add_argument("ids", nargs="+", metavar="ID")
-    delete = verbs.add("delete", _delete, "delete tokens, so that they log in no more")
-    delete.add_argument("ids", nargs="+", metavar="ID")
+    renew = verbs.add("renew", _renew, "renew tokens for the period in delegation.token.expiry.time.ms")
+    renew.add_argument("ids", nargs="+", metavar="ID", help="ids of tokens")
+    delete = verbs.add("delete", _delete, "revoke tokens")
+    delete.add_argument("ids", nargs="+", metavar="ID", help="ids of tokens")
     add_yes(delete)
 
 

@@ -4,7 +4,7 @@ produce, consume, redrive."""
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.partitions import parse_numbers
@@ -33,14 +33,27 @@ if TYPE_CHECKING:
     from odradek.client.admin import Admin
     from odradek.client.records import TopicPartition
 
+_DETAILS: Final = {
+    "redrive": """\
+This command is for the dead-letter topics of Python patterns that use a consumer group. For a
+queue, use `odradek queue redrive`. The group TOPIC.redrive tracks the progress, so a second run
+does not send the same records again.""",
+    "add-partitions": """\
+Existing records stay where they are, but keys may map to different partitions afterwards.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     listing = verbs.add(
         "list", _list, "list topics", output=True, examples="  odradek topic list -r 'orders-.*'"
     )
     listing.add_argument(
-        "-r", "--regex", metavar="PATTERN", default="", help="only topics whose whole name matches"
+        "-r",
+        "--regex",
+        metavar="PATTERN",
+        default="",
+        help="list only topics whose whole name matches this regular expression",
     )
     listing.add_argument(
         "-i", "--internal", action="store_true", help="include internal topics, whose names begin with __"
@@ -51,7 +64,7 @@ def fill(parser: CommandParser) -> None:
     describe.add_argument(
         "--no-offsets",
         action="store_true",
-        help="leave out the offsets, which the leaders have to be asked for",
+        help="omit the offsets, which saves asking each partition's leader",
     )
     delete = verbs.add("delete", _delete, "delete topics with all their records")
     _topics(delete)
@@ -64,10 +77,14 @@ def fill(parser: CommandParser) -> None:
     )
     _topics(alter)
     alter.add_argument(
-        "--set", metavar="NAME=VALUE", action="append", default=[], help="set a value; repeatable"
+        "--set", metavar="NAME=VALUE", action="append", default=[], help="change a setting; repeatable"
     )
     alter.add_argument(
-        "--delete", metavar="NAME", action="append", default=[], help="reset to the default; repeatable"
+        "--delete",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="reset a setting to its default; repeatable",
     )
     alter.add_argument(
         "--append",
@@ -86,7 +103,9 @@ def fill(parser: CommandParser) -> None:
     alter.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
     add = verbs.add("add-partitions", _add_partitions, "add partitions to topics")
     _topics(add)
-    add.add_argument("-n", "--num", type=int, required=True, metavar="N", help="how many to add")
+    add.add_argument(
+        "-n", "--num", type=int, required=True, metavar="N", help="the number of partitions to add"
+    )
     add.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
     add_set_replicas(verbs)
     _fill_trim_prefix(verbs)
@@ -102,13 +121,14 @@ def _fill_trim_prefix(verbs: Verbs) -> None:
         "delete the oldest records of a topic",
         examples="  odradek topic trim-prefix orders -o 1000 -p 0\n  odradek topic trim-prefix orders -o @-7d",
     )
-    completes(trim.add_argument("topic", metavar="TOPIC"), "topic")
+    completes(trim.add_argument("topic", metavar="TOPIC", help="the topic's name"), "topic")
     trim.add_argument(
         "-o",
         "--offset",
         required=True,
         metavar="POSITION",
-        help=f"delete the records before this position: an offset N, -N (keep the last N), end, or @TIME: {TIMES}",
+        help="delete the records before this position: an offset N, -N (keep the last N), end, or @TIME."
+        f" TIME is {TIMES}",
     )
     trim.add_argument(
         "-p",
@@ -141,11 +161,16 @@ def _fill_create(verbs: Verbs) -> None:
         help="replicas of each partition; default: default.replication.factor",
     )
     create.add_argument(
-        "-c", "--config", metavar="NAME=VALUE", action="append", default=[], help="a setting; repeatable"
+        "-c",
+        "--config",
+        metavar="NAME=VALUE",
+        action="append",
+        default=[],
+        help="a topic setting, such as retention.ms=7d; repeatable",
     )
     create.add_argument(
         "-a", "--assign", metavar="1,2,3", action="append", default=[], type=argument(_nodes),
-        help="instead of -p and -r: the nodes of partition 0; repeat it for partition 1, 2, ...",
+        help="place a partition on these nodes; give it once per partition, instead of -p and -r",
     )  # fmt: skip
     create.add_argument("--if-not-exists", action="store_true", help="do not fail if the topic exists")
     create.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
@@ -154,8 +179,10 @@ def _fill_create(verbs: Verbs) -> None:
 def _topics(parser: CommandParser, *, exist: bool = True) -> None:
     """Add the names of topics, which users of Kafka's tools write behind --topic. `_names` returns them."""
     for action in (
-        parser.add_argument("topics", nargs="*", metavar="TOPIC"),
-        parser.add_argument("--topic", action="append", default=[], help="the same as TOPIC; repeatable"),
+        parser.add_argument("topics", nargs="*", metavar="TOPIC", help="names of topics"),
+        parser.add_argument(
+            "--topic", action="append", default=[], help="another way to name a topic; repeatable"
+        ),
     ):
         if exist:
             completes(action, "topic")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.times import format_time_ms
@@ -16,9 +16,14 @@ if TYPE_CHECKING:
 STATES = ("empty", "ongoing", "prepare_commit", "prepare_abort", "complete_commit", "complete_abort")
 _COLUMNS = ("transactional_id", "state", "started", "timeout_ms", "producer_id", "coordinator")
 
+_DETAILS: Final = {
+    "abort": """\
+If the id has no open transaction, the command changes nothing and exits with 1.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     listing = verbs.add(
         "list",
         _list,
@@ -27,12 +32,24 @@ def fill(parser: CommandParser) -> None:
         output=True,
     )
     listing.add_argument(
-        "--state", choices=STATES, action="append", default=[], help="only in this state; repeatable"
+        "--state",
+        choices=STATES,
+        action="append",
+        default=[],
+        help="list only transactions in this state; repeatable",
     )
     describe = verbs.add("describe", _describe, "describe transactions with their partitions", output=True)
-    abort = verbs.add("abort", _abort, "abort open transactions, and fence their producers")
+    abort = verbs.add("abort", _abort, "abort open transactions; their producers must then be restarted")
     for verb in (describe, abort):
-        completes(verb.add_argument("ids", nargs="+", metavar="TRANSACTIONAL_ID"), "transaction")
+        completes(
+            verb.add_argument(
+                "ids",
+                nargs="+",
+                metavar="TRANSACTIONAL_ID",
+                help="the transactional ids, as `transaction list` shows them",
+            ),
+            "transaction",
+        )
     add_yes(abort)
 
 

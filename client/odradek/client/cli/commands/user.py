@@ -28,9 +28,17 @@ if TYPE_CHECKING:
 
 _FEW_USERS: Final = 5
 
+_DETAILS: Final = {
+    "set": """\
+The password is set for both SCRAM-SHA-256 and SCRAM-SHA-512.""",
+    "delete": """\
+The command warns if few super users with a SCRAM password would remain. If you delete your own user
+and no super user is known to remain, a script must pass --yes.""",
+}
+
 
 def fill(parser: CommandParser) -> None:
-    verbs = Verbs(parser)
+    verbs = Verbs(parser, _DETAILS)
     verbs.add("list", _list, "list the users that have SCRAM credentials", output=True)
     change = verbs.add(
         "set",
@@ -38,9 +46,9 @@ def fill(parser: CommandParser) -> None:
         "create a user or change its password, which is asked for or read from stdin",
         examples="  odradek user set alice\n  odradek user set alice < alice.password",
     )
-    change.add_argument("name", metavar="NAME")
+    change.add_argument("name", metavar="NAME", help="the user's name")
     delete = verbs.add("delete", _delete, "delete users; their ACLs and quotas stay")
-    delete.add_argument("names", nargs="+", metavar="NAME")
+    delete.add_argument("names", nargs="+", metavar="NAME", help="names of users")
     add_yes(delete)
 
 

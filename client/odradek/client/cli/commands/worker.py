@@ -24,28 +24,45 @@ _EPILOG: Final = f"""examples:
   odradek worker mails:worker              worker = WorkQueue(...) in mails.py
   odradek worker shop.tasks:make_workers
   odradek worker images:worker --processes 8
-NAME is a service, a list of them, or a function without arguments that returns either. The function
-may be async, or an async context manager. An address or a login in the program wins over the options.
-The first SIGTERM or Ctrl-C lets the running handlers finish. The second exits at once.
+
+NAME is a service such as a WorkQueue, a list of services, or a function without arguments that
+returns either. The function may be async, or an async context manager.
+
+A service without an address uses the command's address and credentials. Addresses and credentials
+in the program override the options. If the command and the program name different addresses, the
+command's credentials are not sent. A Producer, Consumer or Admin that the program creates needs its
+own address and credentials.
+
+The first SIGTERM or Ctrl-C lets the running handlers finish. A second signal exits immediately, and
+unfinished messages are redelivered. A worker that reaches no node within 30 seconds of starting
+exits with an error. A worker that has joined its queue waits through any outage.
+
+With --processes, a handler that crashes or exceeds attempt_timeout_ms fails only its own message,
+and its process is replaced. Each process imports the module separately. In a child process, the
+variable ODRADEK_WORKER_PROCESS holds the child's number, starting at 1.
+
 {exits.EXPLANATION}"""
 
 
 def fill(parser: CommandParser) -> None:
     parser.epilog = _EPILOG
     parser.add_argument(
-        "target", metavar="MODULE:NAME", help="modules are also found in the current directory"
+        "target",
+        metavar="MODULE:NAME",
+        help="the Python module, and the name of the worker in it; the current directory is searched too",
     )
     parser.add_argument(
         "--processes",
         type=_process_count,
         metavar="N",
-        help="run the handler of each WorkQueue in N processes, one message in each, in place of its concurrency",
+        help="run each WorkQueue's handler in N child processes, one message per process; overrides"
+        " concurrency",
     )
     parser.add_argument(
         "--log-level",
         choices=("debug", "info", "warning", "error"),
         default="info",
-        help="unless the module configures logging itself; default: info",
+        help="the lowest severity to log, unless the module configures logging itself; default: info",
     )
     add_cluster_options(parser)
     parser.set_defaults(run=_run)

@@ -22,13 +22,22 @@ if TYPE_CHECKING:
 Settings: TypeAlias = Mapping[str, Any]
 
 _FLAGS: Final = {
-    "tls_ca": ("FILE", "PEM file of the authorities to trust; default: those of the system"),
+    "tls_ca": ("FILE", "PEM file of the CA certificates to trust; default: the system's CAs"),
     "tls_cert": ("FILE", "PEM file of the client certificate"),
-    "tls_key": ("FILE", "PEM file of its key; an encrypted key needs ODRADEK_TLS_KEY_PASSWORD"),
-    "tls_server_name": ("NAME", "name that the certificates of the nodes must have; default: their host"),
-    "username": ("NAME", "log in as this user, with ODRADEK_PASSWORD, --password-file or a prompt"),
+    "tls_key": (
+        "FILE",
+        "PEM file of the client's private key; an encrypted key needs ODRADEK_TLS_KEY_PASSWORD",
+    ),
+    "tls_server_name": (
+        "NAME",
+        "the name to expect in the nodes' certificates; default: the host in each address",
+    ),
+    "username": (
+        "NAME",
+        "authenticate as this user; the password comes from ODRADEK_PASSWORD, --password-file or a prompt",
+    ),
     "password_file": ("FILE", "file that holds the password"),
-    "token_file": ("FILE", "log in with the OAuth token in this file, or with ODRADEK_TOKEN"),
+    "token_file": ("FILE", "authenticate with the OAuth token in this file, or set ODRADEK_TOKEN instead"),
 }
 SECRETS: Final = frozenset({"password", "token", "tls_key_password"})
 SETTINGS: Final = ("tls", *_FLAGS, *sorted(SECRETS))
@@ -52,7 +61,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--tls",
         action=argparse.BooleanOptionalAction,
-        help="use TLS; default: yes with any other security setting",
+        help="turn TLS on or off; default: on if any other security option is set",
     )
     for name, (kind, text) in _FLAGS.items():
         group.add_argument(f"--{name.replace('_', '-')}", metavar=kind, help=text)

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 def add_registry_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--registry", metavar="URL",
-        help="the cluster's schema registry, which gets the command's login; default: the HTTP listener of a node",
+        help="the URL of Odradek's schema registry; your credentials are sent there; default: a node's HTTP"
+        " port",
     )  # fmt: skip
 
 

@@ -14,7 +14,7 @@ def add_cluster_verbs(verbs: Verbs) -> None:
     decommission = verbs.add(
         "decommission",
         partial(_run, "decommission"),
-        "move the replicas of nodes away, remove them from the voters, stop and unregister them",
+        "remove nodes permanently, after moving their replicas to other nodes",
         output=True,
         examples="  odradek cluster decommission 4 --dry-run\n  odradek cluster decommission 4 5 --throttle 200MiB",
     )
@@ -23,11 +23,16 @@ def add_cluster_verbs(verbs: Verbs) -> None:
     rebalance = verbs.add(
         "rebalance",
         partial(_run, "rebalance"),
-        "spread replicas and leaders evenly over the brokers, as after adding one",
+        "spread replicas and leaders evenly, for example after adding a broker",
         output=True,
         examples="  odradek cluster rebalance --dry-run\n  odradek cluster rebalance orders",
     )
-    completes(rebalance.add_argument("topics", nargs="*", metavar="TOPIC", help="default: all"), "topic")
+    completes(
+        rebalance.add_argument(
+            "topics", nargs="*", metavar="TOPIC", help="the topics to rebalance; default: all"
+        ),
+        "topic",
+    )
     _add_move_options(rebalance)
     verbs.add_filled("voters", "list, add and remove the controllers that vote", _fill_voters)
 
@@ -40,17 +45,20 @@ def add_set_replicas(verbs: Verbs) -> None:
         output=True,
         examples="  odradek topic set-replicas orders 3",
     )
-    completes(parser.add_argument("topic", metavar="TOPIC"), "topic")
+    completes(parser.add_argument("topic", metavar="TOPIC", help="the topic's name"), "topic")
     parser.add_argument("count", type=int, metavar="N", help="replicas of each partition")
     _add_move_options(parser)
 
 
 def _fill_voters(parser: CommandParser) -> None:
     verbs = Verbs(parser)
-    verbs.add("list", partial(_run, "list"), "the controllers: voters and observers", output=True)
+    verbs.add("list", partial(_run, "list"), "list the controllers, and show which of them vote", output=True)
     for name, text in (
-        ("add", "make running controllers voters"),
-        ("remove", "make voters observers; `cluster decommission` removes a node altogether"),
+        ("add", "give running controllers a vote in the quorum"),
+        (
+            "remove",
+            "turn voting controllers into non-voting observers; to remove a node, use `cluster decommission`",
+        ),
     ):
         change = verbs.add(name, partial(_run, name), text, examples=f"  odradek cluster voters {name} 4 5")
         _add_nodes(change)
@@ -58,13 +66,18 @@ def _fill_voters(parser: CommandParser) -> None:
 
 
 def _add_nodes(parser: CommandParser) -> None:
-    completes(parser.add_argument("nodes", nargs="+", type=argument(_parse_node), metavar="NODE"), "node")
+    completes(
+        parser.add_argument(
+            "nodes", nargs="+", type=argument(_parse_node), metavar="NODE", help="ids of nodes"
+        ),
+        "node",
+    )
 
 
 def _add_move_options(parser: CommandParser) -> None:
     parser.add_argument(
         "--throttle", metavar="RATE", type=argument(parse_rate),
-        help="bytes a second that each node sends or fetches for the moves, such as 200MiB, or off; default: the"
+        help="limit each node's copying to this many bytes per second, such as 200MiB, or off; default: the"
         " setting odradek.reassignment.throttled.rate, or 50MiB",
     )  # fmt: skip
     parser.add_argument("--ignore-space", action="store_true", help="go ahead even if a disk seems too small")

@@ -1,6 +1,15 @@
 """The routes of the console: the page, its login, and each unary method of the gRPC API at its gRPC path.
 
 A request passes `sites`, then the login and `policy`, and only then is its body read.
+
+`/` and the page's files need no login. The page's own routes are POST with JSON:
+
+  /console/session    who the client is, how it can log in, and what access it has; always status 200
+  /console/login      turns the credentials in `Authorization` into a session for `Authorization: Session VALUE`
+  /console/logout     ends that session
+  /console/findings   the findings of `odradek doctor` for this principal
+  /console/decode     the JSON of up to 100 keys or values that have a schema, given in base64
+  /console/settings   previews an UpdateConfigs request: its values without units, and the command's warnings
 """
 
 from __future__ import annotations

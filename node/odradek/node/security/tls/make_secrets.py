@@ -1,11 +1,11 @@
-"""Makes the secrets of a cluster: an authority, a certificate for each node, and a password for the first user.
+"""Creates the secrets of a cluster: a CA, a certificate for each node, and a password for the first user.
 
-  FOLDER/ca.pem           the authority's certificate: the trust store of nodes and clients
-  FOLDER/ca.key           its key, which only this program needs
+  FOLDER/ca.pem           the CA certificate, which nodes and clients trust
+  FOLDER/ca.key           the CA's private key, which only this command needs
   FOLDER/HOST.pem         key and certificate of one node, as CN=node, for HOST and localhost
   FOLDER/admin.password   a random password
 
-A file that exists stays. To renew a node's certificate, remove its file and run this again.
+Existing files are kept. To renew a node's certificate, remove its file and run the command again.
 """
 
 import argparse
@@ -31,15 +31,17 @@ NODE_DAYS = 365
 def fill(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of `odradek make-secrets`."""
     parser.description = __doc__
-    parser.add_argument("folder", metavar="FOLDER", type=Path)
+    parser.add_argument("folder", metavar="FOLDER", type=Path, help="the directory for the new files")
     parser.add_argument(
         "hosts",
         metavar="HOST",
         nargs="+",
         type=_hosts,
-        help="name or address; several of one node with commas",
+        help="a node's host name or address; separate several names of one node with commas",
     )
-    parser.add_argument("--ca-key", metavar="FILE", type=Path, help="another place for ca.key")
+    parser.add_argument(
+        "--ca-key", metavar="FILE", type=Path, help="keep the CA's private key here instead of in FOLDER"
+    )
     parser.set_defaults(run=partial(_run, parser))
 
 
