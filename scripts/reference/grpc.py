@@ -72,7 +72,11 @@ class _File:
 
     def comment(self, at: Location) -> str:
         text = re.sub(r"(?m)^ ", "", self._comments.get(at, "")).strip()
-        text = re.sub(r"(`[^`]*`)|\b[A-Z]+(?:_[A-Z0-9]+)+\b", lambda found: found[1] or f"`{found[0]}`", text)
+        text = re.sub(
+            r"(`[^`]*`)|\b(?:[A-Z]+(?:_[A-Z0-9]+)+|ABORTED|UNAVAILABLE|UNIMPLEMENTED)\b",
+            lambda found: found[1] or f"`{found[0]}`",
+            text,
+        )
         return re.sub(r"docs/([\w/-]+\.md(?:#[\w-]+)?)", r"[\g<0>](../\1)", escaped(text))
 
     def blocks(self) -> Iterator[str]:

@@ -173,7 +173,7 @@ def _add_partition_flags(parser: CommandParser) -> None:
 
 def _add_csv_flags(parser: CommandParser) -> None:
     add = parser.add_argument_group(
-        "options for -f csv (a COLUMN is a column's name, or its number starting at 1)"
+        "options for `-f csv` (a COLUMN is a column's name, or its number starting at 1)"
     ).add_argument
     add("--key-column", metavar="COLUMN", help="the column that becomes the key; default: no key")
     add(
