@@ -45,6 +45,7 @@ FOR_READING = [
     "docs/reference/protocol.md",
     "docs/reference/settings.md",
     "docs/reference/python.md",
+    "docs/start/alternatives.md",
     "docs/start/coming-from-kafka.md",
     "docs/start/concepts.md",
 ]
