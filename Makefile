@@ -13,7 +13,7 @@ NATIVE := $(shell find $(addsuffix /odradek,$(SOURCES)) -name '*.[ch]')
 export PATH := $(PATH):$(CURDIR)/.cache/tools/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help start cluster test check fix test-ci test-all sim mutants fuzz jepsen bench bench-queues generate upgrade dist release clean
+.PHONY: help start cluster test check fix docs test-ci test-all sim mutants fuzz jepsen bench bench-queues generate upgrade dist release clean
 
 help:
 	@awk -F ':.*## ' '/^### /{ print "\n" substr($$0, 5) } NF == 2 && /^[a-z]/ { printf "  make %-14s%s\n", $$1, $$2 }' Makefile
@@ -39,6 +39,9 @@ check: $(VENV)/.installed-test ## check format, lint, types, imports and tidines
 fix: $(VENV)/.installed-test ## format the code, and fix what ruff can
 	$(VENV)/bin/ruff format .
 	$(VENV)/bin/ruff check --fix .
+
+docs: $(VENV)/.installed-docs ## build the manual as a site with search, in build/manual/site
+	$(PY) -m scripts.build_site
 
 ### More tests (CONTRIBUTING.md)
 
@@ -136,4 +139,8 @@ $(VENV)/.installed-test: $(VENV)/.python pyproject.toml constraints.txt $(NATIVE
 
 $(VENV)/.installed-browser: $(VENV)/.installed-test
 	$(LOCKED) $(INSTALL) -e '.[browser]'
+	@touch $@
+
+$(VENV)/.installed-docs: $(VENV)/.python constraints.txt
+	$(LOCKED) $(INSTALL) zensical
 	@touch $@
