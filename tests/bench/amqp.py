@@ -110,7 +110,7 @@ SCENARIO = Scenario(
             _latency,
             [
                 Line(f"From publish to delivery at {_RATE:,} messages/s, p50", "ms"),
-                Line("The same, p99", "ms"),
+                Line("Latency, p99", "ms"),
             ],
         ),
         _beside_rabbitmq(

@@ -22,7 +22,7 @@ _BEFORE_A_KILL_S = 10.5
 
 
 def _bulk(name, words, size):
-    lines = Line(f"Produce {words}, three nodes", "records/s", 1.5), Line("Brokers' CPU for it", "s/GB")
+    lines = Line(f"Produce {words}, three nodes", "records/s", 1.5), Line("CPU time of all brokers", "s/GB")
     return Load(f"produce-{name}", partial(kafka_load.bulk, size=size), lines)
 
 
@@ -152,14 +152,14 @@ STEADY = [
     Load(
         "commit",
         kafka_load.offset_commits,
-        [Line("OffsetCommit, p50", "ms", bound=3), Line("The same, p99", "ms")],
+        [Line("OffsetCommit, p50", "ms", bound=3), Line("Latency, p99", "ms")],
     ),
     Load(
         "latency",
         partial(kafka_load.end_to_end, rate=1000),
         [
             Line("End to end at 1,000 records/s, three nodes, p50", "ms", times_other=2),
-            Line("The same, p99", "ms", bound=3),
+            Line("Latency, p99", "ms", bound=3),
         ],
     ),
     Load("idle", _idle, [Line("Three idle nodes, share of a core", "%", bound=3)], [KAFKA], Runs.COLD),
@@ -176,7 +176,7 @@ FAULTS = [
         _leader_kill,
         [
             Line("A leader is killed: gap in acknowledged writes, librdkafka", "s", bound=0.4),
-            Line("The same, worst round", "s", bound=2, summary=max),
+            Line("That gap in the worst round", "s", bound=2, summary=max),
             Line("The gap of the Java producer", "s"),
             Line("The gap of franz-go", "s"),
         ],
@@ -201,7 +201,7 @@ PAUSES = [
         "leader-pause",
         _leader_pause,
         Line("A leader is frozen: gap", "s", 1),
-        Line("The same, if it is the active controller", "s", 1),
+        Line("A leader that is the active controller is frozen: gap", "s", 1),
     ),
     _once(
         "pauses",

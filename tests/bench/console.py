@@ -109,7 +109,7 @@ def many_tabs(run, new_profile):
     run.rows.clear()
     write(run, "orders", 6, 100)
     long_list(run, page, "topics", f"{count:,} topics of 5 partitions", count + 2)
-    with run.row("Its Overview, until the findings are there") as figures:
+    with run.row("Open the Overview with those topics, until it shows its findings") as figures:
         figures["takes"] = opens(page, "", "The cluster ")
     kinds = [("", "broker up"), ("topics", "in all"), ("topics/orders", "50 messages")]
     kinds += [("groups", "No groups"), (f"topics/{TOPIC}", r"\d messages?,")]

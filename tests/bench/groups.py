@@ -92,7 +92,7 @@ def _load(members, partitions, runs):
         Line("One is killed: until settled", "s", 1),
         moved,
         Line("Longest wait of another client's ApiVersions, worst round", "ms", bound=50, summary=max),
-        Line("The same for a Produce", "ms", bound=50, summary=max),
+        Line("Longest wait of another client's Produce, worst round", "ms", bound=50, summary=max),
     ]
     return Load(
         f"groups-{members}", partial(_turn, members=members, partitions=partitions), lines, [KAFKA], runs

@@ -187,7 +187,7 @@ def measure(source, load, rounds):
             with new_target(topic) as target:
                 samples[turn].append(values := turn(topic, target))
             say(f"{load}, round {number + 1}, {turn.__name__}: {'; '.join(map(report.figure, values))}\n")
-    lines = (f"{words}, {len(topic.partitions):,} partitions", unit, median), ("Its peak memory", "MB", max)
+    lines = (f"{words}, {len(topic.partitions):,} partitions", unit, median), ("Peak memory", "MB", max)
     if load != "finish":
         lines += (("From its start to the last record", "s", median),)
     return [
@@ -217,7 +217,9 @@ def main():
             rows = [row for load in options.only.split(",") for row in measure(source, load, options.rounds)]
     finally:
         shutil.rmtree(FOLDER, ignore_errors=True)
-    table = report.table(["What", "unit", "odradek migrate", f"MirrorMaker {MIRROR_VERSION}"], rows)
+    table = report.table(
+        ["What", "unit", "odradek migrate", f"MirrorMaker {MIRROR_VERSION}"], rows, aligned=False
+    )
     say(f"\n{table}")
     if is_for_page:
         report.write_tables("migrate", machine.own_facts(), options.rounds, table)

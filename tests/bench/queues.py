@@ -248,7 +248,7 @@ def _drain_load(poll, consumers, **targets):
 def _delivery_load(**targets):
     lines = (
         Line(f"From send to delivery at {_RATE:,} messages/s, p50", "ms", **targets),
-        Line("The same, p99", "ms"),
+        Line("Latency, p99", "ms"),
     )
     return Load("delivery", _latency, lines, _RIVALS, can_log_in=True)
 

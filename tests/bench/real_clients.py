@@ -91,7 +91,7 @@ def _end_to_end(stage, client):
 
 
 def _latency_load(name, client):
-    p99 = Line("The same, p99", "ms")
+    p99 = Line("Latency, p99", "ms")
     lines = Line(f"End to end with {name}, p50", "ms"), p99, Line("Without linger, p50", "ms"), p99
     return Load(f"clients-{name.lower()}", partial(_end_to_end, client=client), lines, can_log_in=True)
 

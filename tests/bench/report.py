@@ -35,6 +35,9 @@ alternating rounds, except those marked †, which are from one round. Each syst
 three, and shares [one machine](#machine-and-versions) with its load. The [method](benchmark-method.md) explains each
 line, and how to repeat it.
 
+*p50* is the median, and *p99* is the time within which 99 % of the samples finished. A *gap* is the longest pause in
+a producer's acknowledged writes. A *poll* is one request of a consumer for messages.
+
 ## At equal durability
 
 These systems sync a message to disk before they confirm it: Odradek, Kafka with `flush.messages=1`, and RabbitMQ with
@@ -49,6 +52,8 @@ Odradek still syncs before it confirms. Kafka leaves the sync to the operating s
 {defaults}## Odradek alone
 
 {alone}## Machine and versions
+
+These also apply to the sections below, unless a section lists its own.
 
 {facts}"""
 _RESULT = """\
@@ -263,7 +268,19 @@ def _replace_part(heading, text):
     for one, _, _ in reversed(OWN_SECTIONS.values()):
         rest, _, parts[one] = rest.partition(one)
     parts |= {"": rest, heading: text}
-    PAGE.write_text("".join(one + part for one, part in reversed(parts.items()) if part), encoding="utf-8")
+    main = parts.pop("")
+    sections = "".join(one + part for one, part in reversed(parts.items()) if part)
+    for fact in _stated(main):
+        sections = sections.replace(fact, "")
+    PAGE.write_text(main + sections.replace("\n\n\n", "\n\n"), encoding="utf-8")
+    if _stated(rest) - _stated(main):
+        say(
+            f"The machine or a version has changed. Measure these sections again: {', '.join(OWN_SECTIONS)}\n"
+        )
+
+
+def _stated(text):
+    return {line for line in text.splitlines(keepends=True) if line.startswith("* ")}
 
 
 def write_section(suite, results):

@@ -20,7 +20,7 @@ _PARTITIONS_IN_A_REQUEST = 250
 def _requests(name, words, times, partitions, times_other=None, **options):
     lines = (
         Line(f"One-record requests, {words}", "requests/s", times, times_other=times_other),
-        Line("Their p99", "ms"),
+        Line("Request latency, p99", "ms"),
     )
     return Load(
         f"requests-{name}", partial(kafka_load.small_requests, partitions=partitions, **options), lines
@@ -30,9 +30,9 @@ def _requests(name, words, times, partitions, times_other=None, **options):
 def _bulk(name, words, size, times):
     lines = (
         Line(f"Produce {words}", "records/s", times),
-        Line("Broker CPU for it", "s/GB", 1),
+        Line("Broker CPU time", "s/GB", 1),
         Line(f"Consume {words}", "records/s", 1),
-        Line("Broker CPU for it", "s/GB", 1),
+        Line("Broker CPU time", "s/GB", 1),
     )
     return Load(f"produce-{name}", partial(kafka_load.bulk, size=size, consume=True), lines)
 
@@ -186,19 +186,22 @@ SMALL_REQUESTS = [
     Load(
         "requests-several",
         partial(kafka_load.small_requests, partitions=6, idempotent=True, in_a_request=(2, 4)),
-        [Line("Requests to 2 to 4 of 6 partitions, idempotent", "requests/s", 1.5), Line("Their p99", "ms")],
+        [
+            Line("Requests to 2 to 4 of 6 partitions, idempotent", "requests/s", 1.5),
+            Line("Request latency, p99", "ms"),
+        ],
     ),
 ]
 LATENCY = [
     Load(
         "latency-1000",
         partial(kafka_load.end_to_end, rate=1000),
-        [Line("End to end at 1,000 records/s, p50", "ms", 0.75), Line("The same, p99", "ms", bound=3)],
+        [Line("End to end at 1,000 records/s, p50", "ms", 0.75), Line("Latency, p99", "ms", bound=3)],
     ),
     Load(
         "latency-5000",
         partial(kafka_load.end_to_end, rate=5000),
-        [Line("End to end at 5,000 records/s, p50", "ms"), Line("The same, p99", "ms")],
+        [Line("End to end at 5,000 records/s, p50", "ms"), Line("Latency, p99", "ms")],
         [KAFKA],
     ),
 ]

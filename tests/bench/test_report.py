@@ -91,7 +91,7 @@ def test_the_sections_and_the_rest_of_the_page_leave_each_other_alone(results, t
         write("groups", 9, rounds=2)
     rest, section = report.PAGE.read_text().split("\n", 1)
     assert rest == "The rest"
-    assert re.findall(r"One leaves.*|frozen.*", section) == [
+    assert re.findall(r"One leaves.*|(?<=leader is )frozen.*", section) == [
         "frozen: gap † | s | 6 | 12 | 0.5 |",
         *["One leaves: until settled | s | 6 | 3 | 2 |"] * 2,
     ]
@@ -99,7 +99,7 @@ def test_the_sections_and_the_rest_of_the_page_leave_each_other_alone(results, t
     for suite, saved in results.items():
         (tmp_path / suite).write_text(json.dumps(saved))
     report.main()
-    assert report.PAGE.read_text() == report.page(results)[0] + section
+    assert report.PAGE.read_text() == report.page(results)[0] + section.replace("* Machine: 2 cores\n\n", "")
 
 
 def test_only_a_run_for_the_page_needs_pgo(monkeypatch):
@@ -129,7 +129,13 @@ def test_the_method_explains_every_load():
 
 
 def test_the_readme_has_figures_of_the_page() -> None:
-    readme = (ROOT / "README.md").read_text()
-    figures = re.findall(r"\| ([\d.,]+ \| [\d.,]+) \|\n", readme)
-    assert len(figures) > 3
-    assert [pair for pair in figures if f"| {pair} |" not in report.PAGE.read_text()] == []
+    def rows(page):
+        return [
+            found
+            for line in page.read_text().splitlines()
+            if (found := re.findall(r"\| ([\d.,]+) (?=\|)", line))
+        ]
+
+    measured, repeated = [set(row) for row in rows(report.PAGE)], rows(ROOT / "README.md")
+    assert len(repeated) > 3
+    assert [row for row in repeated if not any(whole.issuperset(row) for whole in measured)] == []
