@@ -43,7 +43,7 @@ def test_all_diagrams_parse_and_are_drawn(site, tab):
         assert tab.evaluate("text => mermaid.parse(text)", diagram)
 
 
-@pytest.mark.parametrize("link", ["gone.md", "gone.py", "docs/README.md#gone"])
+@pytest.mark.parametrize("link", ["gone.md", "gone.py", "README.md#gone"])
 def test_a_broken_link_fails_the_build(link, tmp_path, capfd):
     (tmp_path / "docs").mkdir()
     (tmp_path / "docs/README.md").write_text("# Index\n")
