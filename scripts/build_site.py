@@ -21,11 +21,12 @@ SETTINGS: dict[str, Any] = {
     "site_name": "Odradek",
     "docs_dir": "pages",
     "use_directory_urls": False,
+    "extra_css": ["manual.css"],
     "theme": {
         "font": False,  # it would come from Google's servers
         "logo": "icon.svg",
         "favicon": "icon.svg",
-        "features": ["content.code.copy", "navigation.footer", "navigation.tabs", "search.highlight"],
+        "features": ["content.code.copy", "navigation.footer", "navigation.tabs", "toc.integrate"],
         "palette": [
             {"media": "(prefers-color-scheme: light)", "scheme": "default"},
             {"media": "(prefers-color-scheme: dark)", "scheme": "slate"},
@@ -43,6 +44,11 @@ SETTINGS: dict[str, Any] = {
         },
     },
 }
+# The theme would break the names of settings after a few letters.
+STYLE = """
+.md-typeset td:first-child code { display: inline-block; width: max-content; max-width: 21em; }
+.md-typeset table:not([class]) :is(td, th) { min-width: 0; padding: 0.6em 0.8em; }
+"""
 _CODE_OR_LINK = re.compile(r"^ *```.*?^ *```$|`[^`]*`|\]\(([^)\s:#]+)(?=[#)])", re.DOTALL | re.MULTILINE)
 
 
@@ -116,6 +122,7 @@ def build(root: Path, folder: Path) -> Path:
     pages = folder / "pages"
     copy_page(root / "README.md", root, pages)
     shutil.copy(ROOT / LOGO, pages)
+    (pages / "manual.css").write_text(STYLE)
     settings = SETTINGS | {"nav": menu(root), "extra_javascript": copy_mermaid(pages)}
     (folder / "mkdocs.yml").write_text(json.dumps(settings))
     if subprocess.run([sys.executable, "-m", "zensical", "build", "--strict"], cwd=folder).returncode:

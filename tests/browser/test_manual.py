@@ -29,7 +29,7 @@ def test_a_search_leads_to_the_page(tab):
     tab.goto("index.html")
     tab.get_by_role("button", name="Search").click()
     tab.get_by_role("combobox").fill("MirrorMaker")
-    tab.locator("a[href*='coming-from-kafka.html?h=']").first.click()
+    tab.locator("a[href*='coming-from-kafka.html#']:visible").first.click()
     expect(tab.locator("h1")).to_contain_text("Kafka")
 
 
@@ -50,4 +50,4 @@ def test_a_broken_link_fails_the_build(link, tmp_path, capfd):
     (tmp_path / "README.md").write_text(f"# Home\n\n[Index](docs/README.md) and [more]({link})\n")
     with pytest.raises(SystemExit) as failed:
         build(tmp_path, tmp_path / "build")
-    assert "gone" in f"{failed.value}{capfd.readouterr()}"
+    assert f"broken link: {link}" in str(failed.value) or "anchor does not exist" in capfd.readouterr().err
