@@ -32,8 +32,8 @@ ROWS = (
         doc="Authentication mechanisms that clients may use: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or"
         " `OAUTHBEARER`. A SASL listener needs this setting, because Odradek does not support the default."),
     Row("sasl.jaas.config", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
-        doc="JAAS entry with the node's own credentials and, for `PLAIN`, the users and their passwords. Put"
-        " `listener.name.LISTENER.MECHANISM.` before the setting's name."),
+        doc="JAAS entry with the node's own credentials and, for `PLAIN`, the users and their passwords. To"
+        " limit it to one listener and mechanism, add the prefix `listener.name.LISTENER.MECHANISM.`."),
     Row("sasl.kerberos.kinit.cmd", "STRING", "/usr/bin/kinit", "", NOT_APPLICABLE, PER_BROKER),
     Row("sasl.kerberos.min.time.before.relogin", "LONG", "60000", "", NOT_APPLICABLE, PER_BROKER),
     Row("sasl.kerberos.principal.to.local.rules", "LIST", "DEFAULT", "", NOT_APPLICABLE, PER_BROKER),
