@@ -14,6 +14,22 @@ def test_the_references_are_those_of_the_code() -> None:
     assert not stale, "run: make generate"
 
 
+def test_the_reference_has_each_metric_of_the_source() -> None:
+    """The page is made from one scrape, which lacks the metrics that have no sample on that node."""
+    page = (ROOT / "docs/reference/metrics.md").read_text(encoding="utf-8").replace("`", "")
+    missing = [
+        f"{path.name}:{part.lineno}: {part.value}"
+        for path in (ROOT / "node/odradek/node/api/http").glob("*.py")
+        for call in ast.walk(ast.parse(path.read_bytes()))
+        if isinstance(call, ast.Call)
+        and re.search(r"\b(gauge|counter|histogram|Metric)$", ast.unparse(call.func))
+        for name_or_help in call.args[:2]
+        for part in ast.walk(name_or_help)
+        if isinstance(part, ast.Constant) and str(part.value).replace("`", "") not in page
+    ]
+    assert not missing, "give the metric a sample in tests/promises/http_surface.py, and run: make generate"
+
+
 def test_every_kind_of_fault_is_in_the_readme_of_jepsen_lite() -> None:
     text = (ROOT / "jepsen-lite" / "README.md").read_text()
     short = {name: name.replace("partition-", "-", 1) for name in KINDS}
