@@ -19,6 +19,9 @@ _INTRODUCTION = """\
 This page lists every command and option. Add `--help` to a command to read the same text in a terminal.
 [Command line](../use/command-line.md) shows how to do common tasks, and [Concepts](../start/concepts.md) explains terms
 such as partition, offset and replica.
+
+Commands that delete data ask for confirmation only in a terminal. **In a script, they delete without asking, even
+without `--yes`.**
 """
 _CONNECTING = """\
 Commands that connect to a cluster accept these options, before or after the name of the command. You can also set each

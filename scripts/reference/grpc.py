@@ -24,6 +24,10 @@ a client and use it, and [Concepts](../start/concepts.md) explains terms such as
 Errors are written as the gRPC status code, followed by a more specific reason in parentheses. Fields whose names end in
 `_ms` are in milliseconds, and Unix time counts from 1970-01-01 UTC. Permissions such as Read or Describe apply only if
 the cluster uses [ACLs](../secure/permissions.md). Of the fields in a `oneof`, a message can have only one.
+
+To get a field's default, leave the field unset. A number that is not marked `optional` counts as unset when it is 0.
+A *dead* message is a queue message that was rejected, expired or failed too often. A *streams group* belongs to an
+application of the Java library Kafka Streams.
 """
 _FIRST = ("RecordService", "QueueService", "TopicService", "GroupService")
 

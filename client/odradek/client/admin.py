@@ -239,7 +239,7 @@ class Admin:
         """Yield the groups in order of name, without members. `states` ("stable", "empty", ...) and `types` ("classic",
         "consumer", "share", "streams") filter them.
 
-        If a coordinator does not answer, its groups are missing, and the error is raised at the end of the list."""
+        If some groups could not be listed, an error is raised at the end."""
         request = group_pb.ListGroupsRequest(
             states=[f"GROUP_STATE_{state.upper()}" for state in states],
             types=[f"GROUP_TYPE_{kind.upper()}" for kind in types],
@@ -279,7 +279,7 @@ class Admin:
         """Yield the consumer lag of the named groups, or of all groups. `topic` limits the result to one topic.
 
         If you name groups, `include_partitions` adds the lag of each partition, and `include_ages` adds the age of the
-        first unread record. A node without the `ListGroupLags` call needs `group_ids` and rejects `topic`."""
+        first unread record. Nodes before release 0.4.0 need `group_ids` and reject `topic`."""
         request = group_pb.ListGroupLagsRequest(
             group_ids=group_ids, topic=topic, include_partitions=include_partitions, include_ages=include_ages
         )
@@ -352,6 +352,7 @@ class Admin:
 
         * `topic` (the queue's name): the topic that the queue takes its messages from.
         * `bindings`: patterns such as `order.*`. The queue gets only messages whose `route` matches a pattern.
+          An existing queue replaces its bindings, and drops the waiting messages that no longer match.
         * `partition_count`, `replication_factor`, `topic_configs`: the settings of the topic, if the call creates it.
         * `max_deliveries` (5): how many times a message is delivered before it becomes a dead letter.
         * `backoff_ms` (0): the delay before the first retry. The delay doubles up to `backoff_max_ms` (900000).
@@ -442,8 +443,8 @@ class Admin:
         return [peeked_of(one) for one in (await self._call(request)).messages]
 
     async def purge_queue(self, name: str, *, dead: bool = False) -> int:
-        """Delete a queue's waiting messages, including delayed messages and retries, and return their number. With
-        `dead=True`, delete the dead letters instead."""
+        """Drop a queue's waiting messages, including delayed messages and retries, and return their number. With
+        `dead=True`, drop the dead letters instead. In both cases, the records stay readable in their topics."""
         request = queue_pb.PurgeQueueRequest(queue=name, states=[queue_pb.MESSAGE_STATE_DEAD] if dead else [])
         return int((await self._call_once(request)).purged)
 
@@ -470,7 +471,9 @@ class Admin:
         await self._call_once(queue_pb.RedriveMessageRequest(queue=queue, message_id=message_id, copy=copy))
 
     async def drop_message(self, queue: str, message_id: str) -> None:
-        """Delete one dead letter. Fails with the reason RESOURCE_NOT_FOUND if the message is not a dead letter."""
+        """Remove one dead letter from the queue. Its record stays readable in the dead-letter topic.
+
+        The call fails with the reason RESOURCE_NOT_FOUND if the message is not a dead letter."""
         await self._call_once(queue_pb.DropMessageRequest(queue=queue, message_id=message_id))
 
     async def delete_queue(self, name: str) -> Queue:
@@ -671,7 +674,7 @@ class Admin:
                 yield value_of(DelegationToken, message)
 
     async def renew_token(self, token_id: str, period_ms: int = 0) -> int:
-        """Prolong a delegation token, by default for as long as the cluster allows. Returns its new expiry time."""
+        """Renew a delegation token, by default for as long as the cluster allows. Returns its new expiry time."""
         request = security_pb.RenewTokenRequest(token_id=token_id, period_ms=period_ms)
         return int((await self._call(request)).expiry_time_ms)
 

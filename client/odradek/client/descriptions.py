@@ -149,10 +149,10 @@ class GroupMember(ExtendedTuple, _GroupMemberItems):
     epoch: int = 0
     #: Whether the member uses the classic group protocol.
     is_classic: bool = True
-    #: The partitions that the member will have after the rebalance. Only for the group types "consumer" and "streams".
+    #: The partitions that the member will have after the rebalance. Empty in a classic group.
     target_partitions: tuple[tuple[str, int], ...] = ()
     rack: str = ""
-    #: The topics that the member subscribes to. Only for the group type "consumer".
+    #: The topics that the member subscribes to. Only for the group types "consumer" and "share".
     topics: tuple[str, ...] = ()
     topic_pattern: str = ""
     #: The member's current tasks in a streams group.
@@ -433,12 +433,12 @@ class FeatureUpgrade(NamedTuple):
 
 
 class LogDirPartition(NamedTuple):
-    """The size and lag of one replica in a log directory."""
+    """The size of one replica in a log directory."""
 
     topic: str
     partition: int
     size_bytes: int
-    #: How many records the replica is behind its leader.
+    #: How many records remain to be copied, if the replica is being moved to this directory. Otherwise 0.
     offset_lag: int
 
 
@@ -484,7 +484,7 @@ class Acl(NamedTuple):
     prefixed: bool = False
     #: Whether the rule forbids the operation instead of allowing it.
     deny: bool = False
-    #: The client IP address that the rule applies to, or `*` for all.
+    #: The client IP address or range that the rule applies to, or `*` for all.
     host: str = "*"
 
 

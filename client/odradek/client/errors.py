@@ -96,7 +96,7 @@ class FencedError(OdradekError):
 
 
 class TransactionAbortedError(OdradekError):
-    """A transaction was aborted by its timeout, a rebalance or an outage. The next one may succeed."""
+    """A timeout, a rebalance or an outage aborted the transaction. You can start a new transaction."""
 
 
 class CommitUnknownError(OdradekError):
@@ -107,7 +107,7 @@ class CommitUnknownError(OdradekError):
 
 
 class OffsetOutOfRangeError(OdradekError):
-    """The partition does not hold the offset, and `offset_reset` is "none"."""
+    """An offset is outside its partition. A consumer raises this error only if `offset_reset` is "none"."""
 
 
 class RecordTooLargeError(OdradekError):
@@ -149,7 +149,7 @@ class AuthenticationError(AccessDeniedError):
 
 
 class InvalidRequestError(OdradekError):
-    """An argument is not allowed. The message says what is allowed."""
+    """An argument is invalid. The error message says which values are allowed."""
 
 
 class CommitFailedError(OdradekError):

@@ -76,7 +76,7 @@ class _QueueCountsItems(NamedTuple):
     dead: int
     #: Dead letters that are not yet written to the dead-letter topic.
     dead_pending: int
-    #: The age of the oldest ready message, or 0 if no message is ready.
+    #: How long the oldest ready message has been waiting, or 0 if no message is ready.
     oldest_ready_age_ms: int
     #: When the next delayed message is due, or 0 if no message is delayed.
     next_due_ms: int

@@ -71,9 +71,9 @@ class BackupServiceServicer:
     """
 
     def GetSnapshot(self, request, context):
-        """Returns a consistent snapshot of the cluster's state, without the records. Read the records up to the snapshot's
-        offsets with LogService.Fetch. The call waits until ended transactions are recorded in their partitions. By
-        default, every partition must have a leader.
+        """Returns a consistent snapshot of the cluster's state, without the records. The snapshot includes the users'
+        password hashes. Read the records up to the snapshot's offsets with LogService.Fetch. The call waits until ended
+        transactions are recorded in their partitions. By default, every partition must have a leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -125,8 +125,8 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreSettings(self, request, context):
-        """Restores settings atomically. A topic's settings are replaced, whereas other resources gain only the settings that
-        they lack. The caller also needs AlterConfigs on each resource.
+        """Restores settings in one change of the cluster's metadata. A topic's settings are replaced, whereas other resources
+        gain only the settings that they lack. The caller also needs AlterConfigs on each resource.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -99,7 +99,8 @@ class ClusterServiceServicer:
     """
 
     def GetCluster(self, request, context):
-        """Returns the cluster's nodes and a summary of its health.
+        """Returns the cluster's brokers and a summary of its health. Without Describe on the cluster, the counts cover only
+        the topics that the caller may describe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -143,8 +144,8 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def UnregisterNode(self, request, context):
-        """Removes a permanently stopped node from the cluster. Reassign its partitions first, because this call does not move
-        them. Fails with NOT_FOUND for an unknown node.
+        """Removes a broker from the cluster. Reassign the broker's partitions and stop it first. This call does not move
+        partitions, and does not check that the broker has stopped. Fails with NOT_FOUND for an unknown node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -84,7 +84,7 @@ class GroupServiceServicer:
     def DeleteGroup(self, request, context):
         """Deletes a group and its offsets. For a queue, the call also deletes the settings but keeps the topics. The caller
         needs Delete on the group. Fails with NOT_FOUND for an unknown group, and with FAILED_PRECONDITION
-        (NON_EMPTY_GROUP) if the group has members.
+        (NON_EMPTY_GROUP) if the group has members. To delete an AMQP queue, call TopicService.DeleteTopic instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -106,7 +106,8 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetGroupOffsets(self, request, context):
-        """Resets a group's committed offsets. Fails with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members.
+        """Resets a group's committed offsets. The call does not work on queues. Fails with FAILED_PRECONDITION
+        (NON_EMPTY_GROUP) if the group has members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

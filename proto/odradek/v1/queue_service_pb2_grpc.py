@@ -103,19 +103,20 @@ class QueueServiceServicer:
         The worker must settle each message: accept, release or reject it with a `Settlement`. A message uses one credit
         until the node confirms its settlement with `Settled`, even if its lock has expired.
 
-        When the worker half-closes the stream, the node stores the pending settlements, releases all other messages and
-        ends the stream with OK. A broken stream also releases its messages. Each released message loses one delivery
-        attempt, unless you use `Join.resume` or `last_seen_id`. If the stream's node dies, the messages wait until their
-        locks expire.
+        When the worker half-closes the stream (closes its sending side), the node stores the pending settlements, releases
+        all other messages and ends the stream with OK. A broken stream also releases its messages. Each released message
+        loses one delivery attempt, unless you use `Join.resume` or `last_seen_id`. If the stream's node dies, the messages
+        wait until their locks expire.
 
         INVALID_ARGUMENT means that a request is malformed. DEADLINE_EXCEEDED means that no request arrived within 30
         seconds. FAILED_PRECONDITION means that another type of group has the queue's name (INCONSISTENT_GROUP_PROTOCOL),
         or that the queue has no topic (INVALID_GROUP_ID). RESOURCE_EXHAUSTED (SHARE_SESSION_LIMIT_REACHED) means that a
         broker already has `group.share.max.share.sessions` workers. After UNAVAILABLE, reopen the stream at any node.
 
-        Locks survive a change of leader. The new leader delivers nothing for 1.5 seconds, so that streams can reclaim
-        their newest locks. Until a hung leader is replaced, it can delay messages from other leaders by 7 seconds at a
-        time. If the queue's only topic is deleted, the stream waits for the topic to be recreated.
+        A lock reserves a delivered message for its worker, and survives a change of the partition's leader. The new leader
+        delivers nothing for 1.5 seconds, so that streams can reclaim their newest locks. Until a hung leader is replaced,
+        it can delay messages from other leaders by 7 seconds at a time. If the queue's only topic is deleted, the stream
+        waits for the topic to be recreated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

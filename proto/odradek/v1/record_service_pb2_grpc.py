@@ -78,11 +78,11 @@ class RecordServiceServicer:
 
     def Consume(self, request_iterator, context):
         """Reads records for as long as the stream is open. The first request must grant credit and contain `subscribe` or
-        `assign`. The node never sends more records than the client has granted credit for.
+        `assign`. Credit is the number of records that the node may send, so keep granting more as you process records.
 
         A group divides its partitions among its streams and Kafka consumers. The node sends the group heartbeats for the
-        stream. When the client half-closes the stream, the node commits the acknowledged offsets, leaves the group and
-        ends the stream with OK.
+        stream. When the client half-closes the stream (closes its sending side), the node commits the acknowledged
+        offsets, leaves the group and ends the stream with OK.
 
         INVALID_ARGUMENT means that the first request is incomplete or has an invalid value. DEADLINE_EXCEEDED means that
         no request arrived within 30 seconds. NOT_FOUND means that `assign` names an unknown topic or partition.

@@ -106,7 +106,7 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteUser(self, request, context):
-        """Deletes a user's credentials, but keeps the user's ACLs and quotas. Fails with NOT_FOUND for an unknown user.
+        """Deletes a user's SCRAM password, but keeps the user's ACLs and quotas. Fails with NOT_FOUND for an unknown user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -11,9 +11,9 @@ class TopicServiceStub:
     """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
     while the cluster has no active controller, and can be retried.
 
-    In all services, administrative calls wait while a controller or coordinator is being elected. The node gives up
-    shortly before the deadline, so that you receive the reason. A call that creates or deletes something ends with
-    DEADLINE_EXCEEDED if its outcome is unknown.
+    In all services, administrative calls wait while a controller or coordinator is being elected. The node stops waiting
+    shortly before the call's deadline, so that it can still tell you why the call failed. A call that creates or deletes
+    something ends with DEADLINE_EXCEEDED if its outcome is unknown.
 
     Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
     """
@@ -65,9 +65,9 @@ class TopicServiceServicer:
     """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
     while the cluster has no active controller, and can be retried.
 
-    In all services, administrative calls wait while a controller or coordinator is being elected. The node gives up
-    shortly before the deadline, so that you receive the reason. A call that creates or deletes something ends with
-    DEADLINE_EXCEEDED if its outcome is unknown.
+    In all services, administrative calls wait while a controller or coordinator is being elected. The node stops waiting
+    shortly before the call's deadline, so that it can still tell you why the call failed. A call that creates or deletes
+    something ends with DEADLINE_EXCEEDED if its outcome is unknown.
 
     Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
     """
@@ -176,9 +176,9 @@ class TopicService:
     """Creates, lists and deletes topics and partitions. You can call any node. Calls fail with UNAVAILABLE (NOT_CONTROLLER)
     while the cluster has no active controller, and can be retried.
 
-    In all services, administrative calls wait while a controller or coordinator is being elected. The node gives up
-    shortly before the deadline, so that you receive the reason. A call that creates or deletes something ends with
-    DEADLINE_EXCEEDED if its outcome is unknown.
+    In all services, administrative calls wait while a controller or coordinator is being elected. The node stops waiting
+    shortly before the call's deadline, so that it can still tell you why the call failed. A call that creates or deletes
+    something ends with DEADLINE_EXCEEDED if its outcome is unknown.
 
     Kafka's internal topics `__consumer_offsets` and `__transaction_state` are not listed, and you cannot write to them.
     """

@@ -101,6 +101,7 @@ class Consumer(Generic[V, K]):
       the consumer raises OffsetOutOfRangeError instead.
     * `auto_commit` (True): the consumer acknowledges the records that it has returned when you ask for more, or leave
       the `async with` block without an exception. With False, call `acknowledge` or `commit` yourself.
+      Use False if other tasks or threads process the records, because a crash could otherwise skip unfinished records.
     * `isolation_level` ("read_uncommitted"): "read_committed" hides the records of open and aborted transactions.
     * `exactly_once` (False): with True, only `transact` and `Producer.transaction` commit offsets, and the consumer
       uses "read_committed". This needs `group_id`, and cannot be combined with `partitions` or `offset_reset="latest"`.

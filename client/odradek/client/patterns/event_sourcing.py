@@ -70,8 +70,9 @@ class EventStore(Generic[S]):
     """Stores events in a topic, and keeps the current state of each aggregate in memory.
 
     * `servers`: gRPC addresses or a `Cluster`.
-    * `topic`: the topic for events, which the store creates with unlimited retention. Never compact this topic or
-      change its partition count.
+    * `topic`: the topic for events, which the store creates if it is missing. The store needs every event, so the
+      topic's `retention.ms` and `retention.bytes` must be -1. Check both if you created the topic yourself, or if the
+      cluster sets `log.retention.bytes`. Never compact this topic or change its partition count.
     * `aggregate`: the `Aggregate` that defines how events change the state.
     * `snapshots`: where `snapshot` saves the states, such as a `SnapshotTopic`.
     * `partitions`: the partition numbers to load, if you divide the aggregates among processes. The default is all.
@@ -183,7 +184,9 @@ class EventStore(Generic[S]):
         """Call `decide` with an aggregate's state, and append the events that it returns. After a version conflict,
         repeat that with the new state, up to `attempts` times in all.
 
-        Returns None for no events. Raises the errors of `decide` and `evolve`, ConflictError or OdradekError."""
+        Returns None for no events. Raises the errors of `decide` and `evolve`, ConflictError or OdradekError.
+
+        After DeliveryTimeoutError, the events may have been written. Check the state before you repeat the command."""
         if is_async(decide):
             raise TypeError("decide must be a plain function: an `async def` would never be awaited")
         turn = self._turns.setdefault(aggregate_id, asyncio.Lock())

@@ -242,7 +242,7 @@ class TopicSeenStore:
         return False
 
     async def add(self, key: bytes) -> None:
-        """Store a key, and wait until it is in the topic. If that raises, the key is still kept in this process."""
+        """Store a key, and wait until it is in the topic. If the write fails, this process still remembers the key."""
         now_ms = self._clock.now_ms()
         self._window.add(key, now_ms)
         await self._open_writer().publish(self._topic, None, key, timestamp_ms=now_ms)

@@ -27,7 +27,7 @@ class Service(Protocol):
         """Wait until the service is consuming, and so will get every record written from now on, or has stopped."""
 
     def stop(self) -> None:
-        """Start no further records. Can be called before `run`."""
+        """Take no new records. You can call `stop` before `run`."""
 
 
 @asynccontextmanager

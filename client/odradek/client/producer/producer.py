@@ -102,7 +102,7 @@ class _ProducerConfig:
 
 
 class Producer(Generic[V, K]):
-    """Writes records to topics. Leaving the `async with` block waits until the buffered records are delivered.
+    """Writes records to topics. Leaving the `async with` block waits until each record is stored or has failed.
 
         async with Producer("localhost:50051") as producer:
             metadata = await producer.publish("greetings", b"hello", key=b"world")
@@ -476,7 +476,8 @@ class Producer(Generic[V, K]):
     async def close(self, *, timeout_ms: int | None = None) -> None:
         """Deliver the buffered records, for at most `timeout_ms` (None: without a limit), and close.
 
-        Records that are not acknowledged by then fail with ClosedError.
+        Records that are not acknowledged by then fail with ClosedError, although they may have been written. `close`
+        does not raise delivery errors, so check the futures that `send` returned.
         """
         if self._is_ended:
             return

@@ -96,13 +96,14 @@ def fill(parser: CommandParser) -> None:
         )
         for kind, words in _RESOURCES.items():
             flag = f"--{kind.replace('_', '-')}"
+            resource = "this user's delegation tokens" if kind == "user" else f"this {kind.replace('_', ' ')}"
             completes(
                 verb.add_argument(
                     flag,
                     action="append",
                     default=[],
                     metavar="NAME",
-                    help=f"apply the ACL to this {kind.replace('_', ' ')}, or to all with *; repeatable",
+                    help=f"apply the ACL to {resource}, or to all with *; repeatable",
                 ),
                 words,
             )

@@ -65,7 +65,11 @@ def fill(parser: CommandParser) -> None:
     verb = verbs.add("prune", prune, "delete old backups, and the files that no remaining backup needs")
     _add_location(verb)
     verb.add_argument(
-        "--keep", type=argument(positive), metavar="N", required=True, help="keep the newest N backups"
+        "--keep",
+        type=argument(positive),
+        metavar="N",
+        required=True,
+        help="keep the newest N backups of the cluster that was backed up last; other clusters' backups stay",
     )
     verb = verbs.add("verify", verify, "read backups, and compare all their checksums")
     _add_location(verb)
@@ -80,13 +84,13 @@ def _fill_restore(verb: CommandParser) -> None:
     verb.add_argument(
         "--backup",
         metavar="ID",
-        help="the backup to restore; default: the newest, or the first one after --until",
+        help="the backup to restore; default: the newest, or the first backup made after the time in --until",
     )
     verb.add_argument(
         "--until",
         type=argument(_time_ms),
         metavar="TIME",
-        help="restore to this point in time, leaving out later records",
+        help="restore to this point in time, such as 2026-01-31T08:00:00Z (UTC by default), leaving out later records",
     )
     verb.add_argument(
         "--topic",
@@ -125,7 +129,12 @@ def _fill_restore(verb: CommandParser) -> None:
         metavar="KEY=VALUE",
         help="a setting for every restored topic",
     )
-    verb.add_argument("-y", "--yes", action="store_true", help="do not ask whether to keep expired records")
+    verb.add_argument(
+        "-y",
+        "--yes",
+        action="store_true",
+        help="do not offer to keep expired records: they are deleted unless you add --keep-expired",
+    )
     verb.add_argument(
         "--dry-run", action="store_true", help="check the backup and the cluster, and change nothing"
     )

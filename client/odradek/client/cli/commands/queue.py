@@ -44,6 +44,8 @@ _PEEKED_STATES: Final = {
 }
 
 _DETAILS: Final = {
+    "bind": "The queue drops waiting messages that match no binding. Count them first with --dry-run.",
+    "unbind": "The queue drops waiting messages that no longer match. Count them first with --dry-run.",
     "create": """\
 For a new queue, the command also creates the topic and the dead-letter topic. For an existing
 queue, a different --topic adds that topic to the queue. Durations need a unit.

@@ -46,11 +46,11 @@ def fill(parser: CommandParser) -> None:
         "names", nargs="+", choices=_NAMES, metavar="NAME", help=f"the quotas: {', '.join(_NAMES)}"
     )
     for verb in (change, delete):
-        for kind in _KINDS:
+        for kind, noun in zip(_KINDS, ("user", "client id", "IP address"), strict=True):
             verb.add_argument(
                 f"--{kind.replace('_', '-')}",
                 metavar="NAME",
-                help=f"the {kind.replace('_', ' ')} to limit; {_DEFAULT} covers all that have no quota of their own",
+                help=f"the {noun} to limit; {_DEFAULT} covers each {noun} that has no quota of its own",
             )
 
 

@@ -56,7 +56,7 @@ def fill(parser: CommandParser) -> None:
         help="list only topics whose whole name matches this regular expression",
     )
     listing.add_argument(
-        "-i", "--internal", action="store_true", help="include internal topics, whose names begin with __"
+        "-i", "--internal", action="store_true", help="also list _odradek_schemas, and your topics named __*"
     )
     _fill_create(verbs)
     describe = verbs.add("describe", _describe, "describe topics, their partitions and settings", output=True)
