@@ -9,6 +9,7 @@ import os
 import sys
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from importlib import import_module
+from pathlib import Path
 from typing import Any
 
 from odradek.client.cli import exits
@@ -44,6 +45,10 @@ def _find(target: str) -> Any:
         text = f"there is no module {module} in {os.getcwd()} or among the installed packages{hint}"
         raise exits.CommandError(text, exits.NOT_FOUND) from None
     if not hasattr(loaded, name):
+        local, imported = Path(f"{module}.py"), Path(getattr(loaded, "__file__", None) or "")
+        if local.is_file() and local.resolve() != imported.resolve():
+            text = f"rename ./{local}: another module already has the name {module}"
+            raise exits.CommandError(text, exits.NOT_FOUND)
         others = ", ".join(one for one, value in vars(loaded).items() if _is_service(value)) or "none"
         text = f"module {module} ({loaded.__file__}) has no {name}; its services are: {others}"
         raise exits.CommandError(text, exits.NOT_FOUND)

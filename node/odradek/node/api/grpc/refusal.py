@@ -125,7 +125,10 @@ _MESSAGES: Final[Mapping[ErrorCode, str]] = {
     _E.CONCURRENT_TRANSACTIONS: "the markers of the previous transaction are not written yet",
     _E.ILLEGAL_GENERATION: "the group has rebalanced, or has replaced this member",
     _E.FENCED_INSTANCE_ID: "another member with the same instance_id has replaced this one",
-    _E.NON_EMPTY_GROUP: "the group has members",
+    _E.NON_EMPTY_GROUP: (
+        "the group has members: stop them first. A consumer that exits without closing stays a member"
+        " until its session times out, 45 seconds by default"
+    ),
     _E.GROUP_ID_NOT_FOUND: "the group does not exist",
     _E.INVALID_GROUP_ID: "this request needs a group_id",
     _E.UNKNOWN_MEMBER_ID: "the group has no such member",

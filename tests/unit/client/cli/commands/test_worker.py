@@ -63,16 +63,20 @@ def test_printed_lines_come_whole_and_at_once(tmp_path, monkeypatch, unbuffered)
         ("w_tasks.py:idle", exits.NOT_FOUND, "leave out .py"),
         ("w_absent.tasks:idle", exits.NOT_FOUND, "there is no module w_absent.tasks"),
         ("w_tasks:busy", exits.NOT_FOUND, "has no busy; its services are: idle"),
+        ("queue:idle", exits.NOT_FOUND, "rename ./queue.py: another module already has the name queue"),
+        ("odradek:idle", exits.NOT_FOUND, "rename ./odradek.py"),
         ("w_tasks:handle", exits.USAGE, "not its handler"),
         ("w_tasks:number", exits.USAGE, "gives 7: expected a service"),
         ("w_broken:idle", exits.FAILED, 'w_broken.py", line 1'),
     ],
 )
 def test_a_wrong_target_is_explained(deaf, alone, tmp_path, monkeypatch, target, code, said):
-    (tmp_path / "w_tasks.py").write_text(MODULE.format(server=deaf, topic="t"))
+    for name in ("w_tasks.py", "queue.py", "odradek.py"):
+        (tmp_path / name).write_text(MODULE.format(server=deaf, topic="t"))
     (tmp_path / "w_broken.py").write_text("import w_absent")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))
+    monkeypatch.delitem(sys.modules, "w_tasks", raising=False)
     outcome = alone("worker", target)
     assert outcome.code == code and said in outcome.err
 

@@ -34,6 +34,10 @@ def test_what_stays_as_it_is_says_nothing_of_trying_again():
         assert unpacked(refused(error))[2] is None
 
 
+def test_a_group_with_members_explains_why_a_stopped_consumer_counts():
+    assert "until its session times out" in default_message(ErrorCode.NON_EMPTY_GROUP)
+
+
 def test_every_error_has_a_status_and_a_sentence():
     for error in ErrorCode:
         status = status_of(error)
