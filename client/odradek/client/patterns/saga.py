@@ -54,6 +54,7 @@ from odradek.client.patterns.argument_checks import (
 )
 from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.finished_sagas import FinishedSagas
+from odradek.client.patterns.foreign_sagas import ForeignSagas
 from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
@@ -193,6 +194,9 @@ class SagaRunner:
         self._writer: Writer | None = None
         self._group: asyncio.TaskGroup | None = None
         self._reading: asyncio.Task[None] | None = None
+        self._foreign_partitions: frozenset[TopicPartition] = frozenset()
+        self._foreign: ForeignSagas | None = None
+        self._following: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
         """Work until `stop`. Steps in progress are finished, and the next runner continues the sagas."""
@@ -219,6 +223,7 @@ class SagaRunner:
             raise first_of(failed) from None
         finally:
             self._writer = None
+            self._group = None
             for asked in self._asked.values():
                 for promise in asked:
                     promise.cancel()
@@ -235,6 +240,7 @@ class SagaRunner:
         self._ready.set()
         if self._reading is not None:
             self._reading.cancel()
+        self._stop_following()
         for instance in self._instances.values():
             instance.changed.set()
 
@@ -246,14 +252,13 @@ class SagaRunner:
     async def outcome(self, saga_id: str) -> Outcome:
         """Wait for a saga to end, and return its outcome.
 
-        A runner sees only the sagas in its own partitions. The call keeps waiting if another runner has the saga."""
-        instance = self._instances.get(check_name("saga_id", saga_id))
-        if instance is not None and instance.state.outcome is not None:
-            return _outcome(instance.state)
-        if (finished := self._finished.get(saga_id)) is not None:
-            return finished
+        You can ask any running runner. To learn the outcomes of other runners' sagas, the runner reads their
+        partitions from the beginning, so the first call after a start or a rebalance can take longer."""
+        if (known := self._known_outcome(check_name("saga_id", saga_id))) is not None:
+            return known
         promise: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self._asked.setdefault(saga_id, []).append(promise)
+        self._maybe_follow()
         return await promise
 
     def stuck(self) -> dict[str, str]:
@@ -271,6 +276,42 @@ class SagaRunner:
         instance = self._instances[saga_id]
         if instance.state.outcome is Kind.STUCK:
             await self._write(instance, SagaEntry(instance.state.next_number, Kind.RETRIED))
+
+    # -- outcomes
+
+    def _known_outcome(self, saga_id: str) -> Outcome | None:
+        if (instance := self._instances.get(saga_id)) is not None:
+            return None if instance.tp in self._loading else instance.state.result()
+        return self._finished.get(saga_id) or (self._foreign.outcome(saga_id) if self._foreign else None)
+
+    def _maybe_answer(self, saga_id: str) -> None:
+        if saga_id in self._asked and (outcome := self._known_outcome(saga_id)) is not None:
+            for promise in self._asked.pop(saga_id):
+                if not promise.done():
+                    promise.set_result(outcome)
+
+    def _maybe_follow(self) -> None:
+        """Start to read the partitions of other runners, once a caller waits for an outcome."""
+        is_needed = self._asked and self._foreign_partitions and not self._stopping.is_set()
+        if is_needed and self._group is not None and self._following is None:
+            self._foreign = ForeignSagas(list(self._saga.steps))
+            self._following = self._group.create_task(self._follow(self._foreign))
+
+    async def _follow(self, foreign: ForeignSagas) -> None:
+        try:
+            await foreign.follow(self._log, self._topic, self._foreign_partitions, self._maybe_answer)
+        except Exception as error:  # the waiting callers raise it, and this runner's own sagas continue
+            if foreign is self._foreign:
+                self._foreign = self._following = None
+                for saga_id in self._asked.keys() - self._instances.keys():
+                    for promise in self._asked.pop(saga_id):
+                        if not promise.done():
+                            promise.set_exception(error)
+
+    def _stop_following(self) -> None:
+        if self._following is not None:
+            self._following.cancel()
+        self._following = None
 
     # -- the log
 
@@ -292,10 +333,14 @@ class SagaRunner:
                 instance.task.cancel()
         self._finished.forget([tp.partition for tp in before - self._assigned])
         self._stable.set()
-        bounds = await self._log.bounds(self._topic) if self._assigned else {}
+        bounds = await self._log.bounds(self._topic)
         past = {tp: end for tp, end in self._loading.items() if tp in self._assigned}
         new = {tp: bounds[tp] for tp in self._assigned - before}
         self._loading = past | {tp: one.end for tp, one in new.items() if one.end > one.start}
+        if (others := frozenset(bounds) - self._assigned) != self._foreign_partitions:
+            self._stop_following()
+            self._foreign, self._foreign_partitions = None, others
+        self._maybe_follow()
 
     async def _read(self, reader: Reader) -> None:
         while True:
@@ -306,6 +351,7 @@ class SagaRunner:
                 if tp in reader.assignment and reader.position(tp) >= end:
                     del self._loading[tp]
                     for instance in [one for one in self._instances.values() if one.tp == tp]:
+                        self._maybe_answer(instance.saga_id)
                         self._maybe_go(instance)
             if self._assigned is not None and not self._loading:
                 self._ready.set()
@@ -323,13 +369,10 @@ class SagaRunner:
             instance = self._instances[saga_id] = _SagaInstance(saga_id, record.topic_partition, state)
         if instance.state.apply(entry):
             instance.changed.set()
-            if instance.state.outcome is not None:
-                for promise in self._asked.pop(saga_id, ()):
-                    if not promise.done():
-                        promise.set_result(_outcome(instance.state))
-            if instance.state.outcome in (Kind.COMPLETED, Kind.COMPENSATED):
-                self._finished.add(saga_id, instance.tp.partition, _outcome(instance.state))
+            if (outcome := instance.state.result()) is not None and outcome.kind is not Kind.STUCK:
+                self._finished.add(saga_id, instance.tp.partition, outcome)
                 del self._instances[saga_id]
+            self._maybe_answer(saga_id)
             self._maybe_go(instance)
 
     async def _write(self, instance: _SagaInstance, entry: SagaEntry) -> None:
@@ -414,8 +457,3 @@ class SagaRunner:
             delay_ms = retry.on_failure(f"step {key}", attempt, error, self._random)
             return SagaEntry(number, failed, step.name, error_text(error)) if delay_ms is None else delay_ms
         return SagaEntry(number, done, step.name, result if done is Kind.DONE else None)
-
-
-def _outcome(state: SagaState) -> Outcome:
-    assert state.outcome is not None
-    return Outcome(state.outcome, state.results, state.error)

@@ -126,6 +126,10 @@ class SagaState:
                 self.outcome = entry.kind
         return True
 
+    def result(self) -> Outcome | None:
+        """Return the outcome with the steps' results; None while the saga is in progress."""
+        return None if self.outcome is None else Outcome(self.outcome, self.results, self.error)
+
     def next(self) -> Next:
         """Return the runner's next action; None if the saga has not begun, has ended, or is stuck."""
         if self.next_number == 0 or self.outcome is not None:

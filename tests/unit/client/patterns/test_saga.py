@@ -1,4 +1,5 @@
 import asyncio
+from unittest.mock import patch
 
 import pytest
 from tests.unit.client.patterns.memory_log import JumpingClock, MemoryLog, StandingClock
@@ -282,3 +283,41 @@ async def test_a_finished_saga_leaves_the_memory_but_keeps_its_outcome_and_does_
         await runner.outcome("second")
     assert await runner.outcome("first") == outcome and len(services.keys) == 6
     assert not runner._instances
+
+
+@pytest.mark.parametrize("partition_count", [1, 2])
+async def test_each_runner_tells_the_outcome_of_every_saga(partition_count):
+    log = MemoryLog(partition_count=partition_count)
+    services = Services(log)
+    one, two = runner_of(log, services), runner_of(log, services)
+    async with asyncio.timeout(5), running(one), running(two):
+        for saga_id in "abcdef":
+            await one.start(saga_id)
+            outcome = await one.outcome(saga_id)
+            assert outcome.is_completed and await two.outcome(saga_id) == outcome
+    assert len(services.keys) == 18
+
+
+@pytest.mark.parametrize("asks_the_first", [True, False])
+async def test_a_wait_for_an_outcome_outlasts_a_rebalance_and_ignores_that_it_was_stuck(asks_the_first):
+    log = MemoryLog(partition_count=2)
+    past = [(Kind.STARTED, ""), (Kind.DONE, "flight"), (Kind.FAILED, "hotel"), (Kind.STUCK, "flight")]
+    for number, entry in enumerate([*past, (Kind.RETRIED, "")]):
+        log.write("trips", SagaEntry(number, *entry).to_json(), b"s", partition=1)
+    slow = Services(log)
+    slow.gates["flight/undo"] = asyncio.Event()
+    one, two = runner_of(log, slow), runner_of(log, Services(log))
+    async with asyncio.timeout(5), running(one):
+        waiting = asyncio.create_task((one if asks_the_first else two).outcome("s"))
+        async with running(two):
+            assert (await waiting).kind is Kind.COMPENSATED
+
+
+async def test_a_failure_to_read_the_sagas_of_others_fails_only_the_call():
+    log = MemoryLog(partition_count=1)
+    one, two = runner_of(log, Services(log)), runner_of(log, Services(log))
+    async with asyncio.timeout(5), running(one), running(two):
+        await two.start("s")
+        with patch.object(log, "bounds", side_effect=ConnectionError), pytest.raises(ConnectionError):
+            await two.outcome("s")
+        assert (await two.outcome("s")).is_completed
