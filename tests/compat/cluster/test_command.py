@@ -193,7 +193,7 @@ def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
 
 
 def test_the_doctor_sees_a_group_whose_members_flap(odradek: CommandLine) -> None:
-    assert odradek.run("topic", "create", "flap", "-p", "3", "-r", "3")[0] == exits.OK
+    assert odradek.run("topic", "create", "flap", "-p3", "-r3", "-c", "min.insync.replicas=2")[0] == exits.OK
     over = threading.Event()
 
     def come_and_go() -> None:

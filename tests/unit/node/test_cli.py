@@ -201,7 +201,7 @@ def test_the_announcement_names_an_address_that_works_here():
     text = announcement(NodeConfig({"log.dirs": "/x/data"}), ["0.0.0.0:9092", "127.0.0.1:9095"])
     assert "listening on 0.0.0.0:9092, 127.0.0.1:9095, data in /x/data" in text
     assert "-b localhost:9092" in text
-    assert text.count("\n") == 5
+    assert text.count("\n") == 6
 
 
 @pytest.mark.parametrize(("why", "core"), [("", "compiled core"), ("a; b", "pure Python, slower: a; b")])
@@ -284,3 +284,8 @@ def test_output_that_is_closed_or_full_neither_ends_a_node_nor_gets_into_its_fil
     assert done.returncode == EXIT_FAILED
     number, *text = (tmp_path / "first").read_text().split()
     assert int(number) > 2 and text == ["is", "the", "first"]
+
+
+def test_the_announcement_says_how_to_turn_amqp_on_unless_it_was_turned_off():
+    assert "set odradek.amqp.listener=" in announcement(NodeConfig({"num.partitions": "2"}), ["a:1"])
+    assert "AMQP" not in announcement(NodeConfig({"odradek.amqp.listener": ""}), ["a:1"])

@@ -360,6 +360,8 @@ def _replication(facts: Facts) -> _Found:
             topics["single"][one.topic] = None
         elif len(one.replicas) <= (one.min_in_sync or 1):
             topics["tight"][one.topic] = None
+        elif len(one.replicas) - len(one.adding_replicas) >= 3 and one.min_in_sync == 1:
+            topics["loose"][one.topic] = None
         if len({hosts.get(replica, replica) for replica in one.replicas}) < len(one.replicas):
             topics["together"][one.topic] = None
         if one.min_in_sync is None:
@@ -379,6 +381,13 @@ def _replication(facts: Facts) -> _Found:
             f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
             " rejected while one of their nodes is down.",
             "Give them more replicas with `odradek topic set-replicas TOPIC N`, or lower min.insync.replicas.",
+        )  # fmt: skip
+    if loose := sorted(topics["loose"]):
+        yield DoctorFinding(  # only a note, because 1 is the default, as in Kafka
+            "note", "replication", few(loose),
+            f"{_topics(loose)} min.insync.replicas=1: while the other replicas are down or behind, a write with"
+            " acks=all is stored on only one disk.",
+            "To reject such writes, run `odradek config set topic:TOPIC min.insync.replicas=2`.",
         )  # fmt: skip
     if together := sorted(topics["together"]):
         yield DoctorFinding(

@@ -112,6 +112,7 @@ def load_config(
     notes.extend(StartupNote(True, with_locations(text, given)) for text in _unreachable(config))
     notes.extend(StartupNote(True, with_locations(text, given)) for text in _unusual_spaces(settings))
     notes.extend(_inherited_security(config))
+    notes.extend(_temporary_data(config))
     doubts = super_user_warnings(settings.get("super.users", ""))
     notes.extend(StartupNote(True, with_locations(text, given)) for text in doubts)
     return LoadedConfig(config, tuple(notes), given | {f"-D{name}": one for name, one in properties.items()})
@@ -167,6 +168,18 @@ def _inherited_security(config: NodeConfig) -> Iterator[StartupNote]:
                     f" certificate: name {name} in listener.security.protocol.map to give it settings of its own"
                 )
             yield StartupNote(followed.is_inter_broker, text)
+
+
+def _temporary_data(config: NodeConfig) -> Iterator[StartupNote]:
+    """Yields a warning if a node keeps its data in Kafka's default directory, which is under /tmp."""
+    is_chosen = config.is_set("log.dirs") or config.is_set("log.dir")
+    has_data_there = config.is_broker or not config.is_set("metadata.log.dir")
+    if config.is_set("process.roles") and has_data_there and not is_chosen:
+        yield StartupNote(
+            True,
+            f"log.dirs is not set, so the data is in {config.log_dirs[0]}, which a reboot may erase. To keep the"
+            " data, stop the node, move that directory, and set log.dirs to its new path",
+        )
 
 
 def _unusual_spaces(settings: Mapping[str, str]) -> Iterator[str]:

@@ -348,3 +348,8 @@ def test_groups_that_were_left_out_are_named():
 def test_the_rules_pause_at_each_partition():
     partitions = tuple(PartitionFact("t", index, 1, (1, 2, 3), (1,), 1 + index % 2) for index in range(2000))
     assert len(list(diagnose_in_steps(_with(partitions=partitions)))) > 2 * len(partitions)
+
+
+def test_three_replicas_of_which_one_may_acknowledge_get_a_note():
+    found = _only(_with(partitions=(PartitionFact("orders", 0, 1, (1, 2, 3), (1, 2, 3), min_in_sync=1),)))
+    assert (found.severity, found.subject) == ("note", "orders") and "min.insync.replicas=1" in found.problem

@@ -143,7 +143,7 @@ ZOOKEEPER = {
     ids=["apache", "confluent", "bitnami"],
 )
 def test_it_starts_with_the_meaning_it_has_there(environ, node_id, cluster_id, voters, advertised):
-    loaded = load_config(environ=environ)
+    loaded = load_config(environ={"KAFKA_LOG_DIRS": "/var/lib/odradek"} | environ)  # as the entrypoint does
     config = loaded.config
     assert [note for note in loaded.notes if note.is_warning] == []
     assert (config.node_id, config.cluster_id, len(config.quorum_voters)) == (node_id, cluster_id, voters)

@@ -166,6 +166,7 @@ def test_notes_say_where_too(tmp_path):
 
 def test_other_voters_look_for_this_node_at_another_port():
     settings = [
+        "log.dirs=data",
         "node.id=1",
         "process.roles=broker,controller",
         "controller.listener.names=CONTROLLER",
@@ -253,3 +254,18 @@ def test_a_configuration_with_roles_speaks_no_grpc_by_itself(tmp_path):
         "controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n"
     )
     assert load_config(file=str(file)).config.grpc_listener is None
+
+
+def test_a_cluster_node_warns_of_its_default_data_directory():
+    def warns(*assignments, **options):
+        notes = load_config(assignments=assignments, **options).notes
+        return any(is_warning and "/tmp/kafka-logs" in text for is_warning, text in notes)
+
+    node = (
+        "process.roles=broker",
+        "node.id=2",
+        "controller.listener.names=CONTROLLER",
+        "controller.quorum.voters=1@localhost:9093",
+    )
+    assert warns(*node)
+    assert not (warns() or warns(*node, data="d") or warns(*node, "log.dir=/tmp/kafka-logs"))
