@@ -293,6 +293,7 @@ def guarded(run: Run, options: argparse.Namespace) -> int:
     if isinstance(sys.stdout, TextIOWrapper):
         # JSON and YAML are UTF-8 in every locale.
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
+    _prefix_warnings()
     try:
         result = run(options)
         code = result if isinstance(result, int) else _run(result)
@@ -305,6 +306,14 @@ def guarded(run: Run, options: argparse.Namespace) -> int:
         return exits.OK
     except Exception as error:
         return report(error)
+
+
+def _prefix_warnings() -> None:
+    """Print the client library's warnings like the command's own. A worker's logging setup takes precedence."""
+    import logging
+
+    if logging.lastResort is not None:
+        logging.lastResort.setFormatter(logging.Formatter("odradek: %(message)s"))
 
 
 def drop_stdout() -> None:

@@ -1,5 +1,6 @@
 """The command as a whole: what it imports, its errors and exit codes, pipes and Ctrl-C."""
 
+import logging
 import os
 import signal
 import subprocess
@@ -204,3 +205,11 @@ def test_a_period_that_may_be_meant_in_seconds(capsys):
 @pytest.mark.parametrize("command", [("consume", "t", "-o"), ("topic", "trim-prefix", "t", "-o")])
 def test_a_time_without_its_sign_is_no_option(odradek, command):
     assert "write @-1h for" in odradek(*command, "-1h").err
+
+
+def test_a_warning_of_the_client_library_has_the_prefix_of_the_command(monkeypatch, capsys):
+    log = logging.getLogger("odradek.client.connection")
+    monkeypatch.setattr(log, "propagate", False)  # pytest has handlers at the root, and the command has none
+    record = logging.makeLogRecord({"msg": "no answer", "levelno": logging.WARNING})
+    commands.guarded(lambda _: log.handle(record) or 0, Namespace())
+    assert capsys.readouterr().err == "odradek: no answer\n"

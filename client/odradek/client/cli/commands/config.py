@@ -151,9 +151,36 @@ async def _set(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         await update_and_warn(admin, _of(options), changes, options.dry_run)
         await warn_of_ignored(admin, _of(options), settings)
+        if options.resource[0] == "node":
+            await _warn_of_unknown(admin, list(settings))
     for change in changes:
         say(f"{change.name}: {'could be set to' if options.dry_run else 'is now'} {change.value}")
     return exits.OK
+
+
+async def _warn_of_unknown(admin: Admin, names: list[str]) -> None:
+    """Warn of names that are no broker settings. As in Kafka, the cluster stores them without an error."""
+    from difflib import get_close_matches
+
+    from odradek.client.descriptions import ConfigResource
+    from odradek.client.errors import OdradekError
+
+    with suppress(OdradekError):  # a user may be allowed to change settings, but not to read them
+        node_id = (await admin.get_cluster()).answered_by
+        # A node also lists the unknown names that it stores, as sensitive and without documentation.
+        listed = admin.list_configs(ConfigResource.node(node_id))
+        known = {one.name: one async for one in listed if one.documentation or not one.sensitive}
+        for name in names:
+            if name in known or _OF_LISTENER.sub("", name) in known:
+                continue
+            is_default = re.compile(rf"Default of the topic setting `?{re.escape(name)}`?\.(?!\w)").match
+            if defaults := [one.name for one in known.values() if is_default(one.documentation)]:
+                advice = f"a topic setting: set {defaults[0]} to change the default of all topics"
+            elif similar := get_close_matches(name, known, 1, 0.8):
+                advice = f"not a broker setting: did you mean {similar[0]}?"
+            else:
+                advice = f"not a broker setting (`odradek config list node:{node_id}` shows all)"
+            complain(f"warning: {name} has no effect here, because it is {advice}")
 
 
 async def _delete(options: argparse.Namespace) -> int:

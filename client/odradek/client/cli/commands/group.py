@@ -62,6 +62,9 @@ subtopology 0 that reads partition 3.
 
 Describing a consumer, share or streams group needs the Describe permission on all its topics. To
 see the messages of a queue (share group), use `odradek queue describe`.""",
+    "seek": """\
+Without --topic, --to changes every partition of each topic in which the group has committed an
+offset. A plain offset, as in --to 42, changes only the partitions that have a committed offset.""",
 }
 
 
@@ -101,7 +104,7 @@ def fill(parser: CommandParser) -> None:
     completes(
         seek.add_argument(
             "-t", "--topic", metavar="TOPIC[/0,2]", type=argument(parse_topic_partitions), action="append", default=[],
-            help="the topic or partitions to change; repeatable; default: all that have a committed offset",
+            help="the topic or partitions to change; repeatable; default: the group's topics",
         ),
         "topic",
     )  # fmt: skip
@@ -235,7 +238,7 @@ async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
 async def _offset_specs(
     admin: Admin, options: argparse.Namespace, spec: OffsetSpec
 ) -> dict[TopicPartition, OffsetSpec]:
-    """Map each partition of the -t topics, or else each one with a committed offset, to the new position `spec`."""
+    """Map each partition of the -t topics, or else of the group's topics, to the new position `spec`."""
     chosen = await _chosen(admin, options.topic)
     if not options.topic:
         chosen = await _read_by(admin, options.group)
@@ -244,6 +247,8 @@ async def _offset_specs(
                 f"group {options.group} has no committed offsets: name the topics with -t",
                 exits.NOT_FOUND,
             )
+        if spec.kind != "offset":  # the other partitions may not have that offset
+            chosen = await _chosen(admin, [(topic, None) for topic in sorted({tp.topic for tp in chosen})])
     return dict.fromkeys(chosen, spec)
 
 

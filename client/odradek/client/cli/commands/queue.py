@@ -288,6 +288,7 @@ async def _create(options: argparse.Namespace) -> int:
         old_topics = {topic.name async for topic in admin.list_topics()} if has_topic_options else set()
 
         async def create(name: str) -> str:
+            existed = bool(options.topic) and await _exists(admin, name)
             queue = await admin.create_queue(
                 name,
                 topic=options.topic or "",
@@ -320,10 +321,21 @@ async def _create(options: argparse.Namespace) -> int:
             elif queue.topic in old_topics:
                 complain(f"topic {queue.topic} exists, so -p, -r and --topic-config do not change it")
             letters = f"in {queue.dead_letter_topic}" if queue.dead_letter_topic else "are dropped"
-            done = "created" if queue.created else "updated"
-            return printable(f"{name}: {done} (topic {queue.topic}, dead letters {letters})")
+            done = "created" if queue.created and not existed else "updated"
+            topic = "added topic" if queue.created and existed else "topic"
+            return printable(f"{name}: {done} ({topic} {queue.topic}, dead letters {letters})")
 
         return await each(options.queues, create)
+
+
+async def _exists(admin: Admin, name: str) -> bool:
+    """Return whether a queue is known to exist. `CreatedQueue.created` is also true for a topic that was added."""
+    from odradek.client.errors import OdradekError
+
+    try:
+        return (await admin.get_group(name)).type == "share"
+    except OdradekError:
+        return False
 
 
 async def _bind(options: argparse.Namespace) -> int:

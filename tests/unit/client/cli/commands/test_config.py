@@ -108,3 +108,24 @@ def test_a_shorter_retention_gets_a_warning_only_at_a_terminal(odradek, monkeypa
     monkeypatch.setattr("os.isatty", lambda descriptor: descriptor == 0)
     assert "from 7200000, records may be deleted" in odradek(*change, "retention.ms=1h").err
     assert not odradek(*change, "retention.ms=3h").err
+
+
+@pytest.mark.parametrize(
+    ("resource", "name", "advice"),
+    [
+        ("cluster", "retention.ms", "set log.retention.ms "),
+        ("node:1", "segment.ms", "set log.roll.ms "),
+        ("cluster", "log.retension.ms", "did you mean log.retention.ms?"),
+        ("cluster", "zzz.ms", "config list node:1"),
+    ],
+)
+def test_a_name_that_no_node_knows_gets_a_warning_each_time(odradek, resource, name, advice):
+    for _ in range(2):
+        done = odradek("config", "set", resource, f"{name}=1d")
+        assert done.code == exits.OK and f"{name} has no effect" in done.err and advice in done.err
+    odradek("config", "delete", resource, name)
+
+
+def test_a_setting_of_a_listener_gets_no_warning(odradek):
+    done = odradek("config", "set", "node:1", "listener.name.plaintext.max.connections=99", "--dry-run")
+    assert (done.code, done.err) == (exits.OK, "")

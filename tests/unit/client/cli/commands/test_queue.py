@@ -273,3 +273,12 @@ def test_a_new_queue_says_how_many_earlier_messages_it_gets(odradek, server):
     odradek("topic", "create", "waiting")
     publish(server, "waiting", b"before")
     assert "gets up to 1 earlier message" in odradek("queue", "create", "waiting").err
+
+
+def test_a_second_topic_is_reported_as_added(odradek):
+    create = "queue", "create", "q-both", "--topic"
+    assert "q-both: created (topic q-left," in odradek(*create, "q-left").out
+    assert "q-both: updated (added topic q-right," in odradek(*create, "q-right").out
+    assert "q-both: updated (topic q-right," in odradek(*create, "q-right").out
+    odradek("queue", "delete", "q-both", "--yes")
+    assert "q-both: created" in odradek(*create, "q-left").out
