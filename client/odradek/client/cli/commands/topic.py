@@ -273,9 +273,13 @@ async def _describe(options: argparse.Namespace) -> int:
                 codes.append(exits.OK)
             except Exception as error:
                 codes.append(report(error, name))
+        bare = [one["name"] for one in described if not one["configs"] and options.output == "table"]
+        hidden = [name for name in bare if await _hides_settings(admin, name)]
     tables = []
     for topic in described:
         settings = ", ".join(f"{name}={value}" for name, value in topic["configs"].items()) or "none set"
+        if topic["name"] in hidden:
+            settings = "hidden, because this user lacks DescribeConfigs on the topic"
         head = (
             f"{topic['name']}: {counted(len(topic['partitions']), 'partition')},"
             f" {counted(topic['replication_factor'], 'replica')}, id {topic['topic_id']}\nsettings: {settings}"
@@ -287,6 +291,19 @@ async def _describe(options: argparse.Namespace) -> int:
     if described:
         show(options, described, tables)
     return exits.worst(codes)
+
+
+async def _hides_settings(admin: Admin, name: str) -> bool:
+    """Return whether the user may not read a topic's settings, which `get_topic` then leaves out silently."""
+    from odradek.client.descriptions import ConfigResource
+    from odradek.client.errors import AccessDeniedError, OdradekError
+
+    try:
+        async for _ in admin.list_configs(ConfigResource.topic(name), ["retention.ms"]):
+            pass
+    except OdradekError as error:
+        return isinstance(error, AccessDeniedError)
+    return False
 
 
 async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[str, Any]:

@@ -1,6 +1,7 @@
 import json
 
 from odradek.client.cli import exits
+from odradek.testing import BrokerThread
 
 
 def test_the_life_of_a_topic(odradek):
@@ -57,3 +58,17 @@ def test_the_options_of_kafkas_tool(odradek):
     described = odradek("topic", "describe", "--topic", "t-kafka").out
     assert "retention.bytes=10737418240, retention.ms=604800000" in described
     assert odradek("topic", "delete").code == exits.USAGE
+
+
+def test_settings_that_the_user_may_not_read_are_called_hidden(alone, monkeypatch):
+    settings = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+    }
+    with BrokerThread(settings=settings, grpc=True) as broker:
+        monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
+        alone("topic", "create", "t")
+        assert "settings: none set" in alone("topic", "describe", "t").out
+        added = alone("acl", "add", "User:ANONYMOUS", "--topic", "t", "--operation", "describe")
+        assert added.code == exits.OK, added
+        assert "settings: hidden" in alone("topic", "describe", "t").out
