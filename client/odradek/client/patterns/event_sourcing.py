@@ -46,7 +46,7 @@ from odradek.client.errors import ClosedError
 from odradek.client.patterns.argument_checks import check_like, check_number, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
 from odradek.client.patterns.handlers import is_async
-from odradek.client.patterns.log_access import Log, Writer, log_of
+from odradek.client.patterns.log_access import KEEP_ALL, Log, Writer, log_of
 from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, StateSnapshot
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
@@ -71,8 +71,8 @@ class EventStore(Generic[S]):
 
     * `servers`: gRPC addresses or a `Cluster`.
     * `topic`: the topic for events, which the store creates if it is missing. The store needs every event, so the
-      topic's `retention.ms` and `retention.bytes` must be -1. Check both if you created the topic yourself, or if the
-      cluster sets `log.retention.bytes`. Never compact this topic or change its partition count.
+      topic's `retention.ms` and `retention.bytes` must be -1. The store logs a warning if an existing topic has
+      other values. Never compact this topic or change its partition count.
     * `aggregate`: the `Aggregate` that defines how events change the state.
     * `snapshots`: where `snapshot` saves the states, such as a `SnapshotTopic`.
     * `partitions`: the partition numbers to load, if you divide the aggregates among processes. The default is all.
@@ -113,7 +113,7 @@ class EventStore(Generic[S]):
         self._open = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
-        await self._log.create_topic(self._topic, configs={"retention.ms": "-1"})
+        await self._log.create_topic(self._topic, configs=KEEP_ALL)
         self._partition_count = len(await self._log.bounds(self._topic))
         starts = await self._restore()
         async with AsyncExitStack() as stack:

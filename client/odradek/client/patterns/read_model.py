@@ -29,7 +29,7 @@ from typing import Any, Protocol, Self
 
 from odradek.client.patterns.argument_checks import check_plain_function, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Event, EventFold, StoredEvent
-from odradek.client.patterns.log_access import Log, log_of
+from odradek.client.patterns.log_access import KEEP_ALL, Log, log_of
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.records import ConsumerRecord, TopicPartition
 
@@ -62,7 +62,7 @@ class ReadModel:
         self._follower = TopicFollower(self._log, topic, self._on_record)
 
     async def __aenter__(self) -> Self:
-        await self._log.create_topic(self._topic, configs={"retention.ms": "-1"})
+        await self._log.create_topic(self._topic, configs=KEEP_ALL)
         await self._follower.__aenter__()
         return self
 

@@ -56,7 +56,7 @@ from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.finished_sagas import FinishedSagas
 from odradek.client.patterns.foreign_sagas import ForeignSagas
 from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
-from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
+from odradek.client.patterns.log_access import KEEP_ALL, Log, Reader, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.saga_state import (
     CompensateStep,
@@ -200,7 +200,7 @@ class SagaRunner:
 
     async def run(self) -> None:
         """Work until `stop`. Steps in progress are finished, and the next runner continues the sagas."""
-        await self._log.create_topic(self._topic, configs={"retention.ms": "-1"})
+        await self._log.create_topic(self._topic, configs=KEEP_ALL)
         # Offsets are never committed: the runner that gets a partition reads its sagas from the beginning.
         reader_of_group = self._log.reader(
             topics=(self._topic,),
