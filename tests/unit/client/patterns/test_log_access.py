@@ -34,7 +34,7 @@ async def test_records_that_never_come_are_an_error():
 async def test_an_existing_topic_that_would_lose_state_gets_a_warning(caplog):
     async with Broker(grpc=True, settings={"log.retention.bytes": 1 << 30}) as broker:
         cluster = Cluster(broker.grpc_servers)
-        await cluster.create_topic("by-hand")
+        await cluster.create_topic("by-hand", configs={"retention.ms": "60000"})
         for topic in "own", "own", "by-hand":
             await cluster.create_topic(topic, configs=log_access.KEEP_ALL)
     advice = [text.partition("config set ")[2] for text in caplog.messages if "deletes old" in text]
