@@ -21,6 +21,7 @@ from odradek.node.config.definitions import (
     plain_name,
 )
 from odradek.node.config.row import Support, UpdateMode
+from odradek.node.config.tables.network import RACK_AWARE_SELECTOR
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
 from odradek.storage.log_config import topic_definitions
 
@@ -78,6 +79,9 @@ def notes_on_ignored(settings: Mapping[str, str], listeners: Collection[str] = (
                         True, f"{name} has {given}, which is ignored: use {' or '.join(BUILT_IN[kind])}"
                     )
                 )
+    if (selector := settings.get("replica.selector.class", "").strip()) not in ("", RACK_AWARE_SELECTOR):
+        advice = f"consumers read from the leader. The only supported class is {RACK_AWARE_SELECTOR}"
+        notes.append(StartupNote(True, f"replica.selector.class={selector} is ignored, so {advice}"))
     if unused[Support.NOT_IMPLEMENTED]:
         notes.append(
             StartupNote(True, f"these settings have no effect yet: {_list(unused[Support.NOT_IMPLEMENTED])}")

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, Self
+from typing import Self
 
 from odradek.node.config import NodeConfig
-
-RACK_AWARE_SELECTOR: Final = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+from odradek.node.config.tables.network import RACK_AWARE_SELECTOR
 
 
 @dataclass(frozen=True, slots=True)

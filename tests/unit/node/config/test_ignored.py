@@ -93,3 +93,10 @@ def test_plugins_are_left_alone():
 def test_an_assignor_that_is_a_java_plug_in_gets_a_warning():
     (note,) = notes_on_ignored({"group.consumer.assignors": "range,com.example.Mine"})
     assert note.is_warning and "com.example.Mine, which is ignored" in note.text
+
+
+def test_a_replica_selector_that_is_a_java_plug_in_gets_a_warning():
+    (note,) = notes_on_ignored({"replica.selector.class": "com.example.Mine"})
+    assert note.is_warning and "com.example.Mine is ignored" in note.text
+    for known in "", "org.apache.kafka.common.replica.RackAwareReplicaSelector ":
+        assert notes_on_ignored({"replica.selector.class": known}) == ()

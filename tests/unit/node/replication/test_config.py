@@ -1,7 +1,8 @@
 """The settings of replication come from the node's."""
 
 from odradek.node.config import NodeConfig
-from odradek.node.replication.config import RACK_AWARE_SELECTOR, ReplicationConfig
+from odradek.node.config.tables.network import RACK_AWARE_SELECTOR
+from odradek.node.replication.config import ReplicationConfig
 
 
 def test_the_defaults_are_those_of_kafka():

@@ -10,6 +10,8 @@ from odradek.node.config.row import (
     Row,
 )
 
+RACK_AWARE_SELECTOR = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+
 ROWS = (
     Row("advertised.listeners", "LIST", None, "nonempty", SUPPORTED,
         doc="Addresses that Kafka clients are told to use for this node, as `NAME://host:port`. If it is not set,"
@@ -80,7 +82,7 @@ ROWS = (
         doc="How long a follower may stay behind its leader before it no longer counts as an in-sync replica."),
     Row("replica.selector.class", "STRING", None, "", SUPPORTED,
         doc="Set this to org.apache.kafka.common.replica.RackAwareReplicaSelector to let consumers read from a"
-        " replica in their own rack. The node ignores other classes."),
+        " replica in their own rack. The node ignores other classes, and logs a warning."),
     Row("replica.socket.receive.buffer.bytes", "INT", "65536", "", NOT_IMPLEMENTED),
     Row("replica.socket.timeout.ms", "INT", "30000", "", SUPPORTED,
         doc="How long a follower waits for the leader's response before it closes the connection."),
