@@ -69,7 +69,7 @@ class DirectoryReports:
             log.debug("AssignReplicasToDirs: %s", ErrorCode(response.error_code).name)
             return False
         for replica, told in batch.items():
-            if self._waiting.get(replica) == told:  # unless a newer report replaced it
+            if self._waiting.get(replica) is told:  # a newer report, even an equal one, may be accepted now
                 del self._waiting[replica]
         return True
 

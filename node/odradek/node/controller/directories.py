@@ -8,6 +8,9 @@ left them. Without the ELR feature an ISR cannot be empty: its last member stays
 replica leads. A partition's only replica continues with an empty log, because no copy exists. A corrupt replica that
 still has data is not accepted as LOST while it is the last one in the ISR and the ELR.
 
+A replica also stays LOST while its partition has no leader, so that an unclean election prefers the other replicas. The
+broker names its new directory again when the partition changes.
+
 Source: KIP-858.
 """
 
@@ -28,7 +31,7 @@ from odradek.node.controller.elections import (
     unclean_if_allowed,
 )
 from odradek.node.controller.isr import broker_epoch_error
-from odradek.node.metadata.image import LOST_DIRECTORY, MetadataImage, PartitionImage
+from odradek.node.metadata.image import LOST_DIRECTORY, NO_LEADER, MetadataImage, PartitionImage
 from odradek.node.metadata.partition_changes import PartitionChanges
 from odradek.node.metadata.records import ControllerResult
 from odradek.proto.kafka.errors import ErrorCode
@@ -114,11 +117,20 @@ def assign_replicas(
         )
         rules = rules_of(topic.name)
         after = next_state(start, eligible_brokers, rules, target, unclean_if_allowed(rules))
+        if start == before and _stays_lost(before, after, broker_id):
+            outcomes.append(DirectoryOutcome(directory, topic_id, number, ErrorCode.INELIGIBLE_REPLICA))
+            continue
         if after is start and start != before:
             after = start._replace(partition_epoch=before.partition_epoch + 1)
         changes.add(topic_id, number, before, after)
         outcomes.append(DirectoryOutcome(directory, topic_id, number))
     return ControllerResult(changes.records, AssignReplicasOutcome(outcomes=outcomes))
+
+
+def _stays_lost(before: PartitionImage, after: PartitionImage, broker_id: int) -> bool:
+    """Whether a LOST replica names its new directory too early: the partition has no leader to copy from."""
+    is_found = _known_directory(before, broker_id) == LOST_DIRECTORY != _known_directory(after, broker_id)
+    return is_found and after.leader == NO_LEADER and len(after.replicas) > 1
 
 
 def _isr_with(

@@ -5,7 +5,8 @@
 The current leader stays if it may lead. Otherwise the first replica in assignment order is chosen from the ISR, then
 from the ELR; if both are empty, the last known leader; and last, only in an unclean election, any replica. A broker may
 lead if it is neither fenced nor shutting down and its replica's log directory is usable. A replica on a full or hanging
-disk, even the current leader, is chosen only if no other of the ISR and the ELR can lead.
+disk, even the current leader, is chosen only if no other of the ISR and the ELR can lead. Unlike in Kafka, an unclean
+election chooses a replica that is known to have lost its log only if no other replica can lead.
 
 Members that leave an ISR which is then below `min.insync.replicas` become eligible leader replicas: they hold every
 committed record, because the high watermark does not move below that size. Without that feature (KIP-966) the last
@@ -181,6 +182,8 @@ def next_state(
         replicas, directories or (UNASSIGNED_DIRECTORY,) * len(replicas), isr, elr, last_known
     )
     leader = _elect(before.leader, candidates, eligible_brokers, election)
+    if leader == before.leader == NO_LEADER and election is ElectionType.UNCLEAN:
+        leader, directories = _elect_emptied(candidates, eligible_brokers) or (leader, directories)
     if leader != NO_LEADER and leader not in isr:
         others = tuple(one for one in (*isr, *elr) if one != leader) if leader in elr else ()
         isr, elr = (leader,), others
@@ -379,6 +382,17 @@ def _elect(current: int, among: Candidates, eligible_brokers: EligibleBrokers, e
     if leader == NO_LEADER and election is ElectionType.UNCLEAN:
         leader = first(replicas, eligible_brokers.may_lead)
     return leader
+
+
+def _elect_emptied(
+    among: Candidates, eligible_brokers: EligibleBrokers
+) -> tuple[int, tuple[bytes, ...]] | None:
+    """Choose a replica that has lost its log. Return it with the partition's directories, in which it has a new one."""
+    places = dict(zip(among.replicas, among.directories))
+    for broker, place in places.items():
+        if place == LOST_DIRECTORY and broker not in among.isr and eligible_brokers.is_active(broker):
+            return broker, tuple((places | {broker: eligible_brokers.directory(broker)}).values())
+    return None
 
 
 def _eligible(before: PartitionImage, replicas: Ids, isr: Ids) -> Ids:

@@ -71,14 +71,15 @@ async def test_a_report_is_repeated_until_the_controller_has_it(failure):
     assert router.epochs == [77, 78, 79], "the broker epoch of the moment"
 
 
-async def test_a_replica_that_moves_on_meanwhile_is_reported_again():
+@pytest.mark.parametrize("newer", [A, B])
+async def test_a_report_that_is_made_during_a_request_is_sent_too(newer):
     router = FakeRouter()
     reports = DirectoryReports(3, lambda: 77, router)
     reports.report(TOPIC, 0, A)
     await asyncio.sleep(0)
-    reports.report(TOPIC, 0, B)
+    reports.report(TOPIC, 0, newer)
     await settled(reports)
-    assert router.seen == [{(TOPIC, 0): A}, {(TOPIC, 0): B}]
+    assert router.seen == [{(TOPIC, 0): A}, {(TOPIC, 0): newer}]
 
 
 async def test_many_replicas_go_in_several_requests(monkeypatch):

@@ -124,7 +124,7 @@ def test_a_whole_log_in_a_directory_with_another_id_is_elected_as_soon_as_it_is_
 
 
 @pytest.mark.parametrize("elr", [True, False])
-def test_the_last_member_of_an_isr_whose_log_is_lost_is_not_elected_unless_somebody_asks_for_it(elr):
+def test_the_last_member_of_an_isr_whose_log_is_lost_is_passed_over_for_an_outdated_replica(elr):
     world = ImageWorld((1, 2), elr=elr, min_isr=1)
     world.create("t", (1, 2))
     world.fence(2)
@@ -132,17 +132,29 @@ def test_the_last_member_of_an_isr_whose_log_is_lost_is_not_elected_unless_someb
     with_new_disk(world)
     assign(world, (LOST_DIRECTORY, "t", 0))
     (outcome,) = assign(world, (NEW, "t", 0)).outcomes
-    assert outcome.error is (ErrorCode.NONE if elr else ErrorCode.INELIGIBLE_REPLICA)
+    assert outcome.error is ErrorCode.INELIGIBLE_REPLICA
     assert world.at("t").leader == -1
     assert world.at("t").isr == (() if elr else (1,))
     world.unfence(2)
     assert world.at("t").leader == -1, "it was not in sync"
     world.run(lambda image: elect_leaders(image, [("t", 0)], world.rules_of, unclean=True))
-    leader = world.at("t").leader
-    assert leader == (1 if elr else 2)
-    if not elr:
-        assign(world, (NEW, "t", 0))
-        assert world.propose("t", (1, 2)).error is ErrorCode.NONE
+    assert world.at("t").leader == 2
+    assign(world, (NEW, "t", 0))
+    assert world.propose("t", (1, 2)).error is ErrorCode.NONE
+
+
+@pytest.mark.parametrize("elr", [True, False])
+def test_an_unclean_election_takes_an_emptied_replica_if_no_other_runs(elr):
+    world = ImageWorld((1, 2), elr=elr)
+    world.create("t", (1, 2))
+    with_new_disk(world)
+    world.fence(2)
+    assign(world, (LOST_DIRECTORY, "t", 0))
+    assign(world, (NEW, "t", 0))
+    elect_again(world)
+    assert world.at("t").leader == -1
+    world.run(lambda image: elect_leaders(image, None, world.rules_of, unclean=True))
+    assert (world.at("t").leader, world.at("t").directories) == (1, (NEW, directory(2)))
 
 
 @pytest.mark.parametrize("elr", [True, False])
