@@ -236,6 +236,9 @@ class BrokerMembership:
         self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: BrokerSession
     ) -> None:
         with suppress(ControllerError):  # the next heartbeat retries the shutdown
+            # Without a quorum the entry would stay in this node's log. `--force-voters` would then commit it, and
+            # hand the partitions of a surviving broker to the lost ones.
+            await self._operations.confirm_active()
             await self._outcome(broker, heartbeat, session)
 
     def _warn_of_shared_addresses(self, broker: BrokerImage) -> None:

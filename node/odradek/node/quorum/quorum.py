@@ -61,6 +61,8 @@ _SETTLED_S: Final = 20.0
 """How long a voter must have been reachable again after a disconnect, before shard leaders are moved back to it."""
 _PATIENCE_S: Final = 30.0
 """How long a starting node waits for a quorum that needs voters dropped from its `controller.quorum.voters`."""
+_FIRST_ELECTIONS_S: Final = 5.0
+"""The longest wait for the shards' first elections. A voter may have failed, and partitions work without shards."""
 _FORCE_VOTERS_HINT: Final = (
     "If they are lost for good, `odradek start --force-voters` continues with the data of this node. Data that only the"
     " others had is lost, and they may return only with empty directories"
@@ -313,6 +315,17 @@ class LocalQuorum:
                 if now_s - told_s >= _REMINDER_S:
                     told_s = now_s
                     log.warning("not ready after %d s: %s", now_s - began_s, self._what_is_missing())
+            await asyncio.sleep(_RETRY_S)
+
+    async def wait_for_first_elections(self) -> None:
+        """Wait until each coordinator shard of a new voter has had a leader. Before that, a shard's election needs all
+        voters, so the cluster could not lose one. A voter with a replaced disk does not wait for large shards."""
+        if self.is_alone or self._config.node_id not in self.voters:
+            return
+        until_s = self._loop.time() + _FIRST_ELECTIONS_S
+        while self._loop.time() < until_s and self._loading is not None and self._loading.is_small:
+            if not any(group.raft.hard_state.incomplete for group in self._shards):
+                return
             await asyncio.sleep(_RETRY_S)
 
     def _give_up(self) -> None:
