@@ -318,13 +318,14 @@ class LocalQuorum:
             await asyncio.sleep(_RETRY_S)
 
     async def wait_for_first_elections(self) -> None:
-        """Wait until each coordinator shard of a new voter has had a leader. Before that, a shard's election needs all
-        voters, so the cluster could not lose one. A voter with a replaced disk does not wait for large shards."""
+        """Wait until each coordinator shard of a new cluster has had a leader. Before that, a shard's election needs
+        all voters, so the cluster could not lose one."""
         if self.is_alone or self._config.node_id not in self.voters:
             return
         until_s = self._loop.time() + _FIRST_ELECTIONS_S
-        while self._loop.time() < until_s and self._loading is not None and self._loading.is_small:
-            if not any(group.raft.hard_state.incomplete for group in self._shards):
+        while any(group.raft.hard_state.incomplete for group in self._shards):
+            if self._loop.time() >= until_s:
+                log.warning("a coordinator shard has not had its first election, which needs all voters")
                 return
             await asyncio.sleep(_RETRY_S)
 

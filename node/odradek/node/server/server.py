@@ -210,7 +210,8 @@ class Server:
         await node.current()
         node.access.on_current()
         node.authenticator.users.on_current()
-        if self._quorum is not None:  # before the cluster gets its id, for which broker-only nodes wait
+        if self._quorum is not None and not node.controller.image.cluster_id:
+            # All nodes wait for the cluster's id, so this also keeps broker-only nodes from being ready too early.
             await self._quorum.wait_for_first_elections()
         identity = self._identity = await find_cluster(node, self._disk, identity)
         await node.authenticator.users.recover(node.router, node.access.audit, node.current)
