@@ -77,7 +77,9 @@ class Reader:
     """Someone with a shell in a fresh checkout."""
 
     def __init__(self, folder: Path) -> None:
-        leave_out = shutil.ignore_patterns(".*", "data", "tests", "node_modules", "target", "__pycache__")
+        leave_out = shutil.ignore_patterns(
+            ".*", "data", "course-data", "tests", "node_modules", "target", "__pycache__"
+        )
         shutil.copytree(ROOT, folder, ignore=leave_out, dirs_exist_ok=True)
         (folder / ".venv").symlink_to(sys.prefix)
         self.folder = folder
@@ -91,7 +93,7 @@ class Reader:
         script = re.sub(r"(?<=kill -9 )PID(\d?)", lambda found: self._pid(found[1] or "1"), script)
         lines = [line for line in script.splitlines() if not line.startswith(SKIPPED)]
         start = lines.pop() if lines and STARTS_NODES.match(lines[-1]) else None
-        if start is not None and script.startswith("rm -r data"):
+        if start is not None and script.startswith("rm -r course-data"):
             self.stop()  # a running node could create files meanwhile
         output = self._bash("\n".join(lines)) if lines else ""
         if start is not None:
@@ -175,7 +177,7 @@ def follow(page: str, reader: Reader) -> None:
     if page not in ("README.md", "docs/start/install.md"):  # the others rely on these two
         reader.run(". .venv/bin/activate")
         if not reader.has_nodes and not STARTS_NODES.match(commands[0].splitlines()[-1]):
-            reader.start("make start DATA=data/course/node" if page.startswith(COURSE) else "make start")
+            reader.start("make start DATA=course-data/node" if page.startswith(COURSE) else "make start")
     output = ""
     for at, (language, text) in enumerate(found):
         name = FILE_NAME.match(text)
