@@ -30,81 +30,85 @@ _MAIN = """\
 
 ![How many times better Odradek is than Kafka, when Kafka syncs and with its defaults](benchmarks.svg)
 
-A column with × says how many times better Odradek is: below 1, the rival is ahead. Figures are medians of {rounds}
-alternating rounds, except those marked †, which are from one round. Each system has one node unless a heading says
-three, and shares [one machine](#machine-and-versions) with its load. The [method](benchmark-method.md) explains each
-line, and how to repeat it.
+A column with × says how many times better Odradek is: below 1, the other system is better. Figures are
+medians of {rounds} rounds in which the systems take turns. Figures marked † are from one round. Each system has one
+node unless a heading says three, and shares [one machine](#machine-and-versions) with its clients. The
+[method](benchmark-method.md) explains each measurement, and how to repeat it.
 
 *p50* is the median, and *p99* is the time within which 99 % of the samples finished. A *gap* is the longest pause in
 a producer's acknowledged writes. A *poll* is one request of a consumer for messages.
 
 ## At equal durability
 
-These systems sync a message to disk before they confirm it: Odradek, Kafka with `flush.messages=1`, and RabbitMQ with
-a quorum queue. Odradek and Kafka also sync a consumer's acknowledgement, which counts here when it is confirmed.
-RabbitMQ confirms no acknowledgement, so there it counts when it is sent.
+These systems sync a message to disk before they confirm it: Odradek, Kafka with `flush.messages=1`, and RabbitMQ with a
+quorum queue (its replicated queue type). In the queue tables, a consumer *acknowledges* each message to say that it is
+finished. For Odradek and Kafka, the rate includes a message only once the broker reports that this acknowledgement is
+on disk. RabbitMQ sends no such report, so its rate includes a message once the acknowledgement is sent.
 
 {durable}## With the rivals' defaults
 
-Odradek still syncs before it confirms. Kafka leaves the sync to the operating system, and NATS JetStream syncs within
-2 minutes, so both rely on replicas to survive a power cut. RabbitMQ's figures above are those of its defaults.
+In these tables too, Odradek syncs each message to disk before it confirms the write. Kafka leaves the sync to the
+operating system, and NATS JetStream syncs within 2 minutes, so both rely on replicas to survive a power cut. RabbitMQ
+is not repeated here, because it already ran with its defaults above.
 
 {defaults}## Odradek alone
 
 {alone}## Machine and versions
 
-These also apply to the sections below, unless a section lists its own.
+The sections below used this machine and these versions too, unless they list their own.
 
 {facts}"""
 _RESULT = """\
-When both sync each record, Odradek writes {syncing} times as fast as Apache Kafka on one node, depending on the load.
-Beside Kafka's defaults, which do not sync, it writes {defaults} times as fast, and a record reaches its consumer in
-{ours} ms, against Kafka's {theirs} ms. As a queue, it has {single} times RabbitMQ's rate with one message a poll, and
-{many} times with 500."""
+When both systems sync (fsync) each record to disk, Odradek writes {syncing} times as fast as Apache Kafka on one node,
+depending on the load. By default, Kafka does not sync. Odradek then writes {defaults} times as fast, and a record
+reaches its consumer in {ours} ms, against Kafka's {theirs} ms. As a queue, Odradek delivers at {single} times
+RabbitMQ's rate when consumers take one message at a time, and at {many} times its rate when they take 500."""
 _CHARTED = {
     "node": ("requests-1", "requests-100", "latency-1000", "produce-100", "produce-1k"),
     "cluster": ("produce-1k", "latency"),
     "queues": ("poll1-1", "poll1-100", "poll500-10", "delivery"),
 }
 _PAUSES = """
-`make bench SUITE=pauses` writes this section. Each cluster has three brokers and its defaults.
+`make bench SUITE=pauses` writes this section. Each cluster has three brokers and default settings.
 
 {facts}
 {tables}
 """
 _GROUPS = f"""
 `make bench SUITE=groups` writes this section. Both brokers have a heartbeat interval of {groups.HEARTBEAT_S} s in place
-of 5 s, and a session timeout of {groups.SESSION_S} s in place of 45 s. The time after a kill includes that timeout.
-Figures are medians of {{rounds}} alternating rounds.
+of 5 s, and a session timeout of {groups.SESSION_S} s in place of 45 s. A group notices a killed member only after that
+timeout, which the measured time includes. Figures are medians of {{rounds}} alternating rounds.
 
-A group is settled when every member has its new epoch. After a single change, both brokers therefore wait for the
-assignment and then for one round of heartbeats. Odradek's assignor is slower, and it syncs each new epoch to disk.
+A group is *settled* when every member has learned the result of the rebalance. Members learn the result at their next
+heartbeat, so even a small change takes about one heartbeat interval. Odradek takes longer than Kafka to divide the
+partitions, and syncs each result to disk. *ApiVersions* is a trivial request that shows how long other clients wait.
 
 {{facts}}
 {{tables}}
 """
 _AMQP = """
-`make bench-queues ARGS="--amend --only amqp"` writes this section. The same clients, amqp091-go and Celery, run on
-Odradek and on a quorum queue of RabbitMQ. Both brokers sync a message before they confirm it. Figures are medians of
-{rounds} alternating rounds.
+`make bench-queues ARGS="--amend --only amqp"` writes this section. Celery and the Go client amqp091-go run against
+Odradek and against RabbitMQ with a quorum queue. Both brokers sync a message to disk before they confirm it. *Prefetch*
+is how many unacknowledged messages a consumer may hold. Messages *in flight* are published but not yet confirmed.
+Figures are medians of {rounds} alternating rounds.
 
 {facts}
 {tables}
 """
 _CONSOLE = """
-`make bench SUITE=console` writes this section. Kafka has no console, so there is nothing to compare. The loads are
-pages in Chromium, which shares the cores with one node. Meanwhile another process sends small requests: *others wait*
-is its longest ApiVersions. Figures are medians of {rounds} rounds. The
+`make bench SUITE=console` writes this section. Each row is an
+action in the browser Chromium, which runs on the node's machine. Meanwhile another process sends trivial requests, and
+*others wait* is its longest wait for a response. Figures are medians of {rounds} rounds. The
 [method](benchmark-method.md#large-requests-and-large-nodes) explains the columns.
 
 {facts}
 {tables}
 """
 _MIGRATE = """
-`make bench SUITE=migrate` writes this section. Both programs copy 1 GB from one Kafka broker to one node, all on one
-machine. The rate of `odradek migrate` includes its start, and MirrorMaker's does not. With 5,000 partitions, the node
-spends most of the time on creating and syncing their files. Figures are medians of {rounds} alternating rounds. The
-[method](benchmark-method.md) has MirrorMaker's settings.
+`make bench SUITE=migrate` writes this section. `odradek migrate` and Kafka's tool MirrorMaker each copy 1 GB from one
+Kafka broker to one Odradek node, all on one machine. The rate of `odradek migrate` includes its startup time, and
+MirrorMaker's does not. With 5,000 partitions, the node spends most of the time on creating and syncing their files.
+Figures are medians of {rounds} alternating rounds. The [method](benchmark-method.md) has MirrorMaker's settings.
 
 {facts}
 {tables}
