@@ -44,7 +44,8 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("delete.retention.ms", "LONG", "86400000", ">=0", "log.cleaner.delete.retention.ms",
      "How long compaction keeps a tombstone, which is a record with a null value that marks its key as deleted."),
     ("errors.deadletterqueue.group.enable", "BOOLEAN", "false", "", "",
-     "Whether queues and other share groups may use this topic as their dead-letter queue."),
+     "Whether queues and other share groups may store their dead letters (messages that failed for good) in this"
+     " topic."),
     ("file.delete.delay.ms", "LONG", "60000", ">=0", "log.segment.delete.delay.ms",
      "How long a deleted file stays on disk, so that reads in progress can finish."),
     ("flush.messages", "LONG", "1", ">=1", "log.flush.interval.messages",
@@ -58,7 +59,8 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("index.interval.bytes", "INT", "4096", ">=0", "log.index.interval.bytes",
      "Bytes of records between entries in the index that maps offsets to file positions."),
     ("internal.restore.id", "STRING", "", "", "",
-     "Set automatically while a restore or migration fills the topic. During that time, the topic rejects other"
+     "Odradek sets this while it fills the topic from a backup or from another cluster. During that time, the topic"
+     " rejects other"
      " writes."),
     ("internal.segment.bytes", "INT", None, "", "",
      "For tests: overrides segment.bytes, and allows segments smaller than 1 MiB."),
@@ -84,14 +86,15 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      "Whether a record keeps the producer's timestamp (`CreateTime`) or gets the time at which the node stored it"
      " (`LogAppendTime`)."),
     ("min.cleanable.dirty.ratio", "DOUBLE", "0.5", "0..1", "log.cleaner.min.cleanable.ratio",
-     "Fraction of a partition that must be new, uncompacted data before compaction runs."),
+     "Compaction of a partition starts once this fraction of its bytes has not been compacted yet."),
     ("min.compaction.lag.ms", "LONG", "0", ">=0", "log.cleaner.min.compaction.lag.ms",
      "Minimum age that a record must reach before compaction may remove it."),
     ("min.insync.replicas", "INT", "1", ">=1", "min.insync.replicas",
-     "Minimum number of in-sync replicas that a partition needs to accept writes with `acks=all`. A value above the"
-     " number of replicas means all replicas."),
+     "Minimum number of in-sync replicas that a partition needs to accept writes with `acks=all`. If the value exceeds"
+     " the partition's number of replicas, all its replicas must be in sync."),
     ("odradek.queue.enable", "BOOLEAN", "false", "", "",
-     "Whether the topic supports the queue features: delays, expiry, priorities, tenants and routing. Once enabled,"
+     "Whether the topic supports the extra options of queue messages: a delay, an expiry time, a priority, a tenant"
+     " (customer name) and a route (a label by which queues select messages). Once enabled,"
      " this setting cannot be disabled."),
     ("odradek.queue.keep.unfinished", "BOOLEAN", "true", "", "",
      "Whether the topic keeps messages beyond retention.ms until all its queues have finished them."),

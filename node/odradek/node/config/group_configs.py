@@ -43,11 +43,11 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
         for kind in _GROUP_TYPES
         for row in (
             (f"{kind}.assignment.interval.ms", "INT", ..., ">=0",
-             f"Minimum time before a {kind} group redistributes work among its members again."),
+             f"Minimum time between two rebalances of a {kind} group."),
             (f"{kind}.assignor.offload.enable", "BOOLEAN", ..., "",
              "Has no effect: assignments are computed in slices, between other requests."),
             (f"{kind}.heartbeat.interval.ms", "INT", ..., ">=1",
-             f"How often a member of a {kind} group sends a heartbeat."),
+             f"How often a member of a {kind} group sends a heartbeat to show that it is still running."),
             (f"{kind}.session.timeout.ms", "INT", ..., ">=1",
              f"Time without a heartbeat after which a member is removed from a {kind} group."),
         )
@@ -56,21 +56,23 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
      "Whether a dead letter contains a copy of the failed record. If false, the dead letter has only headers that"
      " identify the record."),
     (DEAD_LETTER_TOPIC, "STRING", "", "",
-     "Topic that receives records which were rejected or reached the delivery limit. By default, its name must begin"
+     "Topic that receives the records that a consumer rejected, or that failed on every allowed delivery. By default,"
+     " its name must begin"
      " with `dlq.`. The topic needs errors.deadletterqueue.group.enable=true."),
     ("odradek.share.backoff.max.ms", "INT", "900000", ">=0",
      "Maximum delay before a failed record is redelivered."),
     ("odradek.share.backoff.ms", "INT", "0", ">=0",
      "Delay before a failed record is redelivered for the first time. The delay doubles with each further attempt."),
     (BINDINGS, "LIST", "", "",
-     "Routing filters, each as `topic:pattern`. If a topic has filters, the group receives only the records whose"
+     "Filters that select records by their route, a label that the producer sets. Write each filter as"
+     " `topic:pattern`. If a topic has filters, the group receives only the records whose"
      " route matches one of the patterns."),
     (DELETING, "BOOLEAN", "false", "",
      "Set automatically while a queue is being deleted, so that a new queue with the same name does not inherit its"
      " settings."),
     ("odradek.share.max.deliveries", "INT", "0", "0..32767",
      "Maximum number of times that a record is delivered. Any value except 0 overrides share.delivery.count.limit,"
-     " which has a narrower range."),
+     " which by default allows only 2 to 10 deliveries."),
     ("odradek.share.max.open.records", "INT", "20000", "100..100000",
      "Maximum number of records per partition that are in progress or waiting for a retry. At the limit, delivery of"
      " new records pauses."),
@@ -81,17 +83,18 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
      "Maximum number of times that a record is delivered. After the last failed attempt, the record goes to the"
      " dead-letter topic, if the group has one."),
     ("share.isolation.level", "STRING", "read_uncommitted", "read_committed|read_uncommitted",
-     "With read_committed, the group receives no records from open or aborted transactions."),
+     "With read_committed, the group receives no records from transactions that are unfinished or were aborted"
+     " (cancelled)."),
     ("share.partition.max.record.locks", "INT", ..., ">=100",
      "Maximum number of records per partition that the group's consumers can have in progress at once."),
     (_LOCK, "INT", ..., ">=1000",
-     "How long a consumer has to acknowledge a record, or renew its lock, before the record is redelivered. A queue"
-     " may exceed the usual maximum, up to 12 hours."),
+     "How long a consumer has to acknowledge a record, or renew its lock, before the record is redelivered. For a"
+     " queue, you can set up to 12 hours, regardless of group.share.max.record.lock.duration.ms."),
     ("share.renew.acknowledge.enable", "BOOLEAN", "true", "",
      "Whether a consumer may renew its lock on a record to get more processing time."),
     ("streams.acceptable.recovery.lag", "LONG", ..., ">=0",
-     "Number of records by which a member's local state may be behind and still count as up to date. The node only"
-     " passes this value on to the members."),
+     "Number of updates that a member's copy of a task's state may lack and still count as up to date. The node sends"
+     " this value to the members, and does not use the value itself."),
     (ASSIGNOR_NAME, "STRING", None, "",
      "Strategy for dividing tasks among the members. The default is the first entry of group.streams.assignors."),
     ("streams.initial.rebalance.delay.ms", "INT", ..., ">=0",
@@ -101,7 +104,8 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
     ("streams.num.warmup.replicas", "INT", ..., ">=0",
      "Has no effect: no warm-up tasks are assigned."),
     (_TAGS, "LIST", ..., "",
-     "Names of tags, such as a zone, that each member should report. The node tells a member if a tag is missing,"
+     "Names of the tags, such as `zone`, with which each member should tell the node where the member runs. The node"
+     " tells a member if a tag is missing,"
      " but does not use tags to assign tasks."),
     ("streams.task.offset.interval.ms", "INT", ..., ">=1",
      "How often a member of a streams group reports the progress of its tasks."),

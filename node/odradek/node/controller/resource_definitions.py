@@ -14,7 +14,7 @@ from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, Inval
 
 _CLIENT_METRICS_CONFIGS: Final = (
     ("interval.ms", "INT", "300000", "100..3600000",
-     "How often the clients of a subscription push their metrics."),
+     "How often the clients that this subscription selects send their metrics to a node."),
     ("match", "LIST", "", "",
      "Selects the clients that send metrics. A client must match every selector in the list, such as"
      " client_id=REGEX."),

@@ -233,13 +233,17 @@ class _GroupFamilies:
         self._members = page.gauge(prefix + "members", "Number of members of a group")
         self._offsets = page.gauge(prefix + "current_offset", "Committed offset of a group in a partition")
         self._lags = page.gauge(
-            prefix + "lag", "End offset of a partition minus the group's committed offset"
+            prefix + "lag",
+            "Lag of a group in one partition: the offset at which the partition ends, minus the group's committed"
+            " offset",
         )
         # The type is "unknown", because linters reserve the suffix _sum for histograms.
         self._offset_sums = page.family(
             Metric(prefix + "current_offset_sum", "Sum of a group's committed offsets in a topic", "unknown")
         )
-        self._lag_sums = page.family(Metric(prefix + "lag_sum", "Sum of a group's lag in a topic", "unknown"))
+        self._lag_sums = page.family(
+            Metric(prefix + "lag_sum", "A group's lag, summed over the partitions of a topic", "unknown")
+        )
 
     def write(self, group: ReportedGroup) -> Iterator[None]:
         self._members.add(group.members, labels(consumergroup=group.group_id))

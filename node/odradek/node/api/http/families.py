@@ -72,7 +72,8 @@ def _process(page: Page, sources: Sources) -> None:
     info = page.family(
         Metric(
             "odradek_node",
-            "Always 1. The labels give the node's ID, its version, and whether it runs compiled code",
+            "Always 1. The labels give the node's ID, its version, and whether it runs a compiled build or plain"
+            " Python",
             "info",
         )
     )
@@ -133,7 +134,8 @@ def _traffic(page: Page, sources: Sources) -> Iterator[None]:
     received = page.counter(_TOPICS + "bytesin", "Bytes of record batches that clients produced to this node")
     sent = page.counter(_TOPICS + "bytesout", "Bytes of record batches that this node sent to consumers")
     records = page.counter(_TOPICS + "messagesin", "Records that clients produced to this node")
-    text = "{} requests completed. The series of a topic counts a request once per partition"
+    text = "{} requests completed. In the count for one topic, a request that covers three of the topic's partitions"
+    " counts three times"
     produces = page.counter(_TOPICS + "totalproducerequests", text.format("Produce (write)"))
     fetches = page.counter(_TOPICS + "totalfetchrequests", text.format("Fetch (read)"))
     failed_produces = page.counter(
@@ -175,7 +177,10 @@ def _replication(page: Page, sources: Sources) -> None:
 def _listeners(page: Page, sources: Sources) -> None:
     connections = page.gauge("odradek_listener_connections", "Open connections")
     accepted = page.counter("odradek_listener_accepted_connections", "Accepted connections")
-    refused = page.counter("odradek_listener_refused_connections", "Connections rejected by a limit")
+    refused = page.counter(
+        "odradek_listener_refused_connections",
+        "Connections that the node rejected because a limit on connections was reached",
+    )
     received = page.counter("odradek_listener_received_bytes", "Bytes read from clients")
     sent = page.counter("odradek_listener_sent_bytes", "Bytes written to clients")
     # The type is "unknown", because linters reserve the suffix _count for histograms.
@@ -251,7 +256,10 @@ def _memory(page: Page, sources: Sources) -> None:
         memory.used_bytes
     )
     page.gauge(prefix + "waiters", "Requests and responses that wait for memory").add(memory.waiters)
-    stalls = page.counter(prefix + "stalls", "Connections closed because they stalled while memory was short")
+    stalls = page.counter(
+        prefix + "stalls",
+        "Connections that the node closed to free memory, because the client stalled in a request or response",
+    )
     stalls.add(memory.stalls)
 
 
@@ -299,7 +307,8 @@ def _compaction(page: Page, sources: Sources) -> None:
     page.counter(prefix + "read_bytes", "Bytes that compaction has read").add(cleaner.read_bytes)
     page.counter(prefix + "written_bytes", "Bytes that compaction has written").add(cleaner.written_bytes)
     dirty = page.gauge(
-        prefix + "max_dirty_ratio", "Highest fraction of any partition that is waiting for compaction"
+        prefix + "max_dirty_ratio",
+        "Fraction of a partition's bytes not yet compacted, for the partition where that fraction is highest",
     )
     dirty.add(cleaner.max_dirty_ratio)
 
@@ -315,10 +324,13 @@ def _raft(page: Page, sources: Sources) -> None:
     commit = page.gauge(
         prefix + "commit_index", "Index of the last entry that this node knows to be committed"
     )
-    applied = page.gauge(prefix + "applied_index", "Index of the last entry that this node has applied")
+    applied = page.gauge(
+        prefix + "applied_index", "Index of the last Raft log entry whose change this node has carried out"
+    )
     match = page.gauge(
         prefix + "match_index",
-        "Index of the last entry that a member has copied to its disk. Only the leader reports this metric",
+        "Index of the last entry that the controller in the label `node` has copied to its disk. Only the leader"
+        " reports this metric",
     )
     for group in sources.node.quorum.groups:
         status = group.status()

@@ -38,7 +38,8 @@ def write_groups(page: Page, node: Node) -> Iterator[None]:
     ended = page.counter(prefix + "rebalances", "Completed rebalances")
     took = page.counter(prefix + "rebalance_seconds", "Total duration of completed rebalances")
     waited = page.counter(
-        prefix + "rebalance_wait_seconds", "Time that rebalances waited for their slowest member"
+        prefix + "rebalance_wait_seconds",
+        "Total time that rebalances spent waiting for the group's slowest member to respond",
     )
     moved = page.counter(
         prefix + "rebalance_moves", "Partitions or Kafka Streams tasks moved to another member"

@@ -128,7 +128,11 @@ def _write_counts(page: Page, image: MetadataImage) -> Iterator[None]:
         yield
     for name, documentation, value in (
         ("activebrokercount", "Brokers that serve clients", active),
-        ("fencedbrokercount", "Brokers that are registered and fenced", len(image.brokers) - active),
+        (
+            "fencedbrokercount",
+            "Brokers that belong to the cluster but are fenced (out of service)",
+            len(image.brokers) - active,
+        ),
         ("globaltopiccount", "Number of topics in the cluster", len(image.topics_by_name)),
         ("globalpartitioncount", "Number of partitions in the cluster", image.partition_count),
         ("offlinepartitionscount", "Partitions without a leader", offline),

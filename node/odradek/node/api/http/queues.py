@@ -38,7 +38,8 @@ _STATES: Final = {
 _TOTALS: Final = {
     "expired": "Messages whose time to live (TTL) expired",
     "discarded": "Failed messages that were dropped because the queue had no dead-letter topic",
-    "lost": "Unfinished messages and dead letters that were deleted by retention or by trimming the topic",
+    "lost": "Unfinished messages and dead letters that were deleted by the topic's retention limits, or by a request"
+    " to delete its oldest records",
 }
 
 

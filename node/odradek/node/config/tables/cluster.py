@@ -21,11 +21,13 @@ ROWS = (
     Row("broker.id", "INT", "-1", "", SUPPORTED,
         doc="Older name of node.id. If both are set, they must be equal."),
     Row("broker.rack", "STRING", None, "", SUPPORTED,
-        doc="Rack or zone of this node. The replicas of a partition are spread over racks."),
+        doc="Name of the server rack or availability zone in which this node runs. The cluster puts a partition's"
+        " replicas in different racks where possible."),
     Row("broker.session.timeout.ms", "INT", "6500", ">=1", SUPPORTED,
         doc="Time without a heartbeat after which the controller takes a broker out of service (Apache Kafka: 9000)."),
     Row("config.providers", "LIST", "", "", SUPPORTED, CLUSTER_WIDE,
-        doc="Names of config providers. At startup, a provider replaces `${NAME:PATH:KEY}` in other settings with a"
+        doc="Names of config providers, which keep secrets out of the settings file. At startup, a provider replaces"
+        " `${NAME:PATH:KEY}` in other settings with a"
         " secret from a file or an environment variable."),
     Row("controlled.shutdown.enable", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether a node hands the leadership of its partitions to other nodes before it shuts down."),
@@ -44,8 +46,8 @@ ROWS = (
     Row("controller.quorum.fetch.max.bytes", "INT", "1048576", ">=1", NOT_IMPLEMENTED),
     Row("controller.quorum.fetch.snapshot.max.bytes", "INT", "1048576", ">=1", NOT_IMPLEMENTED),
     Row("controller.quorum.fetch.timeout.ms", "INT", "2000", ">=10", SUPPORTED,
-        doc="Time without a message from the active controller after which the voters elect a new one. For the"
-        " leader of a coordinator shard, the timeout is three times as long."),
+        doc="Time without a message from the active controller after which the voters elect a new one. The voters wait"
+        " three times as long before they replace a silent leader of a coordinator shard."),
     Row("controller.quorum.request.timeout.ms", "INT", "2000", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.retry.backoff.ms", "INT", "20", ">=0", NOT_IMPLEMENTED),
     Row("controller.quorum.voters", "LIST", "", "", SUPPORTED,
@@ -94,7 +96,7 @@ ROWS = (
     Row("odradek.amqp.max.bindings", "INT", "100000", ">=0", SUPPORTED,
         doc="Maximum number of AMQP bindings in the cluster. At the limit, this node rejects new bindings."),
     Row("odradek.amqp.max.queues", "INT", "20000", ">=0", SUPPORTED,
-        doc="Maximum number of AMQP queues in the cluster. The same limit applies separately to exchanges."),
+        doc="Maximum number of AMQP queues in the cluster. The cluster can also have at most this many exchanges."),
     Row("odradek.amqp.required", "BOOLEAN", "true", "", SUPPORTED,
         doc="Whether the node exits if it cannot open the configured odradek.amqp.listener. If false, the node uses"
         " a free port instead, or starts without AMQP."),
@@ -108,8 +110,9 @@ ROWS = (
         doc="Address that gRPC clients are told to use for this node, as `host:port`. The default is"
         " odradek.grpc.listener."),
     Row("odradek.grpc.internal.listener", "STRING", "", "", SUPPORTED,
-        doc="Address of a second gRPC listener, as `host:port`, for clients inside the cluster's network. Those"
-        " clients are told each node's internal address, with the host name in place of 0.0.0.0. Both gRPC"
+        doc="Address of a second gRPC listener, as `host:port`, for clients inside the cluster's network. The cluster"
+        " directs those clients to the second listener of each node. If that listener's host is 0.0.0.0, the clients"
+        " get the machine's host name instead. Both gRPC"
         " listeners have the same security settings."),
     Row("odradek.grpc.listener", "STRING", "", "", SUPPORTED,
         doc="Address of the gRPC listener, as `host:port`. An empty value disables gRPC. A node without"
@@ -119,14 +122,16 @@ ROWS = (
         " starts without gRPC."),
     Row("odradek.http.advertised.port", "INT", "0", "0..65535", SUPPORTED,
         doc="Port that the `odradek` command uses to reach the schema registry. Set it if a container publishes the"
-        " HTTP listener on a different port. It does not apply to clients of odradek.grpc.internal.listener."),
+        " HTTP listener on a different port. The setting does not apply to clients that connect through"
+        " odradek.grpc.internal.listener."),
     Row("odradek.http.api", "STRING", "auto", "auto|off|read-only|read-write", SUPPORTED,
-        doc="Access that the console and the HTTP API allow. With `auto` and no authentication, they allow changes"
-        " only if the listener has a loopback address. In a cluster created before 0.3.0, you must set this to"
-        " enable them on a configured listener."),
+        doc="Whether the web console and the HTTP API are off, can only read, or can also make changes. With `auto`"
+        " and no authentication, they allow changes"
+        " only if the listener has a loopback address. In a cluster created before 0.3.0, a node that sets"
+        " odradek.http.listener serves the console and the API only if you also set odradek.http.api."),
     Row("odradek.http.api.default", "STRING", "auto", "auto|read-only|read-write", SUPPORTED,
-        doc="Value to use if odradek.http.api is not set. A cluster created before 0.3.0 ignores this fallback, so a"
-        " shared settings file cannot expose its console by accident."),
+        doc="Value to use if odradek.http.api is not set. A cluster created before 0.3.0 ignores this setting, so that"
+        " upgrading such a cluster does not turn on its console unexpectedly."),
     Row("odradek.http.hosts", "LIST", "", "", SUPPORTED,
         doc="Additional host names that clients may use in URLs of the console and the HTTP API. IP addresses,"
         " localhost and the node's own names are always allowed."),
@@ -147,12 +152,14 @@ ROWS = (
     Row("odradek.processes", "STRING", "1", "", SUPPORTED,
         doc="Number of broker processes that `odradek start` runs on this host, or `auto` for one per CPU core."),
     Row("odradek.processes.port.step", "INT", "10", "1..10000", SUPPORTED,
-        doc="Distance between the port numbers of consecutive processes, if a host runs several."),
+        doc="Amount by which each process's ports exceed those of the previous process, if odradek.processes is above"
+        " 1."),
     Row("odradek.reassignment.throttled.rate", "LONG", "9223372036854775807", ">=1", SUPPORTED, CLUSTER_WIDE,
-        doc="Maximum bytes per second that a node sends when partitions move between nodes. The same limit applies"
-        " to the bytes that it receives."),
+        doc="Maximum bytes per second that a node sends when partitions move between nodes. A node also receives moved"
+        " partitions no faster than this rate."),
     Row("odradek.schema.registry", "STRING", "auto", "auto|auto-write|off|read-only|read-write", SUPPORTED,
-        doc="Access that the schema registry allows. With `auto`, the registry follows odradek.http.api."
+        doc="Whether the schema registry is off, only serves schemas, or also accepts changes. With `auto`, the"
+        " registry allows the same access as odradek.http.api."
         " `auto-write` also allows unauthenticated changes from the network, as long as odradek.http.api is"
         " `auto`."),
     Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,

@@ -44,30 +44,33 @@ ROWS = (
     Row("max.connections.per.ip.overrides", "STRING", "", "", SUPPORTED, CLUSTER_WIDE,
         doc="Exceptions to max.connections.per.ip, as `address:number` pairs separated by commas."),
     Row("max.incremental.fetch.session.cache.slots", "INT", "1000", ">=0", SUPPORTED,
-        doc="Maximum number of fetch sessions on this node. A fetch session saves a client from listing all its"
-        " partitions in every request."),
+        doc="Maximum number of fetch sessions on this node. A fetch session remembers which partitions a client reads,"
+        " so that the client need not list them in every request."),
     Row("max.request.partition.size.limit", "INT", "2000", ">=1", SUPPORTED,
-        doc="Maximum number of partitions in one DescribeTopicPartitions response."),
+        doc="Maximum number of partitions that the node lists in one response when a client asks for details of topics"
+        " (DescribeTopicPartitions)."),
     Row("num.io.threads", "INT", "8", ">=1", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("num.network.threads", "INT", "3", ">=1", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("num.replica.alter.log.dirs.threads", "INT", None, "", NOT_APPLICABLE),
     Row("num.replica.fetchers", "INT", "1", ">=1", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("odradek.connections.max.stall.ms", "INT", "2000", ">=1", SUPPORTED,
-        doc="How long a slow client may hold memory before the node closes its connection. This timeout applies only"
+        doc="How long a client may stall in the middle of a request or response before the node disconnects it to free"
+        " memory. This timeout applies only"
         " while the memory limit queued.max.request.bytes is reached."),
     Row("queued.max.request.bytes", "LONG", "-1", "", SUPPORTED,
         doc="Memory limit for requests and responses in progress. With -1, the limit is 25% of the memory of the"
         " machine or container."),
     Row("queued.max.requests", "INT", "500", ">=1", NOT_APPLICABLE),
     Row("quota.window.num", "INT", "11", ">=1", SUPPORTED,
-        doc="Number of time windows over which a client can save unused quota for a burst."),
+        doc="For how many time windows a client can save up unused quota, to exceed its rate limit briefly later."),
     Row("quota.window.size.seconds", "INT", "1", ">=1", SUPPORTED,
         doc="Length of each time window that quota.window.num counts."),
     Row("replica.alter.log.dirs.io.max.bytes.per.second", "LONG", "9223372036854775807", ">=0", SUPPORTED, CLUSTER_WIDE,
         is_internal=True,
         doc="Maximum bytes per second at which this node moves replicas between its data directories."),
     Row("replica.fetch.backoff.ms", "INT", "1000", ">=0", SUPPORTED,
-        doc="Longest pause, in milliseconds, before a follower retries a partition after an error."),
+        doc="Longest pause, in milliseconds, before a follower tries again to copy a partition's records after an"
+        " error."),
     Row("replica.fetch.max.bytes", "INT", "1048576", ">=0", SUPPORTED,
         doc="Maximum number of bytes per partition in a fetch response to a follower."),
     Row("replica.fetch.min.bytes", "INT", "1", "", SUPPORTED,

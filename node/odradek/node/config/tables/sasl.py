@@ -30,7 +30,8 @@ ROWS = (
         " built-in classes."),
     Row("sasl.enabled.mechanisms", "LIST", "GSSAPI", "", SUPPORTED, PER_BROKER,
         doc="Authentication mechanisms that clients may use: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or"
-        " `OAUTHBEARER`. A SASL listener needs this setting, because Odradek does not support the default."),
+        " `OAUTHBEARER`. A SASL listener needs this setting, because Odradek does not support the default, `GSSAPI`"
+        " (Kerberos)."),
     Row("sasl.jaas.config", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
         doc="JAAS entry with the node's own credentials and, for `PLAIN`, the users and their passwords. To"
         " limit it to one listener and mechanism, add the prefix `listener.name.LISTENER.MECHANISM.`."),
@@ -83,7 +84,8 @@ ROWS = (
     Row("sasl.oauthbearer.clock.skew.seconds", "INT", "30", "", SUPPORTED,
         doc="Allowed difference between the clocks of the node and the OAuth provider."),
     Row("sasl.oauthbearer.expected.audience", "LIST", "", "", SUPPORTED,
-        doc="Accepted audiences. A token's `aud` claim must contain one of them."),
+        doc="Names by which the OAuth provider refers to this cluster. A token's `aud` (audience) claim must contain"
+        " at least one of these names."),
     Row("sasl.oauthbearer.expected.issuer", "STRING", None, "", SUPPORTED,
         doc="Required value of a token's `iss` (issuer) claim."),
     Row("sasl.oauthbearer.jwks.endpoint.refresh.ms", "LONG", "3600000", "", SUPPORTED,
@@ -109,7 +111,8 @@ ROWS = (
         doc="URL from which the node gets the token that it uses to authenticate to other nodes."),
     Row("sasl.server.callback.handler.class", "CLASS", None, "", SUPPORTED,
         doc="Java class that checks credentials in Kafka. Odradek accepts only the names of Kafka's built-in"
-        " classes. Kafka's unsecured OAuth class makes the node accept unsigned tokens."),
+        " classes. With `OAuthBearerUnsecuredValidatorCallbackHandler`, the node accepts unsigned OAuth tokens, which"
+        " anyone can forge."),
     Row("sasl.server.max.receive.size", "INT", "524288", "", SUPPORTED,
         doc="Maximum size in bytes of a request from a client that has not authenticated yet."),
 )  # fmt: skip

@@ -5,12 +5,14 @@ from odradek.node.config.row import NOT_APPLICABLE, ONLY_DEFAULT, PER_BROKER, SU
 ROWS = (
     Row("security.providers", "STRING", None, "", NOT_APPLICABLE),
     Row("ssl.allow.dn.changes", "BOOLEAN", "false", "", SUPPORTED,
-        doc="Whether a running node accepts a replacement for its certificate that has a different subject."),
+        doc="Whether a running node accepts a replacement for its certificate that has a different subject (the name"
+        " of the certificate's owner)."),
     Row("ssl.allow.san.changes", "BOOLEAN", "false", "", SUPPORTED,
-        doc="Whether a running node accepts a replacement for its certificate that drops some subject alternative"
-        " names."),
+        doc="Whether a running node accepts a replacement for its certificate that lacks some of the old certificate's"
+        " host names or addresses (subject alternative names)."),
     Row("ssl.cipher.suites", "LIST", "", "", SUPPORTED, PER_BROKER,
-        doc="The cipher suites that are allowed, by their IANA names."),
+        doc="The cipher suites (sets of encryption algorithms) that TLS connections may use. Give their standard IANA"
+        " names."),
     Row("ssl.client.auth", "STRING", "none", "required|requested|none", SUPPORTED, PER_BROKER,
         doc="Whether clients must present a certificate (`required`) or may do so (`requested`). On a `SASL_SSL`"
         " listener, this setting applies only with the prefix `listener.name.NAME.`."),
