@@ -27,7 +27,12 @@ the cluster uses [ACLs](../secure/permissions.md). Of the fields in a `oneof`, a
 
 To get a field's default, leave the field unset. A number that is not marked `optional` counts as unset when it is 0.
 A *dead* message is a queue message that was rejected, expired or failed too often. A *streams group* belongs to an
-application of the Java library Kafka Streams.
+application of the Java library Kafka Streams, which transforms the records of topics. [AMQP](../use/amqp.md) is the
+protocol of RabbitMQ's clients.
+
+A transaction is *open* until it is either *committed* (its writes take effect) or *aborted* (its writes are cancelled).
+A queue's worker *settles* a message by reporting its outcome: *accept* (done), *release* (retry) or *reject* (give up).
+Until then, a *lock* reserves the message for that worker for a limited time.
 """
 _FIRST = ("RecordService", "QueueService", "TopicService", "GroupService")
 

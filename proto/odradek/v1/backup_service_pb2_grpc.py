@@ -72,15 +72,17 @@ class BackupServiceServicer:
 
     def GetSnapshot(self, request, context):
         """Returns a consistent snapshot of the cluster's state, without the records. The snapshot includes the users'
-        password hashes. Read the records up to the snapshot's offsets with LogService.Fetch. The call waits until ended
-        transactions are recorded in their partitions. By default, every partition must have a leader.
+        password hashes. Read the records up to the snapshot's offsets with LogService.Fetch. If a transaction has just
+        ended, the call waits until its commit or abort is written to each of its partitions. By default, every partition
+        must have a leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReserveProducerIds(self, request, context):
-        """Reserves producer ids for restored batches, so that the cluster never gives them to a new producer.
+        """Reserves a range of producer ids, the numbers that say which producer wrote a batch. A restore labels its batches
+        with these ids, and the cluster never gives the ids to a new producer.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -96,27 +98,28 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreGroup(self, request, context):
-        """Restores a group's offsets or a queue's state. Offsets beyond the end of a partition are lowered to the end.
-        Members receive a topic's partitions only after its restore has finished.
+        """Restores a group's offsets or a queue's state. Offsets beyond the end of a partition are lowered to the end. The
+        group's members cannot read a topic until the restore of that topic has finished.
 
         The call fails with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members and one of the topics is not
-        being restored. Retry after REBALANCE_IN_PROGRESS, which means that a member still holds a deleted topic of the
-        same name.
+        being restored. Retry after REBALANCE_IN_PROGRESS, which means that a member is still assigned partitions of the
+        deleted topic that the restored topic replaces.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreQueueNotes(self, request, context):
-        """Adds QueueNotes from a snapshot to the cluster. Do not call it while a node runs release 0.3.0, which would discard
-        them.
+        """Restores what a snapshot remembers about deleted queues, deleted topics and dead-letter topics. Do not make this
+        call while a node runs release 0.3.0, because that release discards the information.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreAmqp(self, request, context):
-        """Adds missing AMQP exchanges, queues and bindings, and raises `odradek.data.version` to 14. Fails with
+        """Adds missing AMQP exchanges, queues and bindings from a snapshot to the cluster. The call raises the cluster's data
+        format, `odradek.data.version`, to level 14, which releases before 0.4.0 cannot read. Fails with
         FAILED_PRECONDITION (POLICY_VIOLATION) if a queue's topic is not being restored or its name is used for something
         else. Fails with NOT_FOUND if a binding's source or destination is missing. After these errors, nothing was added.
         """
@@ -125,23 +128,24 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreSettings(self, request, context):
-        """Restores settings in one change of the cluster's metadata. A topic's settings are replaced, whereas other resources
-        gain only the settings that they lack. The caller also needs AlterConfigs on each resource.
+        """Restores settings in one change of the cluster's metadata. For a topic, the restored settings replace the current
+        settings. Other resources, such as groups, keep their current values and gain only the settings that are not set
+        yet. The caller also needs AlterConfigs on each resource.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreUsers(self, request, context):
-        """Adds SCRAM users. Existing users keep their passwords.
+        """Adds the users from a snapshot, with their hashed passwords. Existing users keep their passwords.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetMigrationNotes(self, request, context):
-        """Stores the progress of `odradek migrate`, which later snapshots return as `migration_notes`. The call raises
-        `odradek.data.version` to 15.
+        """Stores the progress of `odradek migrate`, which later snapshots return as `migration_notes`. The call raises the
+        cluster's data format, `odradek.data.version`, to level 15, which releases before 0.4.0 cannot read.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -99,8 +99,8 @@ class ClusterServiceServicer:
     """
 
     def GetCluster(self, request, context):
-        """Returns the cluster's brokers and a summary of its health. Without Describe on the cluster, the counts cover only
-        the topics that the caller may describe.
+        """Returns the cluster's brokers and a summary of its health. If the caller lacks the Describe permission on the
+        cluster, the counts cover only the topics that the caller may describe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -160,9 +160,9 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def AddVoter(self, request, context):
-        """Gives a running controller a vote in the quorum, once it has copied the metadata. The feature `kraft.version` must
-        be at level 1. Fails with ALREADY_EXISTS if the controller already votes. After DEADLINE_EXCEEDED, the change may
-        still have been made.
+        """Gives a running controller a vote in the quorum, as soon as that controller has copied the metadata. The cluster
+        feature `kraft.version` must be at level 1, which allows the set of voters to change. Fails with ALREADY_EXISTS if
+        the controller already votes. After DEADLINE_EXCEEDED, the change may still have been made.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,8 +178,8 @@ class ClusterServiceServicer:
 
     def RetireNode(self, request, context):
         """Stops a running node permanently. The node cannot start again until you empty its data directories. Fails with
-        INVALID_ARGUMENT if the node has replicas, is a voter, or cannot get the current metadata. A broker must first be
-        closed to new replicas with `cordoned.log.dirs`.
+        INVALID_ARGUMENT if the node has replicas, is a voter, or cannot get the current metadata. Before you retire a
+        broker, set its `cordoned.log.dirs` to `*`, so that the cluster places no new replicas on it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -193,16 +193,18 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListFeatures(self, request, context):
-        """Lists the features that the responding node supports, sorted by name, with their levels in this cluster.
+        """Lists the features that the responding node supports, sorted by name, with their levels in this cluster. A feature
+        is a capability or data format that all nodes must agree on, and its level is the version in use.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UpgradeFeatures(self, request, context):
-        """Raises feature levels atomically. Afterwards, you cannot downgrade a node to a release that lacks these levels.
-        Fails with INVALID_ARGUMENT for an unknown feature, or a level that is too high or below the current level. Fails
-        with FAILED_PRECONDITION (INVALID_UPDATE_VERSION) if a node runs an older release or does not respond.
+        """Switches the cluster to newer levels (versions) of features. Either all requested levels change, or none do.
+        Afterwards, you cannot downgrade a node to a release that lacks these levels. Fails with INVALID_ARGUMENT for an
+        unknown feature, or a level that is too high or below the current level. Fails with FAILED_PRECONDITION
+        (INVALID_UPDATE_VERSION) if a node runs an older release or does not respond.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -214,8 +216,8 @@ class ClusterServiceServicer:
 
         Nodes with an HTTP listener keep the history in memory, unless `odradek.http.api` is `off`. A starting node copies
         the history from another node, so the history is lost when all nodes stop. The call fails with FAILED_PRECONDITION
-        (POLICY_VIOLATION) if no running node keeps a history. The sampling appears in the request metrics as
-        `ReportTraffic` and `ReportOffsets`.
+        (POLICY_VIOLATION) if no running node keeps a history. Nodes collect the samples with the internal requests
+        `ReportTraffic` and `ReportOffsets`, so you will see these names in the request metrics.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -9,7 +9,7 @@ from odradek.v1 import group_service_pb2 as odradek_dot_v1_dot_group__service__p
 
 class GroupServiceStub:
     """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
-    UNAVAILABLE while the group's coordinator is being elected or is loading, and can be retried.
+    UNAVAILABLE while the group's coordinator is being elected or is loading the group's state. You can retry such calls.
     """
 
     def __init__(self, channel):
@@ -62,11 +62,11 @@ class GroupServiceStub:
 
 class GroupServiceServicer:
     """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
-    UNAVAILABLE while the group's coordinator is being elected or is loading, and can be retried.
+    UNAVAILABLE while the group's coordinator is being elected or is loading the group's state. You can retry such calls.
     """
 
     def ListGroups(self, request, context):
-        """Lists groups, sorted by name. The result omits members, epochs, rebalances and topologies, which GetGroup returns.
+        """Lists groups, sorted by name. The result omits details such as members and rebalances, which GetGroup returns.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -181,7 +181,7 @@ def add_GroupServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class GroupService:
     """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
-    UNAVAILABLE while the group's coordinator is being elected or is loading, and can be retried.
+    UNAVAILABLE while the group's coordinator is being elected or is loading the group's state. You can retry such calls.
     """
 
     @staticmethod

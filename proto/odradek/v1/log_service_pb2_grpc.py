@@ -8,11 +8,11 @@ from odradek.v1 import log_service_pb2 as odradek_dot_v1_dot_log__service__pb2
 
 
 class LogServiceStub:
-    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in Kafka's
-    format version 2 ("magic 2"). The node validates the batches, and the client must encode and decode them.
+    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in version 2 of
+    Kafka's binary batch format. The node validates the batches, and the client must encode and decode them.
 
-    Send reads and writes to each partition's leader, which Metadata names. Other nodes return NOT_LEADER_OR_FOLLOWER,
-    and name the leader if they know it.
+    Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
+    NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
     """
 
     def __init__(self, channel):
@@ -49,17 +49,17 @@ class LogServiceStub:
 
 
 class LogServiceServicer:
-    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in Kafka's
-    format version 2 ("magic 2"). The node validates the batches, and the client must encode and decode them.
+    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in version 2 of
+    Kafka's binary batch format. The node validates the batches, and the client must encode and decode them.
 
-    Send reads and writes to each partition's leader, which Metadata names. Other nodes return NOT_LEADER_OR_FOLLOWER,
-    and name the leader if they know it.
+    Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
+    NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
     """
 
     def Produce(self, request, context):
         """Appends one record batch to each partition, and responds when the batches are stored as `acks` requires. Each
-        partition succeeds or fails independently. At the call's deadline, REQUEST_TIMED_OUT means that the batch may or
-        may not have been written.
+        partition succeeds or fails independently. If the call's deadline arrives first, a partition reports
+        REQUEST_TIMED_OUT, and its batch may or may not have been written.
 
         The node can execute concurrent calls in any order. To preserve order, wait for a partition's response before you
         send its next batch. Idempotent producers must always wait in this way.
@@ -93,8 +93,8 @@ class LogServiceServicer:
 
     def InitProducerId(self, request, context):
         """Returns a new id for an idempotent producer. A batch with this id is written once, even if you send it several
-        times. Number each partition's records from 0 in the batch field `baseSequence`. A transactional producer gets its
-        id from TransactionService instead.
+        times. Number the records that you send to each partition from 0, and put the number of a batch's first record in
+        its `baseSequence` field. A transactional producer gets its id from TransactionService instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -137,11 +137,11 @@ def add_LogServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class LogService:
-    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in Kafka's
-    format version 2 ("magic 2"). The node validates the batches, and the client must encode and decode them.
+    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in version 2 of
+    Kafka's binary batch format. The node validates the batches, and the client must encode and decode them.
 
-    Send reads and writes to each partition's leader, which Metadata names. Other nodes return NOT_LEADER_OR_FOLLOWER,
-    and name the leader if they know it.
+    Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
+    NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
     """
 
     @staticmethod

@@ -13,7 +13,8 @@ class QueueServiceStub:
     RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
 
     You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
-    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if the cluster's `share.version` is 0.
+    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off, which is the case when the
+    cluster feature `share.version` is at level 0.
 
     Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
     """
@@ -92,7 +93,8 @@ class QueueServiceServicer:
     RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
 
     You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
-    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if the cluster's `share.version` is 0.
+    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off, which is the case when the
+    cluster feature `share.version` is at level 0.
 
     Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
     """
@@ -100,23 +102,26 @@ class QueueServiceServicer:
     def Receive(self, request_iterator, context):
         """Receives messages for as long as the stream is open. The first request must contain `join` and `credit`.
 
-        The worker must settle each message: accept, release or reject it with a `Settlement`. A message uses one credit
-        until the node confirms its settlement with `Settled`, even if its lock has expired.
+        The worker must settle each message, which means reporting its outcome in a `Settlement`. The worker can accept the
+        message (done), release it (retry) or reject it (give up). `credit` is the number of messages that the worker may
+        hold at once. A message counts toward that number until the node confirms its settlement with `Settled`. This is so
+        even if the message's lock, its time-limited reservation for this worker, has expired.
 
         When the worker half-closes the stream (closes its sending side), the node stores the pending settlements, releases
-        all other messages and ends the stream with OK. A broken stream also releases its messages. Each released message
-        loses one delivery attempt, unless you use `Join.resume` or `last_seen_id`. If the stream's node dies, the messages
-        wait until their locks expire.
+        all other messages and ends the stream with OK. A broken stream also releases its messages. The interrupted
+        delivery counts toward each message's `max_deliveries`, unless you use `Join.resume` or `last_seen_id`. If the
+        stream's node dies, the messages wait until their locks expire.
 
         INVALID_ARGUMENT means that a request is malformed. DEADLINE_EXCEEDED means that no request arrived within 30
         seconds. FAILED_PRECONDITION means that another type of group has the queue's name (INCONSISTENT_GROUP_PROTOCOL),
         or that the queue has no topic (INVALID_GROUP_ID). RESOURCE_EXHAUSTED (SHARE_SESSION_LIMIT_REACHED) means that a
         broker already has `group.share.max.share.sessions` workers. After UNAVAILABLE, reopen the stream at any node.
 
-        A lock reserves a delivered message for its worker, and survives a change of the partition's leader. The new leader
-        delivers nothing for 1.5 seconds, so that streams can reclaim their newest locks. Until a hung leader is replaced,
-        it can delay messages from other leaders by 7 seconds at a time. If the queue's only topic is deleted, the stream
-        waits for the topic to be recreated.
+        A lock reserves a delivered message for its worker, and survives a change of the partition's leader. A new leader
+        may not know about the most recent deliveries. It therefore delivers nothing for 1.5 seconds, while streams tell it
+        which messages their workers hold. If one partition's leader stops responding, the stream's messages from other
+        partitions can be held up too. Such pauses last up to 7 seconds each, and recur until that leader is replaced. If
+        the queue's only topic is deleted, the stream waits for the topic to be recreated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -125,7 +130,7 @@ class QueueServiceServicer:
     def CreateQueue(self, request, context):
         """Creates a queue, its topic and its dead-letter topic, unless they exist. On an existing topic, the call enables
         `odradek.queue.enable`. On an existing queue, it changes only the settings in the request and keeps the queue's
-        position. The call is safe to repeat, so every worker can make it at startup.
+        progress through the topic. The call is safe to repeat, so every worker can make it at startup.
 
         Besides Read, the caller needs AlterConfigs on a group or topic that the call changes, and Create on a new topic.
 
@@ -139,9 +144,10 @@ class QueueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def BindQueue(self, request, context):
-        """Adds and removes bindings, the patterns that select a queue's messages by route. The call is safe to repeat, and
-        concurrent calls do not undo each other. Besides Read, it needs AlterConfigs on the group. It fails with
-        INVALID_ARGUMENT if a pattern is invalid or no binding would remain.
+        """Adds and removes bindings, which are patterns such as `order.*`. A queue with bindings receives only the messages
+        whose `route` field matches one of them. The call is safe to repeat, and concurrent calls do not undo each other.
+        Besides Read, it needs AlterConfigs on the group. It fails with INVALID_ARGUMENT if a pattern is invalid or no
+        binding would remain.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -163,9 +169,11 @@ class QueueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListExchanges(self, request, context):
-        """Lists AMQP exchanges with their bindings, sorted by `resource`. Bindings count toward the page size, so an exchange
-        can continue on the next page. The caller sees only exchanges and destinations on whose topic names it has
-        Describe. Built-in exchanges, such as "amq.topic", are listed only if they have bindings.
+        """Lists the exchanges (message routers) of AMQP clients with their bindings (routing rules), sorted by `resource`.
+        Bindings count toward the page size, so an exchange can continue on the next page. ACLs treat an exchange as a
+        topic whose name is the exchange's `resource`. The caller needs Describe on that name to see the exchange, and
+        Describe on a binding's destination to see the binding. Built-in exchanges, such as "amq.topic", are listed only if
+        they have bindings.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -188,8 +196,8 @@ class QueueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RedriveQueue(self, request, context):
-        """Retries a queue's dead messages with a reset delivery count, without affecting other queues. You can repeat a
-        failed call.
+        """Puts a queue's dead messages back into the queue, each with a full set of new delivery attempts. Other queues on
+        the same topic do not receive the messages again. You can repeat a failed call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -297,7 +305,8 @@ class QueueService:
     RecordService.Publish, and delete a queue with GroupService.DeleteGroup.
 
     You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE during an
-    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if the cluster's `share.version` is 0.
+    election. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off, which is the case when the
+    cluster feature `share.version` is at level 0.
 
     Unless a method says otherwise, the caller needs Read on the queue's group and on its topics.
     """

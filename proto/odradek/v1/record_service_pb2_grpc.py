@@ -80,9 +80,9 @@ class RecordServiceServicer:
         """Reads records for as long as the stream is open. The first request must grant credit and contain `subscribe` or
         `assign`. Credit is the number of records that the node may send, so keep granting more as you process records.
 
-        A group divides its partitions among its streams and Kafka consumers. The node sends the group heartbeats for the
-        stream. When the client half-closes the stream (closes its sending side), the node commits the acknowledged
-        offsets, leaves the group and ends the stream with OK.
+        A group divides its partitions among its streams and Kafka consumers. The node tells the group that the stream is
+        alive, so your client need not send heartbeats. When the client half-closes the stream (closes its sending side),
+        the node commits the acknowledged offsets, leaves the group and ends the stream with OK.
 
         INVALID_ARGUMENT means that the first request is incomplete or has an invalid value. DEADLINE_EXCEEDED means that
         no request arrived within 30 seconds. NOT_FOUND means that `assign` names an unknown topic or partition.
@@ -98,10 +98,11 @@ class RecordServiceServicer:
 
     def ReadRecords(self, request, context):
         """Reads one page of a topic's records, forward or backward, with an optional filter. The call needs Read on the
-        topic, uses no group and changes nothing. It can also read `__consumer_offsets`.
+        topic, uses no group and changes nothing. It can also read `__consumer_offsets`, the internal topic that shows the
+        offsets that groups have committed.
 
         To continue, pass `next_page_token` to any node. No record is skipped or repeated between pages. Prefer calling a
-        broker, because a dedicated controller reads much more slowly and may fail on batches above 16 MiB.
+        broker, because a node that is only a controller reads much more slowly and may fail on batches above 16 MiB.
 
         NOT_FOUND means that the topic or partition does not exist, or that the topic was recreated after the token was
         issued. INVALID_ARGUMENT means that a field is out of range or the token belongs to a different request.

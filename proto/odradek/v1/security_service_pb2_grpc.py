@@ -10,9 +10,9 @@ from odradek.v1 import security_service_pb2 as odradek_dot_v1_dot_security__serv
 class SecurityServiceStub:
     """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
 
-    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster has no authorizer. The token methods
-    fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers that are
-    anonymous or authenticated with a delegation token.
+    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster is not configured to enforce ACLs.
+    The token methods fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers
+    that are anonymous or authenticated with a delegation token.
     """
 
     def __init__(self, channel):
@@ -86,20 +86,22 @@ class SecurityServiceStub:
 class SecurityServiceServicer:
     """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
 
-    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster has no authorizer. The token methods
-    fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers that are
-    anonymous or authenticated with a delegation token.
+    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster is not configured to enforce ACLs.
+    The token methods fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers
+    that are anonymous or authenticated with a delegation token.
     """
 
     def ListUsers(self, request, context):
-        """Lists the users that have SCRAM passwords, sorted by name.
+        """Lists the users that have SCRAM passwords, sorted by name. SCRAM is an authentication method in which the cluster
+        stores only a hash of each password.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetUser(self, request, context):
-        """Creates a user or changes a password, for both SCRAM mechanisms. The node does not store the password itself.
+        """Creates a user or changes a password, for both authentication methods, SCRAM-SHA-256 and SCRAM-SHA-512. The node
+        does not store the password itself.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -127,15 +129,16 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RenewToken(self, request, context):
-        """Extends a token's validity, at most until its `max_time_ms`. Only the owner and the renewers may do this. Fails
-        with NOT_FOUND for an unknown token.
+        """Extends a token's validity, at most until its `max_time_ms`. Only the token's owner and the users in its `renewers`
+        list may do this. Fails with NOT_FOUND for an unknown token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteToken(self, request, context):
-        """Revokes a token. Only the owner and the renewers may do this. Fails with NOT_FOUND for an unknown token.
+        """Revokes a token. Only the token's owner and the users in its `renewers` list may do this. Fails with NOT_FOUND for
+        an unknown token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -164,7 +167,7 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListQuotas(self, request, context):
-        """Lists all quotas.
+        """Lists all quotas, which are rate limits on clients, such as bytes written per second.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -252,9 +255,9 @@ def add_SecurityServiceServicer_to_server(servicer, server):
 class SecurityService:
     """Manages users, delegation tokens, ACLs and quotas. Kafka's tools manage the same data. You can call any node.
 
-    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster has no authorizer. The token methods
-    fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers that are
-    anonymous or authenticated with a delegation token.
+    The ACL methods fail with FAILED_PRECONDITION (SECURITY_DISABLED) if the cluster is not configured to enforce ACLs.
+    The token methods fail with FAILED_PRECONDITION if `delegation.token.secret.key` is not set. They also reject callers
+    that are anonymous or authenticated with a delegation token.
     """
 
     @staticmethod

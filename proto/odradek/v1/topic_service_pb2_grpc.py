@@ -80,7 +80,8 @@ class TopicServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetTopic(self, request, context):
-        """Returns a topic with its own settings. Fails with NOT_FOUND (UNKNOWN_TOPIC_OR_PARTITION) if it does not exist.
+        """Returns a topic with the settings that were set on it, leaving out defaults. Fails with NOT_FOUND
+        (UNKNOWN_TOPIC_OR_PARTITION) if it does not exist.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -16,8 +16,9 @@ class TransactionServiceStub:
 
     After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
     (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
-    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the transaction may only have timed
-    out. In that case, abort the transaction, and continue if the abort succeeds.
+    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the cause may be just a transaction
+    timeout, from which the producer can recover. In that case, abort the transaction, and continue if the abort
+    succeeds.
     """
 
     def __init__(self, channel):
@@ -72,13 +73,15 @@ class TransactionServiceServicer:
 
     After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
     (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
-    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the transaction may only have timed
-    out. In that case, abort the transaction, and continue if the abort succeeds.
+    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the cause may be just a transaction
+    timeout, from which the producer can recover. In that case, abort the transaction, and continue if the abort
+    succeeds.
     """
 
     def InitTransactions(self, request, context):
-        """Claims a transactional id. The id's previous producer can no longer write, and its open transaction is aborted.
-        Fails with INVALID_ARGUMENT (INVALID_TRANSACTION_TIMEOUT) if the timeout is not allowed.
+        """Makes the caller the only producer that may use a transactional id, the name that identifies a producer across
+        restarts. The id's previous producer can no longer write, and its open transaction is aborted. Fails with
+        INVALID_ARGUMENT (INVALID_TRANSACTION_TIMEOUT) if the timeout is not allowed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -190,8 +193,9 @@ class TransactionService:
 
     After UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, repeat the call unchanged. After ABORTED
     (PRODUCER_FENCED, INVALID_PRODUCER_ID_MAPPING), the producer must stop, because its id has expired or another
-    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the transaction may only have timed
-    out. In that case, abort the transaction, and continue if the abort succeeds.
+    producer has taken it. If a write fails with ABORTED (INVALID_PRODUCER_EPOCH), the cause may be just a transaction
+    timeout, from which the producer can recover. In that case, abort the transaction, and continue if the abort
+    succeeds.
     """
 
     @staticmethod
