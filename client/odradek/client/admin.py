@@ -362,8 +362,9 @@ class Admin:
         * `start_offsets`: the offset at which a new queue starts, by partition number.
         * `configs`: further settings of the share group, the kind of group that tracks a queue's messages.
 
-        Without `start`, a queue that was deleted resumes where it ended. A new queue that is named after its topic gets
-        the existing messages that no other group has read. Any other new queue gets only new messages.
+        Without `start`, a queue that you delete and create again continues where the deleted queue stopped. A new queue
+        that is named after its topic gets the existing messages that no other group has read. Any other new queue gets
+        only new messages.
         """
         if isinstance(bindings, str):
             raise TypeError("bindings must be a list of patterns, not one str")
@@ -401,7 +402,8 @@ class Admin:
         """Add or remove a queue's bindings, the patterns that select messages by `route`. One binding must remain.
 
         With `replace`, the queue keeps only the patterns in `add`. The queue drops waiting messages that no longer
-        match, and may gain older messages that now match. Use `validate_only` to count both beforehand."""
+        match, and may gain older messages that now match. With `validate_only`, the call only counts the messages that
+        would be dropped and gained."""
         if isinstance(add, str) or isinstance(remove, str):
             raise TypeError("add and remove must be lists of patterns, not one str")
         request = queue_pb.BindQueueRequest(
@@ -430,7 +432,7 @@ class Admin:
         return queue_of((await self._call(queue_pb.DescribeQueueRequest(queue=name))).queue)
 
     async def list_exchanges(self) -> list[AmqpExchange]:
-        """Return the AMQP exchanges of all virtual hosts, with their bindings."""
+        """Return all exchanges, which route the messages of RabbitMQ (AMQP) clients to queues. See `AmqpExchange`."""
         pages = self._pages(queue_pb.ListExchangesRequest())
         return exchanges_of([one async for page in pages for one in page.exchanges])
 
@@ -467,7 +469,8 @@ class Admin:
         await self._call_once(queue_pb.CancelMessageRequest(queue=queue, message_id=message_id))
 
     async def redrive_message(self, queue: str, message_id: str, *, copy: bool = False) -> None:
-        """Return one dead letter to its queue, like `redrive_queue`. Other messages fail with RESOURCE_NOT_FOUND."""
+        """Return one dead letter to its queue, like `redrive_queue`. The call fails with the reason RESOURCE_NOT_FOUND
+        if the message is not a dead letter."""
         await self._call_once(queue_pb.RedriveMessageRequest(queue=queue, message_id=message_id, copy=copy))
 
     async def drop_message(self, queue: str, message_id: str) -> None:
@@ -479,7 +482,7 @@ class Admin:
     async def delete_queue(self, name: str) -> Queue:
         """Delete a queue that has no workers, and return its last description. The queue's topics are kept.
 
-        An AMQP queue is deleted together with its topic and bindings, even if it has consumers."""
+        A queue created by a RabbitMQ (AMQP) client is deleted with its topic and bindings, even if it has consumers."""
         queue = await self.describe_queue(name)  # also refuses a group of another type
         await (self.delete_topic if queue.amqp else self.delete_group)(name)
         return queue
@@ -528,7 +531,7 @@ class Admin:
         return probe_of(await self._call(cluster_pb.GetQuorumRequest(ask_voters=True)))
 
     async def list_reassignments(self) -> AsyncIterator[Reassignment]:
-        """Yield the partition reassignments that are in progress."""
+        """Yield the partitions that are currently being moved to other nodes."""
         async for page in self._pages(cluster_pb.ListReassignmentsRequest()):
             for message in page.reassignments:
                 yield value_of(Reassignment, message)
@@ -599,7 +602,7 @@ class Admin:
         await self._call_once(cluster_pb.UnregisterControllerRequest(node_id=node_id))
 
     async def list_features(self) -> list[Feature]:
-        """Return the features in order of name, with their levels in this cluster."""
+        """Return the cluster's feature levels: version numbers that say which protocols and formats nodes may use."""
         response = await self._call(cluster_pb.ListFeaturesRequest())
         return [value_of(Feature, one) for one in response.features]
 
@@ -641,7 +644,7 @@ class Admin:
     # -- users, ACLs and quotas
 
     async def list_users(self) -> AsyncIterator[User]:
-        """Yield the users that have SCRAM credentials."""
+        """Yield the users whose passwords the cluster stores for SCRAM, a method of password authentication."""
         async for page in self._pages(security_pb.ListUsersRequest()):
             for message in page.users:
                 yield value_of(User, message)
@@ -651,7 +654,7 @@ class Admin:
         await self._call(security_pb.SetUserRequest(name=name, password=password))
 
     async def delete_user(self, name: str) -> None:
-        """Delete a user's SCRAM credentials. The user's ACLs and quotas stay."""
+        """Delete a user's stored password. The user's ACLs and quotas stay."""
         await self._call_once(security_pb.DeleteUserRequest(name=name))
 
     async def create_token(
@@ -698,7 +701,7 @@ class Admin:
         return [_acl_of(one) for one in (await self._call_once(request)).deleted]
 
     async def list_quotas(self) -> AsyncIterator[Quota]:
-        """Yield the quotas that are set for users, client ids and IP addresses."""
+        """Yield the quotas (rate limits) that are set for users, client ids and IP addresses."""
         async for page in self._pages(security_pb.ListQuotasRequest()):
             for message in page.quotas:
                 names = {field.name: name for field, name in message.entity.ListFields()}

@@ -97,10 +97,10 @@ class ConfigResource(NamedTuple):
 
 
 class Config(NamedTuple):
-    """One config of a resource, with its value and the source of that value."""
+    """One setting of a topic, group or node, with its value and the source of that value."""
 
     name: str
-    #: None if the config has no value or is sensitive.
+    #: None if the setting has no value, or is a secret such as a password.
     value: str | None
     #: Where the value was set: "topic", "group", "logger", "client_metrics", "node", "cluster", "static" or "default".
     source: str
@@ -118,7 +118,9 @@ class ConfigChange(NamedTuple):
 
 
 class GroupTask(NamedTuple):
-    """A unit of work of a Kafka Streams application. `role` is "active", "standby" or "warmup"."""
+    """A unit of work of a Kafka Streams application. With the `role` "active", the member processes the task's records.
+    With "standby", it keeps a spare copy of the task's data. With "warmup", it copies the data in order to take the
+    task over."""
 
     subtopology_id: str
     partition: int
@@ -126,7 +128,8 @@ class GroupTask(NamedTuple):
 
 
 class Subtopology(NamedTuple):
-    """An independent part of a Kafka Streams application. Its task N reads partition N of each source topic."""
+    """A connected set of processing steps in an application that uses the Java library Kafka Streams. The work is
+    divided into numbered tasks: task N reads partition N of each topic in `source_topics`."""
 
     subtopology_id: str
     source_topics: tuple[str, ...]
@@ -143,11 +146,13 @@ class _GroupMemberItems(NamedTuple):
 
 
 class GroupMember(ExtendedTuple, _GroupMemberItems):
-    """A member of a group, with its assigned partitions. A streams group belongs to a Kafka Streams application."""
+    """A member of a group, with its assigned partitions. The fields about tasks apply only to Kafka Streams, a Java
+    library for processing records."""
 
-    #: The version of the member's assignment. -2 if a member with an `instance_id` has left and may return.
+    #: A counter that rises as the member takes part in rebalances. -2 if a member with an `instance_id` has left and
+    #: may return.
     epoch: int = 0
-    #: Whether the member uses the classic group protocol.
+    #: Whether the member uses the "classic" group protocol, the older way of rebalancing.
     is_classic: bool = True
     #: The partitions that the member will have after the rebalance. Empty in a classic group.
     target_partitions: tuple[tuple[str, int], ...] = ()
@@ -155,11 +160,11 @@ class GroupMember(ExtendedTuple, _GroupMemberItems):
     #: The topics that the member subscribes to. Only for the group types "consumer" and "share".
     topics: tuple[str, ...] = ()
     topic_pattern: str = ""
-    #: The member's current tasks in a streams group.
+    #: The units of work that this member of a Kafka Streams application currently runs.
     tasks: tuple[GroupTask, ...] = ()
     target_tasks: tuple[GroupTask, ...] = ()
     process_id: str = ""
-    #: The host:port at which a Kafka Streams member serves queries.
+    #: The host:port at which other programs can query the data of this Kafka Streams process.
     endpoint: str = ""
 
 
@@ -221,11 +226,12 @@ class Group(ExtendedTuple, _GroupItems):
 
     #: The kind of group: "classic", "consumer", "share" (a queue) or "streams" (Kafka Streams).
     type: str = "classic"
-    #: The `generation` for which the members' `target_partitions` were computed.
+    #: The value that `generation` had when the coordinator last decided which member gets which partitions.
     assignment_epoch: int = 0
     #: The most recent rebalances, oldest first, including a rebalance in progress.
     rebalances: tuple[GroupRebalance, ...] = ()
-    #: The version of a Kafka Streams application's processing graph.
+    #: Only for Kafka Streams, a Java library for processing records: the version number of the application's processing
+    #: steps.
     topology_epoch: int = 0
     subtopologies: tuple[Subtopology, ...] = ()
 
@@ -248,7 +254,7 @@ class GroupOffset(ExtendedTuple, _GroupOffsetItems):
 
     #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
     lag_ms: int | None = None
-    #: The lag, if the node reported it. Prefer `lag`, which works with every node.
+    #: The lag, if the node reported it. Prefer `lag`, which also works with nodes of older releases.
     lag_records: int | None = None
 
     @property
@@ -271,9 +277,10 @@ class Transaction(NamedTuple):
     #: -1 if no transaction has begun.
     start_time_ms: int
     coordinator_id: int
-    #: Whether the transaction is incomplete and includes offsets of a group.
+    #: True if the transaction is unfinished, and committing it will also commit a consumer group's offsets.
     has_offsets: bool
-    #: Empty in `list_transactions`, and when the transaction is complete.
+    #: The partitions that the transaction writes to. Empty in the results of `list_transactions`, and after the
+    #: transaction has ended.
     partitions: tuple[tuple[str, int], ...] = ()
 
 
@@ -350,8 +357,8 @@ class NodeStatus(NamedTuple):
     controller_address: str
     #: The node ids in this node's setting `controller.quorum.voters`.
     listed_voters: tuple[int, ...]
-    #: Whether the node would bootstrap a new cluster if it lost its data, because its settings name no other
-    #: controller.
+    #: Whether the node would start a new, empty cluster instead of rejoining this cluster if it lost its data, because
+    #: its settings name no other controller.
     founds_alone: bool
 
 
@@ -362,12 +369,14 @@ class QuorumVoter(NamedTuple):
     log_end_index: int
     #: How long ago the leader heard from this voter: 0 for the leader itself, -1 for never.
     last_heard_ms: int
-    #: Whether the voter has all or nearly all committed metadata.
+    #: Whether the voter's copy of the metadata is up to date, or nearly so.
     current: bool
 
 
 class Quorum(NamedTuple):
-    """The controllers that replicate the cluster's metadata with Raft: their leader, Raft term and commit index."""
+    """The controllers that replicate the cluster's metadata with Raft. `leader_id` is the active controller, and `term`
+    rises with each election. `commit_index` is the number of the latest metadata change that a majority of the voters
+    has stored."""
 
     leader_id: int
     term: int
@@ -376,13 +385,13 @@ class Quorum(NamedTuple):
 
 
 class CoordinatorShard(NamedTuple):
-    """The leader and voters of one coordinator shard, a Raft group that stores groups and transactions."""
+    """The leader and voters of one coordinator shard, a replicated log that stores groups and transactions."""
 
     shard: int
     #: The node that leads the shard, or -1 if no reachable node does.
     leader_id: int
     voters: tuple[int, ...]
-    #: The voters that answer the leader and have all committed entries, or nearly all.
+    #: The voters that respond to the shard's leader, and whose copy of the shard is up to date or nearly so.
     current_voters: tuple[int, ...]
 
 
@@ -391,7 +400,8 @@ class QuorumProbe(NamedTuple):
 
     quorum: Quorum
     unreachable_voters: tuple[int, ...]
-    #: The coordinator shards that their leaders reported. Empty in a cluster with one voter.
+    #: The state of each coordinator shard, as reported by the node that leads the shard. Empty in a cluster with one
+    #: voter.
     shards: tuple[CoordinatorShard, ...]
 
 
@@ -406,7 +416,7 @@ class Reassignment(NamedTuple):
 
 
 class PartitionOutcome(NamedTuple):
-    """The result of a reassignment or election for one partition. `error` is None on success."""
+    """The result of moving one partition, or of electing its leader. `error` is None on success."""
 
     topic: str
     partition: int
@@ -453,7 +463,7 @@ class LogDir(NamedTuple):
 
 
 class User(NamedTuple):
-    """A user with SCRAM credentials, and the mechanisms that the credentials are for."""
+    """A user with a stored password. `mechanisms` lists the authentication methods with which the password works."""
 
     name: str
     mechanisms: tuple[str, ...]
@@ -489,8 +499,8 @@ class Acl(NamedTuple):
 
 
 class QuotaEntity(NamedTuple):
-    """Whom a quota applies to: a user, a client id, both, or an IP address. An empty string selects the default
-    quota."""
+    """Whom a quota applies to: a user, a client id, both, or an IP address. An empty string, as in `user=""`, selects
+    the default for everyone who has no quota of their own."""
 
     user: str | None = None
     client_id: str | None = None
@@ -498,7 +508,8 @@ class QuotaEntity(NamedTuple):
 
 
 class Quota(NamedTuple):
-    """The quota values of one entity, by Kafka's names, such as `producer_byte_rate`."""
+    """The rate limits of one user, client id or IP address. The keys of `values` are names such as
+    `producer_byte_rate`."""
 
     entity: QuotaEntity
     values: Mapping[str, float]

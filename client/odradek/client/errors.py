@@ -33,7 +33,8 @@ class OdradekError(Exception):
     * `message`: a readable explanation of the error.
     * `code`: the error's number in Kafka's protocol, or -1.
     * `is_retriable`: whether the same request may succeed later.
-    * `status`: the name of the call's gRPC status. It is empty if only a part of the call failed.
+    * `status`: the name of the call's gRPC status. It is empty if the error concerns only one item of the call, such as
+      one partition.
     * `metadata`: a dict with further details from the node.
     * `retry_after_ms`: how long the node asks you to wait before a retry, or None.
     """
@@ -103,11 +104,12 @@ class CommitUnknownError(OdradekError):
     """The producer could not find out whether its transaction was committed.
 
     Close the producer, and create a new one with the same `transactional_id`. If the transaction included a consumer,
-    the group's committed offsets show the outcome."""
+    check the group's committed offsets: they have advanced only if the transaction was committed."""
 
 
 class OffsetOutOfRangeError(OdradekError):
-    """An offset is outside its partition. A consumer raises this error only if `offset_reset` is "none"."""
+    """The requested offset is before the partition's oldest record, or beyond its end. A consumer raises this error
+    only if `offset_reset` is "none"."""
 
 
 class RecordTooLargeError(OdradekError):

@@ -14,16 +14,19 @@ from odradek.client.descriptions import GroupOffset
 class Lag:
     """How far a group is behind in a partition, a topic, or all its topics."""
 
-    #: The number of stored offsets after the committed offset. Without a commit, the whole partition counts.
+    #: How many records the group has left to read, counted from its committed offset. In a partition where the group
+    #: has never committed, all stored records count.
     records: int = 0
-    #: How many of `records` are in partitions without a commit. A consumer that started at "latest" skips those
-    #: records.
+    #: How many of `records` are in partitions where the group has never committed. These records may not be a real
+    #: backlog, because a consumer that starts at "latest" skips older records on purpose.
     uncertain_records: int = 0
-    #: Partitions that are not counted, because their leader did not answer.
+    #: How many partitions are missing from `records`, because their leader did not respond.
     unknown_partitions: int = 0
     #: The age of the first unread record: 0 if all are read, None if unknown or not requested.
     age_ms: int | None = None
-    #: Like `age_ms`, but in partitions without a commit it ignores records from before the last rebalance.
+    #: The age of the oldest record that the group definitely still has to process. In a partition where the group has
+    #: never committed, its consumer may have skipped the existing records on purpose. In such a partition, only records
+    #: written since the group last assigned its partitions are therefore considered.
     certain_age_ms: int | None = None
 
 

@@ -72,7 +72,7 @@ class _QueueCountsItems(NamedTuple):
     backing_off: int
     #: Messages that were published with a delay and are not due yet.
     delayed: int
-    #: Dead letters that have been neither redriven nor purged.
+    #: Dead letters that have been neither returned to the queue nor dropped.
     dead: int
     #: Dead letters that are not yet written to the dead-letter topic.
     dead_pending: int
@@ -91,7 +91,8 @@ class _QueueCountsItems(NamedTuple):
 class QueueCounts(ExtendedTuple, _QueueCountsItems):
     """How many messages of a queue, or of one of its partitions, are in each state."""
 
-    #: The bytes per replica that the topic keeps beyond `retention.ms` because messages are unfinished.
+    #: The size of the records that are older than `retention.ms`, but are kept because the queue has unfinished
+    #: messages. Each replica uses this much disk space.
     held_bytes: int = 0
 
 
@@ -101,7 +102,7 @@ class QueuePartition(NamedTuple):
 
     topic: str
     partition: int
-    #: The lowest offset that is not finished, or -1 if that is not known.
+    #: The offset of the oldest message that the queue has not finished, or -1 if that is not known.
     start_offset: int
     counts: QueueCounts
     #: Why dead letters cannot be written, or "".
@@ -119,7 +120,8 @@ class QueueWorker(NamedTuple):
 
 
 class AmqpBinding(NamedTuple):
-    """A binding from an AMQP exchange to a queue or another exchange, by their AMQP names."""
+    """A routing rule of RabbitMQ (AMQP) clients. These clients publish to a named router, the `exchange`. The rule
+    forwards matching messages to `destination`, which names a queue or another exchange."""
 
     exchange: str
     destination: str
@@ -132,11 +134,12 @@ class AmqpBinding(NamedTuple):
 
 
 class AmqpExchange(NamedTuple):
-    """An AMQP exchange, with the bindings that lead from it."""
+    """An exchange: a named router to which RabbitMQ (AMQP) clients publish messages. Its `bindings` are the rules that
+    decide which queues get each message."""
 
     virtual_host: str
     name: str
-    #: The topic name that stands for this exchange in ACLs.
+    #: To grant access to this exchange, write an ACL for a topic with this name.
     resource: str
     type: str
     durable: bool
@@ -147,7 +150,7 @@ class AmqpExchange(NamedTuple):
 
 
 class AmqpQueue(NamedTuple):
-    """How an AMQP client has declared a queue, with the bindings that lead to it."""
+    """The options with which a RabbitMQ (AMQP) client created a queue, and the rules that route messages to it."""
 
     virtual_host: str
     name: str
@@ -162,7 +165,8 @@ class _QueueItems(NamedTuple):
     """The items of a `Queue` as a tuple."""
 
     name: str
-    #: Each topic with its bindings. Without any, the queue gets all messages of the topic.
+    #: Maps each topic to its bindings, the patterns that select messages by `route`. If a topic has no bindings, the
+    #: queue gets all its messages.
     topics: Mapping[str, tuple[str, ...]]
     counts: QueueCounts
     partitions: tuple[QueuePartition, ...]
@@ -179,9 +183,11 @@ class _QueueItems(NamedTuple):
 class Queue(ExtendedTuple, _QueueItems):
     """A queue with its message counts, workers and settings. `Admin.create_queue` explains the settings.
 
-    The settings and bindings are 0 or empty unless you have the DescribeConfigs permission on the queue's group."""
+    The settings and bindings are 0 or empty unless you have the DescribeConfigs permission on the group that has the
+    queue's name."""
 
-    #: The declaration of an AMQP queue. An AMQP queue without a delivery limit reports `max_deliveries` as 32768.
+    #: The queue's options, if a RabbitMQ (AMQP) client created it. If such a queue allows unlimited attempts, its
+    #: `max_deliveries` is 32768.
     amqp: AmqpQueue | None = None
 
 
@@ -204,7 +210,7 @@ class _PeekedMessageItems(NamedTuple):
 class PeekedMessage(ExtendedTuple, _PeekedMessageItems):
     """A message that `peek_queue` shows."""
 
-    #: The properties of a message that was published over AMQP.
+    #: The metadata, such as the content type, that a RabbitMQ (AMQP) client sent with the message.
     amqp_properties: Mapping[str, Any] | None = None
 
     @property
@@ -220,7 +226,8 @@ class RedriveOutcome(NamedTuple):
     redriven: int
     #: How many dead letters were skipped because their original records have been deleted.
     missing: int
-    #: How many dead letters are left because the call reached `limit`, its timeout or the queue's capacity.
+    #: How many dead letters are left because the call reached `limit`, its timeout, or the maximum number of unfinished
+    #: messages that the queue tracks (`odradek.share.max.open.records`).
     remaining: int
 
 

@@ -21,9 +21,10 @@ class QueueOptions(TypedDict, total=False):
     * `ttl`: how long the message may wait once it is due, in seconds or as a timedelta. An expired message becomes a
       dead letter.
     * `priority` (4): a number from 0 to 7. Messages with a higher priority are delivered first.
-    * `tenant`: the name of the customer that the message belongs to. The queue lets tenants take turns.
-    * `route`: a routing key such as "order.paid". A queue with bindings gets only messages whose route matches a
-      binding.
+    * `tenant`: the name of the customer that the message belongs to. The queue alternates between tenants, so that one
+      customer's backlog does not hold up the others.
+    * `route`: a label such as "order.paid". A queue with bindings (patterns such as `order.*`) gets only messages whose
+      route matches a binding.
 
     Create the queue before you use these options. The call raises UnknownTopicError if the topic is missing. It raises
     InvalidRecordError if the topic lacks `odradek.queue.enable`, or if the delay is too long. Consumer groups ignore

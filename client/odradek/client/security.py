@@ -40,7 +40,8 @@ class Security:
     * `tls_cert`, `tls_key`: PEM files with the client certificate and its private key. One file may hold both.
     * `tls_key_password`: the password of an encrypted private key.
     * `tls_server_name`: the host name to expect in the nodes' certificates. The default is the host of each address.
-    * `username`, `password`: the credentials of a PLAIN or SCRAM user, or the id and password of a delegation token.
+    * `username`, `password`: a user's name and password, or the id and password of a temporary credential from
+      `Admin.create_token`.
     * `token`: an OAuth token, or a function that returns one. The client calls the function on the event loop before
       each request, so the function should cache the token.
 
@@ -104,7 +105,7 @@ class Security:
         return grpc.aio.secure_channel(address, credentials, options=options)
 
     def http_context(self) -> ssl.SSLContext:
-        """Build an SSL context with these certificates for a client of HTTP/1.1, such as that of a schema registry."""
+        """Build an SSL context with these certificates for an HTTPS client, such as a schema registry client."""
         context = self._trusting(None)
         context.set_alpn_protocols(["http/1.1"])
         return context

@@ -228,12 +228,15 @@ class Broker:
     async def advance_clock(self, by: float | timedelta) -> None:
         """Move the broker's clock forward, by seconds or a timedelta. The clock keeps running from the new time.
 
-        Message delays, retry backoffs, expiry and retention follow this clock. Message locks, session timeouts, AMQP's
-        `x-expires` and the test's own clock do not. In a queue's topic, the broker replaces a record timestamp within
-        10 seconds of the real time with its own time.
+        Message delays, retry delays, expiry and retention follow this clock. The call does not shorten the time for
+        which a worker may hold a message, or after which a silent consumer counts as dead. It also does not affect the
+        test's own clock, or the deletion of unused RabbitMQ queues (`x-expires`). Producers still stamp records with
+        the real time. In a queue's topic, the broker therefore changes a timestamp to the advanced time if it is within
+        10 seconds of the real time.
 
-        Celery's `countdown` and `eta` follow the clock, and the task then sees `request.eta` as None. A message that
-        passes through several AMQP queues with a TTL needs one call for each queue.
+        Celery's `countdown` and `eta` follow the clock, and the task then sees `request.eta` as None. RabbitMQ (AMQP)
+        clients can chain queues, so that a message expires in one queue and moves on to the next. Call `advance_clock`
+        once for each expiry in such a chain.
         """
         self._clock.ahead_ms += duration_ms("by", by)
         if self._server is not None:

@@ -144,7 +144,8 @@ class Faults:
     def drop_connection(
         self, api: str, *, when: When, times: int | None = None, topic: str | None = None
     ) -> Fault:
-        """Close the connection when a request arrives. With `when="after"`, only the response is lost.
+        """Close the connection when a request arrives. With `when="after"`, the broker carries out the request first,
+        but the client gets no response.
 
         A gRPC call fails with the status UNAVAILABLE."""
         return self._arm(api, FaultKind.DROP, when, times, topic)

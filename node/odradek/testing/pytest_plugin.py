@@ -4,8 +4,8 @@ The marker `@pytest.mark.odradek(...)` configures the fixtures. Its arguments `s
 to the test's `BrokerThread`. If a test uses several brokers, the marker applies to the broker with the narrowest scope.
 The arguments `partitions` and `configs` apply to `odradek_topic`.
 
-A shared broker starts with the markers of all its tests combined. A test fails if its marker contradicts the marker of
-an earlier test. The faults of every broker are cleared after each test.
+A broker that several tests share starts with the combined settings from all their markers. A test fails if its marker
+contradicts the marker of an earlier test. The faults of every broker are cleared after each test.
 
 In pytest's configuration file, `odradek_settings` takes lines of name=value for every broker, and `odradek_grpc = true`
 opens the gRPC listener. The plugin imports the broker only when a test uses a fixture.

@@ -92,21 +92,24 @@ class Consumer(Generic[V, K]):
     The other options are:
 
     * `group_id`: the consumer group, whose members divide the partitions and commit their offsets. Without a group, the
-      consumer reads every partition and commits nothing. With `partitions`, the group only stores offsets.
+      consumer reads every partition and commits nothing. If you also pass `partitions`, the consumer commits offsets
+      under the group's name, but does not join the group.
     * `group_protocol` ("classic"): a "classic" rebalance pauses all partitions. With "consumer", only the partitions
       that move are paused. If the cluster does not offer "consumer", the consumer warns and uses "classic".
     * `instance_id`: a unique name for this member, by default a random one. With a fixed name, a process that crashes
       and reconnects within 2 seconds keeps its partitions.
     * `offset_reset` ("earliest"): where to start without a valid committed offset: "earliest" or "latest". With "none",
       the consumer raises OffsetOutOfRangeError instead.
-    * `auto_commit` (True): the consumer acknowledges the records that it has returned when you ask for more, or leave
-      the `async with` block without an exception. With False, call `acknowledge` or `commit` yourself.
-      Use False if other tasks or threads process the records, because a crash could otherwise skip unfinished records.
+    * `auto_commit` (True): the consumer acknowledges (marks as processed) the records that it has returned. It does so
+      when you ask for more records, or leave the `async with` block without an exception. With False, call
+      `acknowledge` or `commit` yourself. Use False if other tasks or threads process the records, because a crash could
+      otherwise skip unfinished records.
     * `isolation_level` ("read_uncommitted"): "read_committed" hides the records of open and aborted transactions.
     * `exactly_once` (False): with True, only `transact` and `Producer.transaction` commit offsets, and the consumer
       uses "read_committed". This needs `group_id`, and cannot be combined with `partitions` or `offset_reset="latest"`.
-    * `session_timeout_ms` (10000): how long a classic group waits for this member after the member's node has failed.
-      The "consumer" protocol uses the group's setting `consumer.session.timeout.ms` (45000) instead.
+    * `session_timeout_ms` (10000): how long a "classic" group reserves this consumer's partitions after a failure of
+      the node that the consumer is connected to. The "consumer" protocol uses the group's setting
+      `consumer.session.timeout.ms` (45000) instead.
     * `rebalance_timeout_ms` (60000): how long a rebalance waits for you to acknowledge or commit the records in
       progress. Set it explicitly if other tasks process the records. Otherwise a rebalance may give unfinished records
       to another member after 5 seconds.
@@ -370,9 +373,10 @@ class Consumer(Generic[V, K]):
     ) -> int:
         """Continue reading partition `tp` at another offset or `Position`, and return the new offset.
 
-        The call waits for the consumer's first assignment, and raises InvalidRequestError if `tp` is not assigned. An
-        offset outside the partition is handled as `offset_reset` says. Raises CallTimeoutError after `timeout_ms`, but
-        the seek may still take effect. With `exactly_once`, raises RuntimeError while consumed records are uncommitted.
+        The call waits until the consumer has been given its partitions, and raises InvalidRequestError if `tp` is not
+        among them. An offset that the partition does not have makes the consumer fall back to its `offset_reset`
+        option. Raises CallTimeoutError after `timeout_ms`, but the seek may still take effect. With `exactly_once`,
+        raises RuntimeError while consumed records are uncommitted.
         """
         self._check_open()
         tp, position, begun_ms = TopicPartition(*tp), Position.of(position), steady_ms()
@@ -397,7 +401,8 @@ class Consumer(Generic[V, K]):
         self._send_due()
 
     def resume(self, *tps: TopicPartition) -> None:
-        """Resume paused partitions at their positions. Raises InvalidRequestError if one is not assigned."""
+        """Continue reading paused partitions. Raises InvalidRequestError if a partition is not assigned to this
+        consumer."""
         self._state.resume(tps)
         self._send_due()
 
@@ -411,8 +416,9 @@ class Consumer(Generic[V, K]):
         return self._state.progress(tp).position
 
     def high_watermark(self, tp: TopicPartition) -> int:
-        """Return the offset after a partition's newest readable record, as of the latest fetch; -1 before the first.
-        Raises InvalidRequestError if the partition is not assigned."""
+        """Return the offset after a partition's newest readable record, as the node last reported it. The result is -1
+        until the consumer has fetched from the partition. Raises InvalidRequestError if the partition is not
+        assigned."""
         return self._state.progress(tp).high_watermark
 
     # -- waiting

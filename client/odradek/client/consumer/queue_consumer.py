@@ -89,7 +89,7 @@ class _ReceiveStream(ReconnectingStream):
 
 
 class QueueConsumer(Generic[V, K]):
-    """Receives the messages of a queue. Settle each message with `accept`, `release` or `reject`.
+    """Receives the messages of a queue. Settle each message (report its outcome) with `accept`, `release` or `reject`.
 
         async with QueueConsumer("localhost:50051", "mails") as consumer:
             async for message in consumer:
@@ -108,7 +108,8 @@ class QueueConsumer(Generic[V, K]):
     * `security`: a `Security` with TLS settings and credentials.
 
     If a node fails, the consumer reconnects and keeps its messages. Closing the consumer returns unsettled messages to
-    the queue. This counts as a delivery attempt only for messages that your program has received.
+    the queue. A returned message uses up one of its delivery attempts only if your program had already received the
+    message.
     """
 
     _stream: _ReceiveStream | None = None
@@ -309,9 +310,9 @@ class QueueConsumer(Generic[V, K]):
     ) -> bool:
         """Return a message to the queue for a retry after `delay` (seconds or a timedelta).
 
-        The default delay is the queue's backoff. A message that has reached the delivery limit becomes a dead letter,
-        with `reason` in its headers. A delay above the topic's `odradek.queue.max.delay.ms` raises InvalidRequestError,
-        and the message is redelivered when its lock expires.
+        Without `delay`, the queue's own retry delay (`backoff_ms`) applies. A message that has used all its attempts
+        (`max_deliveries`) becomes a dead letter, with `reason` in its headers. A delay above the topic's
+        `odradek.queue.max.delay.ms` raises InvalidRequestError, and the message is redelivered when its lock expires.
         """
         delay_ms = None if delay is None else duration_ms("delay", delay)
         cause = await self._settle(message, Disposition(pb.OUTCOME_RELEASE, delay_ms, _short(reason)))

@@ -67,7 +67,8 @@ log = logging.getLogger(__name__)
 
 
 class SagaEvent(NamedTuple):
-    """An event of a choreographed saga. `cause_id` is the id of the event that led to it, or empty for the first."""
+    """An event of a choreographed saga: a workflow in which services react to each other's events. `cause_id` is the id
+    of the event that led to it, or empty for the first."""
 
     type: str
     saga_id: str
@@ -149,8 +150,8 @@ class Participant:
     * `retry`: the `RetryPolicy` for a reaction that raises an exception. Other events wait during the retries.
     * `clock`: a replacement for the system clock, for tests.
 
-    A reaction can run twice after a crash, so use `event.event_id` as an idempotency key. The attribute `skipped_count`
-    counts the duplicated events that the participant recognized.
+    A reaction can run twice after a crash, so save `event.event_id` with your work, and skip ids that you have already
+    saved. The attribute `skipped_count` counts the duplicated events that the participant recognized.
     """
 
     def __init__(

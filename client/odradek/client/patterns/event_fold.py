@@ -49,7 +49,8 @@ class StoredEvent(NamedTuple):
 
 
 class ConflictError(Exception):
-    """Another writer changed the aggregate first. Run the command again on the new state.
+    """Another writer changed the aggregate (the entity, such as an account) after you read its state. Read the new
+    state, and try your change again.
 
     The attributes `aggregate_id`, `expected_version` and `version` describe the conflict."""
 

@@ -130,7 +130,8 @@ class EventStore(Generic[S]):
 
     @property
     def lost_count(self) -> int:
-        """How many writes in the topic the store has ignored because of a version conflict."""
+        """How many writes in the topic the store has ignored, because another writer had changed the same aggregate
+        first."""
         return self._fold.lost_count
 
     def get(self, aggregate_id: str) -> Versioned[S]:
@@ -181,10 +182,11 @@ class EventStore(Generic[S]):
     async def execute(
         self, aggregate_id: str, decide: Callable[[S], Sequence[Event]], *, attempts: int = _ATTEMPTS
     ) -> Committed | None:
-        """Call `decide` with an aggregate's state, and append the events that it returns. After a version conflict,
-        repeat that with the new state, up to `attempts` times in all.
+        """Call `decide` with an aggregate's state, and append the events that it returns. If another writer changes the
+        aggregate first, call `decide` again with the new state, up to `attempts` times in all.
 
-        Returns None for no events. Raises the errors of `decide` and `evolve`, ConflictError or OdradekError.
+        Returns None if `decide` returns no events. Raises the errors of `decide` and `evolve`, ConflictError or
+        OdradekError.
 
         After DeliveryTimeoutError, the events may have been written. Check the state before you repeat the command."""
         if is_async(decide):

@@ -90,9 +90,9 @@ class IdempotentHandler:
     * `key`: a function that returns the bytes that identify a record. The default uses the header `message_id`, or
       without that header the record's topic, partition and offset.
 
-    The key is stored after the handler returns, so a crash between the two steps repeats the record. Two processes that
-    receive duplicates at the same time can both run the handler. The attribute `skipped_count` counts the skipped
-    records.
+    The key is stored after the handler returns, so a crash between the two steps makes the handler process the record
+    again. Two processes that receive duplicates at the same time can both run the handler. The attribute
+    `skipped_count` counts the skipped records.
     """
 
     def __init__(

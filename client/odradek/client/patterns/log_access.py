@@ -109,7 +109,8 @@ defaults: ClusterDefaults | None = None
 
 
 class Cluster:
-    """The connection settings of a pattern. Pass a `Cluster` in place of the addresses.
+    """The connection settings for a pattern, which is a class such as `WorkQueue` or `Subscriber`. Pass a `Cluster` in
+    place of the addresses.
 
     * `servers`: the gRPC addresses of one or more nodes.
     * `producer`, `consumer`: dicts of options for each `Producer` and `Consumer` that the pattern opens. Pass

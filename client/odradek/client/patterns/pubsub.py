@@ -54,8 +54,8 @@ class Subscriber:
     """Calls a handler for every record of some topics, one record at a time and in order within each partition.
 
     * `servers`: gRPC addresses or a `Cluster`.
-    * `handler`: a function that takes a `ConsumerRecord`. An exception stops the subscriber, and the record stays
-      unacknowledged.
+    * `handler`: a function that takes a `ConsumerRecord`. An exception stops the subscriber, and the record is not
+      marked as processed.
     * `topics` or `topic_pattern`: a list of topics, or a regular expression that must match a whole topic name.
     * `name`: the consumer group that saves the subscriber's progress. Processes with the same name divide the records.
       A subscriber without a name saves no progress.

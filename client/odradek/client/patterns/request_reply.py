@@ -253,7 +253,8 @@ class Responder:
 
     The requester also gets a RemoteError if a conversion fails or the reply is too large. The responder skips requests
     that have already timed out, and may handle a request twice after a crash. The attribute `counts` has the numbers of
-    `answered`, `failed`, `expired` and `undeliverable` requests.
+    `answered`, `failed`, `expired` and `undeliverable` requests. A request is undeliverable if its headers do not say
+    where to reply, or the reply cannot be written there.
     """
 
     def __init__(

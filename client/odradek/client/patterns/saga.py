@@ -78,10 +78,11 @@ log = logging.getLogger(__name__)
 
 
 class StepContext(NamedTuple):
-    """The argument that a saga's actions and compensations receive."""
+    """The argument that a saga step's action receives, as does its compensation (the function that undoes it)."""
 
     saga_id: str
-    #: An idempotency key, which stays the same when the action or compensation is repeated.
+    #: An id that stays the same when the action or compensation is repeated. Use it to recognize work that is already
+    #: done.
     key: str
     #: The data that was passed to `SagaRunner.start`.
     data: Any
@@ -97,7 +98,8 @@ class Step:
     """One step of a saga: an `action`, and an optional `compensation` that undoes the action.
 
     Both functions take a `StepContext`. An action that raises an exception is not compensated, so it must leave no
-    effect behind. An action whose result is not JSON-serializable fails without a retry, and is compensated."""
+    effect behind. An action whose result is not JSON-serializable fails without a retry, and the runner calls its
+    `compensation`."""
 
     name: str
     action: Action
@@ -140,14 +142,14 @@ class _SagaInstance:
 
 
 class SagaRunner:
-    """Runs sagas step by step. If a step fails, the runner compensates the completed steps in reverse order.
+    """Runs sagas step by step. If a step fails, the runner undoes the completed steps in reverse order.
 
     * `servers`: gRPC addresses or a `Cluster`.
     * `topic`: the topic that stores the progress of the sagas. The runner creates it.
     * `saga`: the `Saga` to run.
     * `retry` (5 attempts): the `RetryPolicy` for actions.
-    * `compensation_retry` (10 attempts): the `RetryPolicy` for compensations. If all attempts fail, the saga is stuck
-      until you call `retry_stuck`.
+    * `compensation_retry` (10 attempts): the `RetryPolicy` for compensations, the functions that undo steps. If all
+      attempts fail, the saga is stuck until you call `retry_stuck`.
     * `concurrency`: how many sagas run at the same time.
     * `clock`: a replacement for the system clock, for tests.
 
@@ -252,8 +254,9 @@ class SagaRunner:
     async def outcome(self, saga_id: str) -> Outcome:
         """Wait for a saga to end, and return its outcome.
 
-        You can ask any running runner. To learn the outcomes of other runners' sagas, the runner reads their
-        partitions from the beginning, so the first call after a start or a rebalance can take longer."""
+        You can call this method on any running `SagaRunner`, even if another runner executes the saga. To learn the
+        outcomes of other runners' sagas, the runner reads their partitions from the beginning, so the first call after
+        a start or a rebalance can take longer."""
         if (known := self._known_outcome(check_name("saga_id", saga_id))) is not None:
             return known
         promise: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()

@@ -73,8 +73,8 @@ class MemorySnapshots:
 class SnapshotTopic:
     """Keeps the snapshots of an `EventStore` in the compacted topic `topic`, which it creates.
 
-    `servers` is gRPC addresses or a `Cluster`. Switch to a new topic when you change `evolve`, so that the store
-    recomputes the states."""
+    `servers` is gRPC addresses or a `Cluster`. Switch to a new topic when you change your `Aggregate.evolve` function,
+    because the old snapshots hold states that the old function computed."""
 
     def __init__(self, servers: str | Log, topic: str) -> None:
         self._log = log_of(servers)

@@ -102,13 +102,14 @@ class WorkQueue:
 
     Each message is handled at least once, in any order, or becomes a dead letter. The arguments are:
 
-    * `servers`: gRPC addresses or a `Cluster`. Under `odradek worker`, the default is the command's cluster.
+    * `servers`: gRPC addresses or a `Cluster`. If `odradek worker` runs your code, the default is the cluster that this
+      command connects to.
     * `queue`: the name of the queue. The worker creates the queue if it is missing.
     * `handler`: a function that takes a `ConsumerRecord`. An exception causes a retry, except for `Reject`. On a retry,
       the header `__odradek.errors.attempts` has the number of earlier attempts.
     * `topic` (the queue's name): the topic that the messages come from.
-    * `retry`: a `RetryPolicy`. By default the worker uses the queue's delivery limit and backoff. A queue that the
-      worker creates allows 5 attempts, with delays that start at 1 second.
+    * `retry`: a `RetryPolicy`. By default the worker uses the number of attempts and the retry delays that are set for
+      the queue. A queue that the worker creates allows 5 attempts, with delays that start at 1 second.
     * `concurrency` (10): how many handlers run at the same time.
     * `attempt_timeout_ms` (None): the time after which an attempt counts as failed. An `async` handler is cancelled.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_as(Mail)`. A
@@ -120,17 +121,18 @@ class WorkQueue:
 
     `counts.done`, `counts.retried` and `counts.dead` count this worker's successes, retries and dead letters.
 
-    The queue's delivery limit caps `retry.max_attempts`. A worker with `retry` creates its queue with a limit of
-    `max_attempts` + 5, so that a message that crashes its workers also becomes a dead letter.
+    A message never gets more attempts than the queue's `max_deliveries`, even if `retry.max_attempts` is higher. A
+    worker with `retry` creates its queue with a limit of `max_attempts` + 5. A crashed worker cannot give up on a
+    message itself, so this limit ends the retries of a message that keeps crashing workers.
 
     A plain (not `async`) handler runs in a thread, which Python cannot stop. Its attempt fails 3 seconds after
-    `attempt_timeout_ms`, but the thread keeps running, possibly alongside the retry. When `concurrency` + 100 threads
-    hang, `run` raises RuntimeError. A plain handler that fails because it uses the event loop is called again on the
-    loop, so write such a handler as `async def`.
+    `attempt_timeout_ms`, but the thread keeps running, possibly alongside the retry. When the number of such stuck
+    threads reaches `concurrency` + 100, `run` raises RuntimeError. Write a handler that uses asyncio as `async def`. As
+    a plain function it fails in its thread, and the worker then calls it a second time on the event loop.
 
-    A handler may start child processes, but a forked child cannot use gRPC. Start such a child with `spawn`. Set
-    `GRPC_ENABLE_FORK_SUPPORT=0` if your program runs without `odradek worker` and connects with another gRPC library
-    before the worker starts.
+    A handler may start child processes, but a forked child cannot use gRPC. If the child needs gRPC, use the `spawn`
+    start method of `multiprocessing`. Set `GRPC_ENABLE_FORK_SUPPORT=0` if your program runs without `odradek worker`
+    and connects with another gRPC library before the worker starts.
     """
 
     def __init__(

@@ -233,7 +233,8 @@ class Producer(Generic[V, K]):
         """Add a record to the buffer, and return a future for its delivery. Waits only while the buffer is full.
 
         * `value`: the content of the record. None makes a tombstone, which deletes the key from a compacted topic.
-        * `key`: records with the same key go to the same partition. Records without a key are spread batch by batch.
+        * `key`: records with the same key go to the same partition. For records without a key, the producer chooses a
+          partition anew for each batch.
         * `headers`: a list of (name, value) pairs. A name is a str, and a value is bytes or None.
         * `partition`: the partition to write to, regardless of the key.
         * `timestamp_ms`: the record's timestamp. The default is the current time.
