@@ -18,7 +18,8 @@ from odradek.node import cli as node
 _INTRODUCTION = """\
 This page lists every command and option. Add `--help` to a command to read the same text in a terminal.
 [Command line](../use/command-line.md) shows how to do common tasks, and [Concepts](../start/concepts.md) explains terms
-such as partition, offset and replica.
+such as partition, offset and replica. An option marked *repeatable* can be given several times. A default with dots in
+its name, such as num.partitions, stands for the value of that [setting](settings.md).
 
 Commands that delete data ask for confirmation only in a terminal. **In a script, they delete without asking, even
 without `--yes`.**

@@ -88,7 +88,9 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    run = commands.add_parser("run", help="run clients and faults against a cluster, and check the results")
+    run = commands.add_parser(
+        "run", help="run clients against a cluster while injecting faults, and check the results"
+    )
 
     def add(name: str, default: int | float | str, metavar: str, text: str) -> None:
         text += f" (default: {default})" if default else ""
@@ -116,11 +118,21 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         "--at-least",
         "",
         "KIND=N,...",
-        "the minimum number of faults of a kind or group; all=N counts every fault",
+        "require the run to inject at least N faults of this kind; all=N counts every fault",
     )
-    add("--acknowledged", 1, "N", "report the verdict unknown if fewer than N records were acknowledged")
+    add(
+        "--acknowledged",
+        1,
+        "N",
+        "report the run as inconclusive (`unknown`) if fewer than N records were acknowledged",
+    )
     add("--rate", 1_000, "N", "records that the producers send per second")
-    add("--interval", "15-30", "LO-HI", "length of a fault period in seconds")
+    add(
+        "--interval",
+        "15-30",
+        "LO-HI",
+        "a run is divided into periods with or without faults, each lasting LO to HI seconds",
+    )
     add("--spacing", "3-9", "LO-HI", "seconds between two faults of a period")
     add("--quiet", 0.25, "P", "fraction of periods without faults, 0 to 1")
     add("--command", "", "COMMAND", "the command that starts a node, instead of odradek")
@@ -142,20 +154,23 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
 
 
 def _add_others(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    again = commands.add_parser("check", help="run the checkers again on the results of a run")
+    again = commands.add_parser(
+        "check", help="search the saved results of a test run again for broken guarantees"
+    )
     again.add_argument(
         "folder", type=Path, help="a run's results directory, or any directory with *.jsonl files"
     )
     again.set_defaults(do=_check)
     canary = commands.add_parser(
         "canary",
-        help="test the checkers: run a cluster without fsync, and exit with 0 if they detect its data loss",
+        help="test the checkers: run a cluster without fsync, and exit with 0 if they detect that it loses data",
     )
     canary.add_argument("--seed", type=int, default=1, metavar="K", help="the random seed (default: 1)")
     canary.add_argument("--folder", type=Path, metavar="DIR", help="a new directory for the results")
     canary.set_defaults(do=_canary)
     sweep = commands.add_parser(
-        "sweep", help="remove processes, namespaces and disks that killed runs left on this machine"
+        "sweep",
+        help="remove the processes, network namespaces and virtual disks left by interrupted test runs",
     )
     sweep.set_defaults(do=_sweep)
     capabilities = commands.add_parser(
@@ -163,7 +178,8 @@ def _add_others(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -
     )
     capabilities.set_defaults(do=_capabilities)
     outcomes = commands.add_parser(
-        "outcomes", help="print a Markdown table of how the checkers classify each client error"
+        "outcomes",
+        help="print a Markdown table that says for each client error whether the request may have taken effect",
     )
     outcomes.set_defaults(do=_outcomes)
 

@@ -12,11 +12,19 @@ MEANINGS: Final = {
     "inconsistent-offsets": "Two different records were read at the same offset of a partition.",
     "G1a": "A record was read although its send had failed.",
     "G1b": "A reader saw only a part of a transaction.",
-    "G1c": "Operations form a dependency cycle: each one read, or wrote after, a record of the previous one.",
-    "G1c-realtime": "An operation read something that depends on an operation which began only after it had ended.",
-    "G1c-process": "A process read something that depends on a later operation of the same process.",
-    "realtime-order": "A record has a lower offset than one that was acknowledged or read before it was sent.",
-    "G0": "The writes of two transactions are interleaved. Kafka does not isolate them.",
+    "G1c": (
+        "Operations cannot be put in any order: for example, each of two transactions read a"
+        " record that the other wrote."
+    ),
+    "G1c-realtime": (
+        "A client read a record from the future: the record resulted from an operation that began after the read ended."
+    ),
+    "G1c-process": (
+        "A client read a record from its own future: the record resulted from an operation"
+        " that the client ran only later."
+    ),
+    "realtime-order": "Record B was sent after record A had been acknowledged or read, yet B has the lower offset.",
+    "G0": "The records of two transactions are interleaved in the log, which Kafka also allows.",
     "G0-same-id": "The writes of two transactions with the same transactional id are interleaved.",
     "precommitted-read": "A transaction read a record that it had sent itself and not yet committed.",
     "int-poll-skip": "One poll returned records of a partition and left out records between them.",
@@ -28,79 +36,131 @@ MEANINGS: Final = {
     "nonmonotonic-send": "A producer's later record got a lower offset than its earlier one.",
     "corrupt-record": "A record was read whose content differs from what was sent.",
     "replica-divergence": "Two in-sync replicas hold different bytes at the same offset.",
-    "replica-behind": "An in-sync replica ends before records that were acknowledged.",
+    "replica-behind": "The log of an in-sync replica is too short to contain all acknowledged records.",
     "replica-missing-record": "An in-sync replica lacks a record that was acknowledged.",
     "replica-duplicate": "A replica holds one record twice.",
     "replica-gap": "Offsets are missing within a replica.",
     "replica-order": "The offsets of a replica's batches do not increase.",
     "replica-corrupt": "A replica holds bytes that are not a batch, or a batch with a wrong checksum.",
     "replica-torn-tail": "The log of a node that was shut down cleanly ends with an incomplete batch.",
-    "replica-sequence": "A producer's sequence numbers are stored twice or out of order.",
+    "replica-sequence": (
+        "The numbers that an idempotent producer gave its batches repeat or are out of order in a replica."
+    ),
     "watermark-regression": "A high watermark is lower than one that a client had seen before.",
     "log-start-regression": "A log start offset is lower than one that a client had seen before.",
-    "watermarks-crossed": "A log start offset is above the high watermark that was read with it.",
+    "watermarks-crossed": (
+        "A partition appeared to start after its end: its log start offset was above its high watermark."
+    ),
     "acknowledged-above-watermark": "A record that was acknowledged or read lies above the high watermark.",
     "committed-offset-regression": "A group's committed offset is lower than the last one that was acknowledged.",
     "commit-lost": "An acknowledged commit is lost: the group has the offset of an earlier commit, or none.",
     "committed-offset-invented": "A group has a committed offset that no member committed.",
-    "failed-commit-visible": "A group has a committed offset whose commit had failed.",
-    "ownership-overlap": "A member's commit for a partition was accepted after another member had been assigned it.",
-    "group-skip": "A group committed past records that none of its members had received.",
+    "failed-commit-visible": "A group's offset was saved, although the consumer was told that the commit had failed.",
+    "ownership-overlap": (
+        "A group member could still commit an offset for a partition that had moved to another member."
+    ),
+    "group-skip": "A group committed an offset that skips records which none of its members had received.",
     "torn-transaction": "One part of a transaction is visible, and another part is not.",
     "aborted-visible": "A record of a transaction that failed was read.",
     "hanging-transaction": "A partition still has an open transaction after all transactions have timed out.",
     "consumed-twice": "Two committed transactions of one group consumed the same record.",
-    "consumed-never": "The committed transactions of a group left out a record and consumed later ones.",
+    "consumed-never": (
+        "A group that processes records in transactions skipped one record, but processed later records."
+    ),
     "compaction-lost-value": "Compaction removed the latest value of a key.",
     "compaction-resurrection": "A deleted key shows an older value again.",
     "compaction-order": "The offsets of a compacted log do not increase.",
     "compaction-changed-record": "Compaction changed the record at an offset.",
     "compaction-invented": "A compacted log holds a value that was never written.",
     "compaction-tombstone-gone-early": "Compaction removed a tombstone before its retention time was over.",
-    "nonlinearizable-metadata": "No order of the changes to a topic explains all their results.",
-    "stale-metadata-refusal": "A change to a topic was rejected because of a state that was already out of date.",
+    "nonlinearizable-metadata": (
+        "Concurrent requests to change a topic got results that are impossible if the"
+        " requests ran one at a time, in any order."
+    ),
+    "stale-metadata-refusal": (
+        "A node rejected a change to a topic based on outdated metadata, such as by claiming"
+        " that a deleted topic exists."
+    ),
     "topic-id-reused": "Two topics were created with the same id.",
-    "stale-metadata-read-from-the-future": "A node described a state of a topic that no request had asked for yet.",
+    "stale-metadata-read-from-the-future": (
+        "A node showed a change to a topic before any client had requested that change."
+    ),
     "nonmonotonic-metadata-read": "A node described an older state of a topic than it had described before.",
     "share-lost": "A record left its queue without being accepted or dead-lettered.",
-    "share-delivered-again": "A record was delivered after a confirmed accept or reject, and no redrive explains it.",
-    "share-held-twice": "A record went to a second consumer while the first consumer still held its lock.",
-    "share-false-confirmation": "An acknowledgement was confirmed to a consumer that did not hold the record.",
-    "share-delivery-count": "A record's delivery count is wrong, or exceeds the group's limit.",
-    "share-early": "A record was delivered before any node's clock had reached its due time.",
-    "share-early-retry": "A record was delivered again before its back-off had ended.",
+    "share-delivered-again": (
+        "A queue redelivered a record after confirming that it was accepted or rejected,"
+        " although nobody asked for a retry."
+    ),
+    "share-held-twice": "A record went to a second worker while it was still reserved for the first worker.",
+    "share-false-confirmation": (
+        "A queue confirmed a worker's result for a record that was not reserved for that worker."
+    ),
+    "share-delivery-count": (
+        "A queue miscounted how often it had delivered a record, or delivered it more often than allowed."
+    ),
+    "share-early": "A delayed record was delivered before its scheduled time, according to every node's clock.",
+    "share-early-retry": "A failed record was redelivered before its retry delay had passed.",
     "share-expired-delivered": "A record was delivered after it had expired by every node's clock.",
-    "share-uncommitted": "A read_committed group received a record of an aborted or open transaction.",
-    "share-unbound": "A group took a record whose route matches none of its bindings.",
-    "share-unexpected": "A delivery or a dead letter has a record that was not sent to that offset.",
-    "share-letter-missing": "A record failed for good, but no dead letter has its reason and delivery count.",
+    "share-uncommitted": (
+        "A queue set to read only committed records delivered a record of an aborted or open transaction."
+    ),
+    "share-unbound": "A queue took a record whose route (routing label) matches none of the queue's patterns.",
+    "share-unexpected": "A delivered record or a dead letter differs from the record that was written at its offset.",
+    "share-letter-missing": (
+        "A queue gave up on a record, but wrote no dead letter with the correct failure"
+        " reason and number of deliveries."
+    ),
     "share-letter-wrong": "A record was dead-lettered without cause, or without its value and headers.",
-    "share-removed-early": "Retention removed a record too early, counting from the record's due time.",
-    "share-removed-unfinished": "Retention by time removed a record that a queue had not finished.",
-    "share-arrival": "A record's arrival time does not lie between its sending and its acknowledgement.",
-    "share-false-change": "A cancel, redrive or drop succeeded although the record's state did not allow it.",
-    "share-counts": "The counts, lag or start offset of a share partition differ from the states of its records.",
+    "share-removed-early": (
+        "A record was deleted before the retention time had passed since its scheduled delivery time."
+    ),
+    "share-removed-unfinished": "A record was deleted because of its age, although a queue had not finished it.",
+    "share-arrival": (
+        "The arrival time that the node stored for a record is before the record was sent, or"
+        " after it was acknowledged."
+    ),
+    "share-false-change": (
+        "A queue let a client cancel a record that was not waiting, or retry or drop as a"
+        " dead letter a record that was not dead."
+    ),
+    "share-counts": (
+        "A queue reported message counts, lag or a start offset that contradict what happened to its records."
+    ),
     "share-priority": "A record was delivered while one of a higher priority waited in its partition.",
-    "share-unfair": "Many records of one tenant were delivered in a row while another tenant waited.",
-    "share-stuck": "A share group did not finish its records after the faults were healed.",
-    "share-unexplained": "The history of a record breaks several rules of share groups at once.",
-    "amqp-lost": "A confirmed message left a queue without being acknowledged or rejected.",
-    "amqp-letter-missing": "A confirmed message was rejected, and did not reach the dead-letter queue.",
+    "share-unfair": (
+        "A queue delivered many records of one tenant (customer) in a row while another tenant's records waited."
+    ),
+    "share-stuck": "A queue still had unfinished records at the end of the test, although all faults had ended.",
+    "share-unexplained": "A queue handled a record in a way that breaks several of the other `share-` rules at once.",
+    "amqp-lost": (
+        "A message that the node had confirmed as stored vanished, although no consumer acknowledged or rejected it."
+    ),
+    "amqp-letter-missing": (
+        "A consumer rejected a stored message, but the message never reached the dead-letter queue."
+    ),
     "amqp-unexpected": "A queue delivered a message that was not routed to it, or a dead letter that nobody rejected.",
-    "amqp-unmarked": "A queue redelivered a message without setting the redelivered flag.",
-    "amqp-vanished": "A node did not find a durable queue or exchange, or cancelled a consumer.",
+    "amqp-unmarked": (
+        "A queue delivered a message again, without the flag that tells the consumer it is a redelivery."
+    ),
+    "amqp-vanished": (
+        "A queue or exchange (message router) that should survive restarts was missing, or a"
+        " node unsubscribed a consumer."
+    ),
     "amqp-stuck": "A queue delivered nothing within 10 s of the last fault's end.",
     "access-granted": "A wrong or outdated password was accepted, or a user without ACLs was served.",
     "access-refused": "A correct password was rejected, or a request that the ACLs permit was denied.",
-    "unrecovered": "A partition acknowledged nothing within 10 s of the last fault's end.",
+    "unrecovered": "A partition acknowledged no write within 10 s after the last fault ended.",
     "no-convergence": "Replicas were not in sync, or had no leader, long after the faults were healed.",
     "no-final-reads": "A reader could not read all partitions to their end after the faults were healed.",
     "server-crash": "A node logged an unhandled exception or a failed assertion.",
     "server-ended": "A node exited although no fault stopped it, or did not exit on SIGTERM.",
-    "gave-up": "A checker reached no result within its limits, or lacked the data for one.",
+    "gave-up": (
+        "A check could not decide whether the cluster behaved correctly, because the search"
+        " was too large or data was missing."
+    ),
     "realtime-lag": "How far a consumer was behind the records that were known to exist.",
-    "consume-counts": "A consumer received a record more than once within one subscription.",
-    "amqp-duplicate": "An AMQP consumer received a message that had been acked or rejected before.",
+    "consume-counts": "A consumer received the same record more than once, without subscribing again in between.",
+    "amqp-duplicate": "An AMQP consumer received a message that a consumer had already acknowledged or rejected.",
 }
 
 

@@ -40,7 +40,7 @@ def fill(parser: CommandParser) -> None:
     of_finish = verbs.add(
         "finish",
         finish,
-        "after you stop the applications, copy the remaining records, verify, and open the topics for use",
+        "after you stop the applications, copy the remaining records, verify them, and let clients use the topics",
         examples=examples,
     )
     for verb in (of_plan, of_copy, of_finish):
@@ -83,7 +83,7 @@ def fill(parser: CommandParser) -> None:
     of_finish.add_argument(
         "--force",
         action="store_true",
-        help="if Kafka is lost, open the copied topics even though records may be missing",
+        help="if Kafka is gone for good, let clients use the copied topics although records may be missing",
     )
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 ALLOWED: Final = (
     "2026-01-31, 2026-01-31T08:00:00Z (without a zone it is UTC), -1h (an hour ago),"
-    " or the s, ms, us or ns since 1970"
+    " or a Unix timestamp in s, ms, us or ns"
 )
 
 #: Smaller numbers are read as seconds since 1970: as milliseconds they would be before April 1971.

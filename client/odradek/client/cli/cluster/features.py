@@ -20,7 +20,7 @@ def fill(parser: CommandParser) -> None:
     upgrade = verbs.add(
         "upgrade",
         _upgrade,
-        "raise feature levels; you can then no longer downgrade to a release that lacks them",
+        "raise feature levels; you can then no longer downgrade to a release that does not support the new levels",
         examples="  odradek cluster features upgrade --dry-run\n  odradek cluster features upgrade group.version",
     )
     upgrade.add_argument(

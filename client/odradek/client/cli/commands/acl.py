@@ -53,7 +53,8 @@ _EXAMPLES: Final = """\
 
 _DETAILS: Final = {
     "add": """\
-The cluster matches names exactly. The command therefore rejects names that can never match, and
+The names in an ACL are compared literally, not as patterns.
+The command therefore rejects names that can never match, and
 warns about names that look mistyped. Write `--topic prod --prefixed` instead of `--topic 'prod*'`,
 and repeat an option instead of listing names with commas.""",
 }
@@ -87,12 +88,13 @@ def fill(parser: CommandParser) -> None:
         verb.add_argument(
             "--producer",
             action="store_true",
-            help="the producer role: Write, Describe and Create on topics; Write and Describe on transactional ids",
+            help="the permissions that a producer needs: Write, Describe and Create on topics; Write"
+            " and Describe on transactional ids",
         )
         verb.add_argument(
             "--consumer",
             action="store_true",
-            help="the consumer role: Read and Describe on topics; Read on groups",
+            help="the permissions that a consumer needs: Read and Describe on topics; Read on groups",
         )
         for kind, words in _RESOURCES.items():
             flag = f"--{kind.replace('_', '-')}"
@@ -114,7 +116,11 @@ def fill(parser: CommandParser) -> None:
             default=[],
             help="apply the ACL to the cluster itself",
         )
-        verb.add_argument("--prefixed", action="store_true", help="treat the resource names as prefixes")
+        verb.add_argument(
+            "--prefixed",
+            action="store_true",
+            help="apply the ACL to every name that starts with a given name",
+        )
         verb.add_argument(
             "--deny", action="store_true", help="deny instead of allow; a deny overrides any allow"
         )

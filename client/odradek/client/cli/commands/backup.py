@@ -71,7 +71,9 @@ def fill(parser: CommandParser) -> None:
         required=True,
         help="keep the newest N backups of the cluster that was backed up last; other clusters' backups stay",
     )
-    verb = verbs.add("verify", verify, "read backups, and compare all their checksums")
+    verb = verbs.add(
+        "verify", verify, "check backups for damage, by reading them and verifying their checksums"
+    )
     _add_location(verb)
     verb.add_argument("--backup", metavar="ID", help="verify only this backup")
     examples = "  odradek backup restore /mnt/backups/orders --until 2026-01-31T08:00:00Z"
@@ -112,7 +114,7 @@ def _fill_restore(verb: CommandParser) -> None:
     verb.add_argument(
         "--keep-expired",
         action="store_true",
-        help="remove the retention limits and TTLs that would immediately delete restored records",
+        help="remove the retention limits and message expiry times that would immediately delete restored records",
     )
     verb.add_argument(
         "--replicas",
@@ -133,7 +135,8 @@ def _fill_restore(verb: CommandParser) -> None:
         "-y",
         "--yes",
         action="store_true",
-        help="do not offer to keep expired records: they are deleted unless you add --keep-expired",
+        help="do not ask about restored records that are past their retention time; they are"
+        " deleted unless you add --keep-expired",
     )
     verb.add_argument(
         "--dry-run", action="store_true", help="check the backup and the cluster, and change nothing"

@@ -64,7 +64,10 @@ def fill(parser: CommandParser) -> None:
         "--keys", type=int, default=0, metavar="N", help="use N different keys; default: no keys"
     )
     produce.add_argument(
-        "--list", type=int, metavar="N", help="send lists of N records; default: each record by itself"
+        "--list",
+        type=int,
+        metavar="N",
+        help="pass N records to each `send_many` call; default: one call per record",
     )
     produce.add_argument(
         "-z",

@@ -47,7 +47,8 @@ With `-o json`, the output includes these keys:
 
 A broker that has just crashed can count as running for up to broker.session.timeout.ms.""",
     "reassign": """\
-In a terminal, the command asks before it reduces a partition's replicas or leaves fewer than
+In a terminal, the command asks for confirmation if a partition would get fewer replicas than it has
+now, or fewer than
 min.insync.replicas. Without a terminal, it only warns. If a node that is down blocks a move, --wait
 names the node and keeps waiting.""",
 }
@@ -105,7 +106,9 @@ def fill(parser: CommandParser) -> None:
     )
     completes(unregister.add_argument("node", type=int, metavar="NODE", help="the node's id"), "node")
     verbs.add_filled(
-        "features", "list and raise the feature levels, after an upgrade of all nodes", features.fill
+        "features",
+        "list and raise feature levels, which turn on new capabilities after you upgrade all nodes",
+        features.fill,
     )
 
 
@@ -129,7 +132,7 @@ def _fill_elect_leaders(verbs: Verbs) -> None:
     )
     elect.add_argument(
         "--unclean", action="store_true",
-        help="elect any live replica for partitions without a leader: records that it lacks are LOST",
+        help="if a partition has no leader, elect a replica even if it is not in sync; records that it lacks are LOST",
     )  # fmt: skip
     add_yes(elect)
 

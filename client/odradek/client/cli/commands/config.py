@@ -45,7 +45,11 @@ mean minutes or months.""",
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser, _DETAILS)
     listing = verbs.add(
-        "list", _list, "list settings with their values and sources", output=True, examples=_EXAMPLES
+        "list",
+        _list,
+        "list settings with their values, and where each value was set",
+        output=True,
+        examples=_EXAMPLES,
     )
     _resource(listing)
     listing.add_argument(
@@ -55,7 +59,7 @@ def fill(parser: CommandParser) -> None:
     get = verbs.add("get", _get, "print the values of settings", output=True)
     _resource(get)
     get.add_argument("names", nargs="+", metavar="NAME", help="names of settings")
-    change = verbs.add("set", _set, "change settings: all of them, or none if one is rejected")
+    change = verbs.add("set", _set, "change settings; if one new value is rejected, no setting changes")
     _resource(change)
     change.add_argument(
         "settings", nargs="+", metavar="NAME=VALUE", help="the settings with their new values"
@@ -73,7 +77,7 @@ def _resource(parser: CommandParser) -> None:
             "resource",
             metavar="RESOURCE",
             type=argument(parse_resource),
-            help=f"the owner of the settings: {_RESOURCES}",
+            help=f"what the settings apply to: {_RESOURCES}",
         ),
         "resource",
     )

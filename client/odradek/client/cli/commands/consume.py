@@ -54,8 +54,8 @@ The format (-f) is json, or a pattern with these placeholders:
   %R          length of the value as 4 bytes, big-endian
   %% \n \t    percent sign, newline, tab; \xHH is any byte
 
-With -e, the command stops at the offsets where the partitions ended when it started. It fails if a
-partition sends nothing for 30 seconds before then.
+With -e, the command stops at the offsets where the partitions ended when it started. The command
+fails if a partition still has unread records but delivers none for 30 seconds.
 
 With -g in a pipeline, the command commits only records that the next program has read from the
 pipe."""
@@ -75,7 +75,7 @@ def fill(parser: CommandParser) -> None:
             "-g",
             "--group",
             metavar="GROUP",
-            help="read as a member of this group, and commit the records that were output",
+            help="read as a member of this group, and save the group's position after the printed records",
         ),
         "group",
     )
@@ -101,7 +101,7 @@ def fill(parser: CommandParser) -> None:
     _add_format_flags(parser)
     parser.add_argument(
         "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_uncommitted",
-        help="hide aborted transactions, and read no further than the oldest open transaction",
+        help="hide records of aborted transactions, and wait at the first record of an unfinished transaction",
     )  # fmt: skip
     parser.add_argument(
         "--group-protocol", choices=("classic", "consumer"),

@@ -39,7 +39,7 @@ _EXAMPLES = """\
   odradek doctor --data /var/lib/odradek -o json         also measure a disk of this machine
 
 The command checks nodes, controllers, advertised addresses, partitions, groups, queues, disks,
-clocks and security settings. It detects the conditions of all the bundled Prometheus alerts, and
+clocks and security settings. It detects each problem that Odradek's Prometheus alerts cover, and
 warns about topics that cannot survive the loss of a node.
 
 At most 200 groups are examined, starting with groups that are rebalancing or have the most lag. Use

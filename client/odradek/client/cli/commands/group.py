@@ -56,11 +56,12 @@ The tables include these columns:
   TARGET    the partitions that a member will have after the rebalance, or "reached"
   PROTOCOL  whether a member still uses the classic protocol
 
-The total lag says "or less" if it includes partitions without a committed offset. The total
-excludes topics that no member subscribes to any more. In a Kafka Streams group, 0_3 is the task of
-subtopology 0 that reads partition 3.
+If the group has committed no offset in a partition, the command cannot know how far the group has
+read there. The total lag may then be too high, and is marked "or less". The total excludes topics
+that no member subscribes to any more. For applications of the Java library Kafka Streams, a task
+name such as 0_3 means processing stage (subtopology) 0 on partition 3.
 
-Describing a consumer, share or streams group needs the Describe permission on all its topics. To
+Unless a group's type is classic, you need the Describe permission on all the group's topics. To
 see the messages of a queue (share group), use `odradek queue describe`.""",
     "seek": """\
 Without --topic, --to changes every partition of each topic in which the group has committed an
@@ -134,7 +135,7 @@ def fill(parser: CommandParser) -> None:
     who = remove.add_mutually_exclusive_group(required=True)
     who.add_argument("--member", metavar="ID", default="", help="the member id, as `group describe` shows it")
     who.add_argument(
-        "--instance", metavar="ID", default="", help="the member's instance id (group.instance.id)"
+        "--instance", metavar="ID", default="", help="the member's own group.instance.id setting"
     )
 
 

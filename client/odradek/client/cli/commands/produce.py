@@ -61,8 +61,9 @@ The format (-f) is json, csv, or a pattern with these placeholders:
   \n \t    newline, tab; \xHH is any byte
 
 With `-f json`, each line is an object as `odradek consume -f json` or `kcat -J` prints it. Only the
-field `value` is required. If the topic is new, it grows to include the partitions that the lines
-name. If an existing topic lacks a partition, the command warns and places those records by key.
+field `value` is required. If the topic is new, the command adds the partitions that the lines name.
+If a line names a partition that an existing topic lacks, the command warns and chooses a partition
+from the record's key.
 
 With `-f csv`, quoting follows RFC 4180. Empty rows and repeated header rows are skipped. CSV files
 are validated before the first record is written, but standard input is written up to the first bad
@@ -72,7 +73,8 @@ Input can be UTF-8, or UTF-16 with a byte-order mark. Lines can end in LF or CRL
 
 Without -p or --partitioner, --tombstone searches the topic for up to 10 seconds, and writes to
 every partition that contains the key. If the search is denied or times out, the command warns and
-uses the default hash. It exits with 5 if the search timed out before it found the key."""
+writes to the partition that the default partitioner chooses for the key.
+The command exits with 5 if the search timed out before it found the key."""
 
 
 def fill(parser: CommandParser) -> None:
@@ -167,7 +169,7 @@ def _add_partition_flags(parser: CommandParser) -> None:
     add(
         "--partitioner", choices=("murmur2", "crc32", "fnv1a"),
         help="the hash that maps keys to partitions: murmur2 (default, as in Kafka's Java client), crc32"
-        " (librdkafka, kcat) or fnv1a (sarama)",
+        " (librdkafka, kcat) or fnv1a (the Go client sarama)",
     )  # fmt: skip
 
 
@@ -191,7 +193,8 @@ def _add_csv_flags(parser: CommandParser) -> None:
     add(
         "--timestamp-column",
         metavar="COLUMN",
-        help="the column with the timestamp, from which retention counts; default: now",
+        help="the column that becomes the record's timestamp, by which the topic later deletes old"
+        " records; default: now",
     )
     add("--no-header", action="store_true", help="the file has no header row; each row becomes a JSON array")
     add(
@@ -221,7 +224,7 @@ def _add_queue_flags(parser: CommandParser) -> None:
         "--ttl",
         metavar="DURATION",
         type=argument(parse_duration_with_unit_ms),
-        help="expire a message that no worker has received this long after it became due",
+        help="expire a message if no worker receives it within this time, counted from the end of any delay",
     )
     queue.add_argument(
         "--priority",
@@ -232,12 +235,12 @@ def _add_queue_flags(parser: CommandParser) -> None:
     queue.add_argument(
         "--tenant",
         metavar="NAME",
-        help="the customer that the messages belong to; the queue serves tenants in turn",
+        help="the customer that the messages belong to; the queue alternates between customers' messages",
     )
     queue.add_argument(
         "--route",
         metavar="WORDS",
-        help="the routing key, such as order.paid, which queues match against their bindings",
+        help="a label such as order.paid; a queue with bindings (see `queue bind`) gets only matching messages",
     )
 
 

@@ -62,7 +62,7 @@ def fill(parser: CommandParser) -> None:
     create.add_argument(
         "--client-id",
         default=DEFAULT_CLIENT_ID,
-        help=f"name of the client in the cluster; default: {DEFAULT_CLIENT_ID}",
+        help=f"the name by which commands identify themselves to the cluster; default: {DEFAULT_CLIENT_ID}",
     )
     create.add_argument("--no-use", action="store_true", help="do not change the current profile")
     create.add_argument("--force", action="store_true", help="replace a profile of the same name")

@@ -37,10 +37,10 @@ _REDRIVE_MS_MAX: Final = 3_600_000
 _INT32_MAX: Final = 2**31 - 1
 _DESCRIBED_AT_ONCE: Final = 16
 _PEEKED_STATES: Final = {
-    "in_progress": "that workers hold",
-    "backing_off": "that wait for their next delivery",
-    "delayed": "that are not due yet",
-    "dead": "that are dead, each with its reason",
+    "in_progress": "that workers have received but not finished",
+    "backing_off": "that failed and are waiting for a retry",
+    "delayed": "whose scheduled delivery time has not come yet",
+    "dead": "that the queue gave up on, each with the reason",
 }
 
 _DETAILS: Final = {
@@ -48,23 +48,25 @@ _DETAILS: Final = {
     "unbind": "The queue drops waiting messages that no longer match. Count them first with --dry-run.",
     "create": """\
 For a new queue, the command also creates the topic and the dead-letter topic. For an existing
-queue, a different --topic adds that topic to the queue. Durations need a unit.
+queue, a different --topic adds that topic to the queue. Durations need a unit, as in 30s.
 
-You can change the settings of an AMQP queue here, but not its topic, bindings or dead-letter topic.""",
+If an AMQP (RabbitMQ) client created the queue, this command can change the queue's settings, but
+not its topic, bindings or dead-letter topic.""",
     "describe": """\
-The command exits with 5 if the counts are incomplete. This happens when a partition's leader does
-not respond, or when you may not describe any of the queue's topics. For an AMQP queue, the output
-also shows the AMQP name, flags, arguments and bindings.""",
+The command exits with 5 if it cannot count a partition's messages, for example because the leader
+does not respond. It also exits with 5 if the queue has no topic on which you have the Describe
+permission. For a queue that an AMQP (RabbitMQ) client created, the output also shows the name,
+options and bindings that the client gave the queue.""",
     "purge": """\
 The records stay in the topic, so other queues and consumers still receive them.""",
     "redrive": """\
-If messages stay dead for a reason other than --limit, the command explains why. It then exits with
+If some of the requested messages cannot be retried, the command explains why. It then exits with
 5, or with 1 if it retried no message.""",
     "delete": """\
 The queue's settings are deleted, and its topics remain.
 
-An AMQP queue is different: its topic, messages and bindings are deleted too, and its consumers are
-cancelled. This needs the Delete permission on the topic.""",
+If an AMQP (RabbitMQ) client created the queue, its topic, messages and bindings are deleted too,
+and its consumers are unsubscribed. Deleting such a queue needs the Delete permission on the topic.""",
     "exchanges": """\
 Built-in exchanges, such as amq.topic, are listed only if they have bindings.""",
 }
@@ -77,11 +79,16 @@ def fill(parser: CommandParser) -> None:
     _fill_bind(verbs)
     text = "describe queues: messages in each state, settings, bindings and workers"
     _queues(verbs.add("describe", _describe, text, output=True))
-    verbs.add("exchanges", _exchanges, "list AMQP exchanges with their bindings", output=True)
+    verbs.add(
+        "exchanges",
+        _exchanges,
+        "list AMQP exchanges, which route messages to queues, and their routing rules (bindings)",
+        output=True,
+    )
     peek = verbs.add(
         "peek",
         _peek,
-        "show a queue's messages without taking them; by default the ready messages",
+        "show a queue's messages without consuming them; by default, those ready for delivery",
         examples="  odradek queue peek mails\n  odradek queue peek mails --dead --full -n 1",
         output=True,
     )
@@ -120,7 +127,8 @@ def fill(parser: CommandParser) -> None:
     redrive.add_argument(
         "--copy",
         action="store_true",
-        help="publish a message again if its topic no longer has it; every queue of the topic gets the copy",
+        help="if the original record has been deleted, publish a copy of the dead letter, which"
+        " all the topic's queues get",
     )
     delete = verbs.add(
         "delete",
@@ -153,7 +161,8 @@ def _fill_create(verbs: Verbs) -> None:
         (
             "--from-start",
             "earliest",
-            "start a new queue at the topic's oldest message, even if a deleted queue processed it",
+            "start a new queue at the topic's oldest message, including messages that an earlier,"
+            " deleted queue finished",
         ),
         ("--from-end", "latest", "give a new queue only messages that are published from now on"),
     ):
@@ -174,7 +183,7 @@ def _fill_create(verbs: Verbs) -> None:
         metavar="N",
         help="replicas per partition of new topics; default: default.replication.factor",
     )
-    for flags, owner in (("-c", "--config"), "the queue's group"), (("--topic-config",), "a new topic"):
+    for flags, owner in (("-c", "--config"), "the queue itself"), (("--topic-config",), "a new topic"):
         add(
             *flags,
             metavar="NAME=VALUE",
@@ -190,7 +199,7 @@ def _add_retry_flags(create: CommandParser) -> None:
         "--max-deliveries",
         type=_up_to(32767),
         metavar="N",
-        help="dead-letter a message after N delivery attempts; default: 5",
+        help="give up on a message after N delivery attempts, making it a dead letter; default: 5",
     )
     add(
         "--backoff", type=duration, metavar="DURATION",
@@ -204,7 +213,7 @@ def _add_retry_flags(create: CommandParser) -> None:
     )
     add(
         "--lock", type=duration, metavar="DURATION",
-        help="redeliver a message if its worker neither finishes it nor renews its lock in this time; up to"
+        help="redeliver a message if its worker neither finishes it nor asks for more time within this period; up to"
         " 12h; default: 30s",
     )  # fmt: skip
     letters = create.add_mutually_exclusive_group()
@@ -221,7 +230,9 @@ def _add_retry_flags(create: CommandParser) -> None:
 
 def _fill_bind(verbs: Verbs) -> None:
     bind = verbs.add(
-        "bind", _bind, "add bindings to a queue, which then receives only messages with a matching route"
+        "bind",
+        _bind,
+        "add bindings (patterns) to a queue, which then receives only messages whose route matches a pattern",
     )
     bind.add_argument("--replace", action="store_true", help="remove all other bindings")
     unbind = verbs.add("unbind", _bind, "remove bindings from a queue; at least one binding must remain")
@@ -246,7 +257,7 @@ def _fill_bind(verbs: Verbs) -> None:
         parser.add_argument(
             "--dry-run",
             action="store_true",
-            help="only count the messages that the queue would lose and gain",
+            help="change nothing, but count the messages that would stop or start matching the queue's bindings",
         )
         add_yes(parser)
 

@@ -16,7 +16,7 @@ def add_verbs(verbs: Verbs) -> None:
             _cancel,
             "remove waiting messages from a queue, by id",
         ),
-        ("drop", _drop, "drop dead messages of a queue, by their ids"),
+        ("drop", _drop, "discard dead messages (messages that the queue gave up on), by id"),
     ):
         parser = verbs.add(verb, run, text, examples=f"  odradek queue {verb} mails mails/0@17")
         completes(parser.add_argument("queue", metavar="QUEUE", help="the queue's name"), "queue")

@@ -39,11 +39,11 @@ def fill(parser: CommandParser) -> None:
         nargs="+",
         type=argument(_parse),
         metavar="NAME=VALUE",
-        help=f"the quotas: {', '.join(_NAMES)}",
+        help=f"NAME is one of {', '.join(_NAMES)}",
     )
     delete = verbs.add("delete", _delete, "delete quotas")
     delete.add_argument(
-        "names", nargs="+", choices=_NAMES, metavar="NAME", help=f"the quotas: {', '.join(_NAMES)}"
+        "names", nargs="+", choices=_NAMES, metavar="NAME", help=f"NAME is one of {', '.join(_NAMES)}"
     )
     for verb in (change, delete):
         for kind, noun in zip(_KINDS, ("user", "client id", "IP address"), strict=True):

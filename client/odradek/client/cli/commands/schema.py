@@ -37,18 +37,22 @@ def fill(parser: CommandParser) -> None:
             )
         return verb
 
-    listing = add("list", _list, "list all subjects, or the versions of one subject", "orders-value")
+    listing = add("list", _list, "list subjects (schema names), or one subject's versions", "orders-value")
     get = add("get", _get, "print a schema", "orders-value --version 1")
     get.add_argument("--version", metavar="N", help="the version to print; default: latest")
     get.add_argument("--id", type=int, help="look the schema up by id instead of by subject")
     for verb in (listing, get):
-        verb.add_argument("--deleted", action="store_true", help="include soft-deleted versions")
+        verb.add_argument(
+            "--deleted",
+            action="store_true",
+            help="include versions that were soft-deleted (hidden, but still stored)",
+        )
     for verb in (
-        add("register", _register, "add a schema to a subject", "orders-value order.avsc"),
+        add("register", _register, "add a schema as a subject's next version", "orders-value order.avsc"),
         add(
             "check",
             _check,
-            "test whether a schema is compatible with its subject; exit with 1 if not",
+            "test whether a schema is compatible with the subject's earlier versions; exit with 1 if not",
             "orders-value order.avsc",
         ),
     ):
@@ -72,7 +76,7 @@ def fill(parser: CommandParser) -> None:
     copy.add_argument(
         "--drop-rules",
         action="store_true",
-        help="import schemas that have data contract rules, and discard the rules",
+        help="import schemas that have Confluent's validation or transformation rules attached, but omit those rules",
     )
     group = copy.add_argument_group(
         "credentials for the source (or use variables such as ODRADEK_SOURCE_PASSWORD)"

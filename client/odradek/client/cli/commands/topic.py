@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 
 _DETAILS: Final = {
     "redrive": """\
-This command is for the dead-letter topics of Python patterns that use a consumer group. For a
-queue, use `odradek queue redrive`. The group TOPIC.redrive tracks the progress, so a second run
-does not send the same records again.""",
+Use this command for records that failed in a worker of the Python client that reads with a consumer
+group. For a queue, use `odradek queue redrive`. The command saves its progress in a consumer group
+named TOPIC.redrive, so a second run does not send the same records again.""",
     "add-partitions": """\
 Existing records stay where they are, but keys may map to different partitions afterwards.""",
 }
@@ -64,7 +64,7 @@ def fill(parser: CommandParser) -> None:
     describe.add_argument(
         "--no-offsets",
         action="store_true",
-        help="omit the offsets, which saves asking each partition's leader",
+        help="do not show the partitions' offsets, so that their leaders need not be contacted",
     )
     delete = verbs.add("delete", _delete, "delete topics with all their records")
     _topics(delete)
@@ -91,14 +91,14 @@ def fill(parser: CommandParser) -> None:
         metavar="NAME=VALUE",
         action="append",
         default=[],
-        help="add a value to a list; repeatable",
+        help="add a value to a setting that holds a list; repeatable",
     )
     alter.add_argument(
         "--subtract",
         metavar="NAME=VALUE",
         action="append",
         default=[],
-        help="remove a value from a list; repeatable",
+        help="remove a value from a setting that holds a list; repeatable",
     )
     alter.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
     add = verbs.add("add-partitions", _add_partitions, "add partitions to topics")
@@ -181,7 +181,10 @@ def _topics(parser: CommandParser, *, exist: bool = True) -> None:
     for action in (
         parser.add_argument("topics", nargs="*", metavar="TOPIC", help="names of topics"),
         parser.add_argument(
-            "--topic", action="append", default=[], help="another way to name a topic; repeatable"
+            "--topic",
+            action="append",
+            default=[],
+            help="a topic's name, as an alternative to the positional argument; repeatable",
         ),
     ):
         if exist:

@@ -27,7 +27,7 @@ def fill(parser: CommandParser) -> None:
     listing = verbs.add(
         "list",
         _list,
-        "list transactional ids, each with its latest transaction",
+        "list transactional ids (the names of producers that use transactions), each with its latest transaction",
         examples="  odradek transaction list --state ongoing",
         output=True,
     )

@@ -30,16 +30,17 @@ _FEW_USERS: Final = 5
 
 _DETAILS: Final = {
     "set": """\
-The password is set for both SCRAM-SHA-256 and SCRAM-SHA-512.""",
+The password works with both authentication mechanisms, SCRAM-SHA-256 and SCRAM-SHA-512.""",
     "delete": """\
-The command warns if few super users with a SCRAM password would remain. If you delete your own user
-and no super user is known to remain, a script must pass --yes.""",
+The command warns if few super users (users with every permission) would still have a password.
+Deleting your own user could lock everyone out. In a script, that deletion therefore needs --yes,
+unless the command can confirm that another super user remains.""",
 }
 
 
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser, _DETAILS)
-    verbs.add("list", _list, "list the users that have SCRAM credentials", output=True)
+    verbs.add("list", _list, "list the users whose passwords the cluster stores (SCRAM users)", output=True)
     change = verbs.add(
         "set",
         _set,

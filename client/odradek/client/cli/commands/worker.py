@@ -28,14 +28,16 @@ _EPILOG: Final = f"""examples:
 NAME is a service such as a WorkQueue, a list of services, or a function without arguments that
 returns either. The function may be async, or an async context manager.
 
-A service without an address uses the command's address and credentials. Addresses and credentials
-in the program override the options. If the command and the program name different addresses, the
-command's credentials are not sent. A Producer, Consumer or Admin that the program creates needs its
+If your code gives a service no cluster address, the service connects with this command's address
+and credentials. Addresses and credentials in your code override the command's options. If your code
+names a different address, the command's credentials are not sent to that address.
+A Producer, Consumer or Admin that the program creates needs its
 own address and credentials.
 
 The first SIGTERM or Ctrl-C lets the running handlers finish. A second signal exits immediately, and
 unfinished messages are redelivered. A worker that reaches no node within 30 seconds of starting
-exits with an error. A worker that has joined its queue waits through any outage.
+exits with an error. Once a worker has joined its queue, it keeps reconnecting however long the
+cluster is down.
 
 With --processes, a handler that crashes or exceeds attempt_timeout_ms fails only its own message,
 and its process is replaced. Each process imports the module separately. In a child process, the

@@ -80,7 +80,11 @@ def _add_move_options(parser: CommandParser) -> None:
         help="limit each node's copying to this many bytes per second, such as 200MiB, or off; default: the"
         " setting odradek.reassignment.throttled.rate, or 50MiB",
     )  # fmt: skip
-    parser.add_argument("--ignore-space", action="store_true", help="go ahead even if a disk seems too small")
+    parser.add_argument(
+        "--ignore-space",
+        action="store_true",
+        help="go ahead even if a disk seems too small for the replicas that it would receive",
+    )
     _add_confirmation(parser)
 
 
