@@ -9,7 +9,8 @@ replica leads. A partition's only replica continues with an empty log, because n
 still has data is not accepted as LOST while it is the last one in the ISR and the ELR.
 
 A replica also stays LOST while its partition has no leader, so that an unclean election prefers the other replicas. The
-broker names its new directory again when the partition changes.
+broker names its new directory again when the partition changes. A broker that has the log again reports UNASSIGNED,
+which is accepted without a leader.
 
 Source: KIP-858.
 """
@@ -31,7 +32,13 @@ from odradek.node.controller.elections import (
     unclean_if_allowed,
 )
 from odradek.node.controller.isr import broker_epoch_error
-from odradek.node.metadata.image import LOST_DIRECTORY, NO_LEADER, MetadataImage, PartitionImage
+from odradek.node.metadata.image import (
+    LOST_DIRECTORY,
+    NO_LEADER,
+    UNASSIGNED_DIRECTORY,
+    MetadataImage,
+    PartitionImage,
+)
 from odradek.node.metadata.partition_changes import PartitionChanges
 from odradek.node.metadata.records import ControllerResult
 from odradek.proto.kafka.errors import ErrorCode
@@ -117,7 +124,7 @@ def assign_replicas(
         )
         rules = rules_of(topic.name)
         after = next_state(start, eligible_brokers, rules, target, unclean_if_allowed(rules))
-        if start == before and _stays_lost(before, after, broker_id):
+        if start == before and directory != UNASSIGNED_DIRECTORY and _stays_lost(before, after, broker_id):
             outcomes.append(DirectoryOutcome(directory, topic_id, number, ErrorCode.INELIGIBLE_REPLICA))
             continue
         if after is start and start != before:

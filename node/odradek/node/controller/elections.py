@@ -5,8 +5,9 @@
 The current leader stays if it may lead. Otherwise the first replica in assignment order is chosen from the ISR, then
 from the ELR; if both are empty, the last known leader; and last, only in an unclean election, any replica. A broker may
 lead if it is neither fenced nor shutting down and its replica's log directory is usable. A replica on a full or hanging
-disk, even the current leader, is chosen only if no other of the ISR and the ELR can lead. Unlike in Kafka, an unclean
-election chooses a replica that is known to have lost its log only if no other replica can lead.
+disk, even the current leader, is chosen only if no other of the ISR and the ELR can lead. An unclean election chooses
+a replica whose directory is LOST only if no other replica can lead. Kafka never elects a LOST replica, but does not
+mark a replaced disk as LOST either, so it may prefer an empty replica to one with records.
 
 Members that leave an ISR which is then below `min.insync.replicas` become eligible leader replicas: they hold every
 committed record, because the high watermark does not move below that size. Without that feature (KIP-966) the last

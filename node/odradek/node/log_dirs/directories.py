@@ -5,6 +5,9 @@ broker first reports its directory as LOST, so that it is not elected. Once the 
 directory, and writes there only after the metadata shows that too. So a non-empty log in an unexpected directory must
 be the original one, and its directory is reported without the LOST step.
 
+While a partition has no leader, the controller accepts no directory for a LOST replica, which it takes to be empty. So
+a replica whose log is back, such as on a disk that was not mounted, first reports UNASSIGNED.
+
 Invariant: a replica with a wrong directory in the metadata does not start to fetch, so it cannot join the ISR while it
 is unable to lead. A replica without an assigned directory may lead and fetch. Source: Kafka's AssignmentsManager, for
 the outcomes. Kafka does not report a new disk as LOST first."""
@@ -13,6 +16,7 @@ from __future__ import annotations
 
 from odradek.node.metadata.image import (
     LOST_DIRECTORY,
+    NO_LEADER,
     UNASSIGNED_DIRECTORY,
     PartitionImage,
     TopicImage,
@@ -62,6 +66,8 @@ class DirectoryAssignments:
         told = directory_to_report(assigned, actual, is_lost=is_lost)
         if told is None:
             return True
+        if assigned == LOST_DIRECTORY and found[1] and partition_image.leader == NO_LEADER:
+            told = UNASSIGNED_DIRECTORY
         self._ports.report_directory(topic.topic_id, index, told)
         return assigned == UNASSIGNED_DIRECTORY
 

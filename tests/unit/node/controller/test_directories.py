@@ -9,7 +9,7 @@ from odradek.node.controller.directories import (
     assign_replicas,
 )
 from odradek.node.controller.elections import elect_leaders
-from odradek.node.metadata.image import LOST_DIRECTORY
+from odradek.node.metadata.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY
 from odradek.proto.kafka.errors import ErrorCode
 
 NEW = b"\x77" * 16
@@ -176,3 +176,14 @@ def test_a_replica_that_was_left_in_the_isr_though_lost_leaves_it_when_that_may_
     epoch = world.at("t").partition_epoch
     assign(world, (LOST_DIRECTORY, "t", 0))
     assert world.at("t").isr == () and world.at("t").partition_epoch == epoch + 1
+
+
+def test_a_lost_replica_whose_log_is_back_is_not_passed_over():
+    world = ImageWorld((1, 2))
+    world.create("t", (1, 2))
+    world.put("t", 0, isr=(), leader=-1, directories=(LOST_DIRECTORY, directory(2)))
+    for place in UNASSIGNED_DIRECTORY, directory(1):
+        assign(world, (place, "t", 0))
+    assert world.at("t").leader == -1, "the log may be an older copy"
+    world.run(lambda image: elect_leaders(image, None, world.rules_of, unclean=True))
+    assert world.at("t").leader == 1

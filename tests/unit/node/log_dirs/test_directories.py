@@ -136,3 +136,11 @@ async def test_of_several_directories_the_one_in_use_is_told_and_the_assigned_on
     assert not node.replication.directories.may_be_followed(topic, 0, topic.partitions[0])
     assert cluster.told == [(3, TOPIC_ID, 0, NEW)], "it was moved on purpose: nothing is lost"
     cluster.stop()
+
+
+async def test_a_lost_log_that_is_back_while_nobody_leads_is_reported_as_unassigned_first(cluster):
+    cluster.crash(3)
+    cluster.change(leader=-1, isr=(), directories=(OTHER, OTHER, LOST_DIRECTORY))
+    cluster.restart(3)
+    cluster.change(directories=(OTHER, OTHER, UNASSIGNED_DIRECTORY))
+    assert [told[3] for told in cluster.told] == [UNASSIGNED_DIRECTORY, OLD]
