@@ -33,7 +33,10 @@ class ForeignSagas:
         bounds = await log.bounds(topic)
         starts = dict.fromkeys(partitions, Position.earliest())
         ends = {tp: one.end for tp, one in bounds.items() if tp in starts and one.end > one.start}
-        async with log.reader(partitions=starts, offset_reset="earliest", auto_commit=False) as reader:
+        # The callbacks of the user's `Cluster` must not take these partitions for the runner's own.
+        async with log.reader(
+            partitions=starts, offset_reset="earliest", auto_commit=False, on_assigned=None, on_revoked=None
+        ) as reader:
             async for records in read_to(reader, ends):
                 self._apply(records, on_end)
             self._is_loaded = True

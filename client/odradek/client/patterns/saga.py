@@ -260,9 +260,15 @@ class SagaRunner:
         if (known := self._known_outcome(check_name("saga_id", saga_id))) is not None:
             return known
         promise: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
-        self._asked.setdefault(saga_id, []).append(promise)
-        self._maybe_follow()
-        return await promise
+        asked = self._asked.setdefault(saga_id, [])
+        asked.append(promise)
+        try:
+            self._maybe_follow()
+            return await promise
+        finally:  # a caller that gave up must not keep memory, or start a replay after each rebalance
+            asked.remove(promise)
+            if not asked and self._asked.get(saga_id) is asked:
+                del self._asked[saga_id]
 
     def stuck(self) -> dict[str, str]:
         """Return the ids of this runner's sagas whose compensation failed, each with its error."""

@@ -1,4 +1,5 @@
 import asyncio
+from functools import partial
 from unittest.mock import patch
 
 import pytest
@@ -321,3 +322,18 @@ async def test_a_failure_to_read_the_sagas_of_others_fails_only_the_call():
         with patch.object(log, "bounds", side_effect=ConnectionError), pytest.raises(ConnectionError):
             await two.outcome("s")
         assert (await two.outcome("s")).is_completed
+
+
+async def test_a_wait_that_is_given_up_leaves_nothing_and_calls_no_callback_of_the_user():
+    log = MemoryLog(partition_count=1)
+    assigned = []
+    log.reader = partial(log.reader, on_assigned=assigned.append)  # as `Cluster(consumer=...)` does
+    one, two = runner_of(log, Services(log)), runner_of(log, Services(log))
+    async with asyncio.timeout(5), running(one), running(two):
+        patient = asyncio.create_task(two.outcome("s"))
+        for saga_id in "s", "never started":
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(two.outcome(saga_id), 0.01)
+        await one.start("s")
+        assert (await patient).is_completed
+        assert (two._asked, assigned) == ({}, [])
