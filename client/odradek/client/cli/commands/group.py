@@ -13,6 +13,7 @@ from odradek.client.cli.main import (
     CommandParser,
     Verbs,
     argument,
+    complain,
     completes,
     each,
     open_admin,
@@ -64,8 +65,8 @@ name such as 0_3 means processing stage (subtopology) 0 on partition 3.
 Unless a group's type is classic, you need the Describe permission on all the group's topics. To
 see the messages of a queue (share group), use `odradek queue describe`.""",
     "seek": """\
-Without --topic, --to changes every partition of each topic in which the group has committed an
-offset. A plain offset, as in --to 42, changes only the partitions that have a committed offset.""",
+Without --topic, --to changes only the partitions in which the group has committed an offset. The
+command warns if that leaves out some partitions of a topic.""",
 }
 
 
@@ -105,7 +106,7 @@ def fill(parser: CommandParser) -> None:
     completes(
         seek.add_argument(
             "-t", "--topic", metavar="TOPIC[/0,2]", type=argument(parse_topic_partitions), action="append", default=[],
-            help="the topic or partitions to change; repeatable; default: the group's topics",
+            help="the topic or partitions to change; repeatable; default: all that have a committed offset",
         ),
         "topic",
     )  # fmt: skip
@@ -239,7 +240,7 @@ async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
 async def _offset_specs(
     admin: Admin, options: argparse.Namespace, spec: OffsetSpec
 ) -> dict[TopicPartition, OffsetSpec]:
-    """Map each partition of the -t topics, or else of the group's topics, to the new position `spec`."""
+    """Map each partition of the -t topics, or else each one with a committed offset, to the new position `spec`."""
     chosen = await _chosen(admin, options.topic)
     if not options.topic:
         chosen = await _read_by(admin, options.group)
@@ -248,8 +249,12 @@ async def _offset_specs(
                 f"group {options.group} has no committed offsets: name the topics with -t",
                 exits.NOT_FOUND,
             )
-        if spec.kind != "offset":  # the other partitions may not have that offset
-            chosen = await _chosen(admin, [(topic, None) for topic in sorted({tp.topic for tp in chosen})])
+        every = await _chosen(admin, [(topic, None) for topic in {tp.topic for tp in chosen}])
+        for topic in sorted({tp.topic for tp in set(every) - set(chosen)}):
+            complain(
+                f"warning: the partitions of {topic} without a committed offset are not changed."
+                f" To include them, run the command with -t {topic}"
+            )
     return dict.fromkeys(chosen, spec)
 
 

@@ -84,12 +84,14 @@ def test_a_group_of_the_consumer_protocol(orders, server):
     assert orders("group", "delete", "g-new").code == exits.OK
 
 
-def test_seek_includes_the_partitions_without_a_committed_offset(odradek):
+def test_seek_leaves_out_the_partitions_without_a_committed_offset_and_says_so(odradek):
     def seek(*flags):
         rows = json.loads(odradek("group", "seek", "g-half", "-o", "json", "--to", *flags).out)
         return {row["partition"]: row["to"] for row in rows}
 
     odradek("topic", "create", "g-halves", "-p", "2")
     odradek("produce", "g-halves", "-p", "1", "-k", "a", "--tombstone")
-    assert seek("start", "-t", "g-halves/0") == seek("0") == {0: 0}
-    assert seek("end") == {0: 0, 1: 1}
+    assert seek("start", "-t", "g-halves/0") == seek("0") == seek("end") == {0: 0}
+    assert "with -t g-halves" in odradek("group", "seek", "g-half", "--to", "end").err
+    assert seek("end", "-t", "g-halves") == {0: 0, 1: 1}
+    assert not odradek("group", "seek", "g-half", "--to", "end").err
