@@ -40,7 +40,10 @@ def _bulk(name, words, size, times):
 def _fetches(megabytes):
     turn = partial(kafka_load.discarded_fetches, megabytes=megabytes)
     return Load(
-        f"fetch-{megabytes}mb", turn, [Line(f"Discarded fetches of {megabytes} MB", "MB/s", 1)], [KAFKA]
+        f"fetch-{megabytes}mb",
+        turn,
+        [Line(f"Fetch without decoding, responses of {megabytes} MB", "MB/s", 1)],
+        [KAFKA],
     )
 
 
