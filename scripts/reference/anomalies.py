@@ -8,8 +8,8 @@ from odradek.jepsen.report.meanings import MEANINGS
 
 _INTRODUCTION = """\
 The [fault tests](../../jepsen-lite/README.md) report their findings under these names. Most anomalies make the test
-fail, but [some are allowed](../../jepsen-lite/README.md#allowed-anomalies). `realtime-lag` and `consume-counts` are
-only measurements, and `gave-up` makes the test inconclusive.
+fail, but [some are allowed](../../jepsen-lite/README.md#allowed-anomalies). `realtime-lag`, `consume-counts` and
+`amqp-duplicate` are only measurements, and `gave-up` makes the test inconclusive.
 
 A partition's *log start offset* is the offset of its oldest record. Its *high watermark* is the offset up to which
 consumers may read. [Concepts](../start/concepts.md) explains the other terms.

@@ -114,9 +114,7 @@ def many_tabs(run, new_profile):
     kinds = [("", "broker up"), ("topics", "in all"), ("topics/orders", "50 messages")]
     kinds += [("groups", "No groups"), (f"topics/{TOPIC}", r"\d messages?,")]
     profiles = [new_profile() for _ in range(PROFILES)]
-    with run.row(
-        f"{TABS} tabs of five kinds are opened there, ten of them tail, and all stay for {WATCH_S} s"
-    ):
+    with run.row(f"Keep {TABS} tabs open, ten with live messages, for {WATCH_S} s"):
         for number in range(TABS):
             (address, text), tab = kinds[number // PROFILES], profiles[number % PROFILES].new_page()
             tab.goto(f"#/{address}")
