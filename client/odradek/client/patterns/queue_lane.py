@@ -151,7 +151,8 @@ class QueueLane:
             # Only for the log: the node computes the back-off.
             if (longest_ms := joined.backoff_max_ms) is None:
                 longest_ms = max(joined.backoff_ms, _QUEUE_BACKOFF_MAX_MS)
-            self._retry = RetryPolicy(joined.max_deliveries, joined.backoff_ms, 2, longest_ms, 0)
+            first_ms = min(joined.backoff_ms, longest_ms)
+            self._retry = RetryPolicy(joined.max_deliveries, first_ms, 2, longest_ms, 0)
         if self._retry.max_attempts > joined.max_deliveries:
             log.warning(
                 "queue %s delivers a message at most %d times, so max_attempts=%d is not reached: raise the limit with "

@@ -5,10 +5,13 @@ from __future__ import annotations
 import logging
 from dataclasses import dataclass
 from random import Random
+from typing import Final
 
 from odradek.client.patterns.argument_checks import check_like, check_number
 
 log = logging.getLogger(__name__)
+
+_DEFAULT_MAX_DELAY_MS: Final = 60_000
 
 
 class Reject(Exception):
@@ -25,8 +28,9 @@ class RetryPolicy:
     first_delay_ms: int = 1_000
     #: Each retry multiplies the delay by this number.
     factor: float = 2.0
-    #: The limit at which the delay stops growing.
-    max_delay_ms: int = 60_000
+    #: The limit at which the delay stops growing. If you leave the limit at its default, a longer `first_delay_ms`
+    #: becomes the limit.
+    max_delay_ms: int = _DEFAULT_MAX_DELAY_MS
     #: The fraction by which delays vary at random, so that retries do not all happen together.
     jitter: float = 0.2
 
@@ -36,6 +40,8 @@ class RetryPolicy:
             check_number(name, getattr(self, name), least)
         if self.jitter > 1:
             raise ValueError(f"jitter must be between 0 and 1, not {self.jitter}")
+        if self.max_delay_ms == _DEFAULT_MAX_DELAY_MS:
+            object.__setattr__(self, "max_delay_ms", max(self.max_delay_ms, self.first_delay_ms))
 
     def delay_ms(self, attempts: int, error: BaseException, random: Random) -> int | None:
         """Return the backoff after `attempts` failed attempts (1, 2, ...), or None if there is to be no retry."""

@@ -144,12 +144,14 @@ class ProducerMetadata:
     def on_metadata(self, response: MetadataResponse, now_ms: int) -> MetadataUpdate:
         """Apply the Metadata response for the topics that `due` returned."""
         assert self._asked is not None, "nothing was asked"
+        # A look-up of some topics must not postpone the refresh that finds the new partitions of the others.
+        if self._topics.keys() <= set(self._asked):
+            self._refreshed_ms = now_ms
         self._asked = self.last_error = None
         self._addresses = {node.node_id: format_address(node.host, node.port) for node in response.nodes}
         update = MetadataUpdate({}, {}, [])
         for topic in response.topics:
             self._learn(topic, update)
-        self._refreshed_ms = now_ms
         if update.moved:
             self._fruitless = 0
         self._pause(now_ms)

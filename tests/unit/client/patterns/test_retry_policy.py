@@ -13,6 +13,12 @@ def test_delays_double_up_to_the_greatest():
     assert delays == [100, 200, 400, 500, 500, None]
 
 
+def test_only_a_chosen_limit_shortens_the_first_delay():
+    policy = RetryPolicy(first_delay_ms=600_000, jitter=0)
+    assert [policy.delay_ms(attempts, ERROR, Random(1)) for attempts in (1, 2)] == [600_000, 600_000]
+    assert RetryPolicy(max_delay_ms=10, jitter=0).delay_ms(1, ERROR, Random(1)) == 10
+
+
 def test_jitter_stays_within_its_share():
     policy = RetryPolicy(first_delay_ms=1000, jitter=0.2)
     random = Random(7)

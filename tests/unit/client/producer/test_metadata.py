@@ -105,6 +105,16 @@ def test_what_is_known_is_looked_up_again_in_time():
     assert view.due(MAX_AGE_MS) == ("t",)
 
 
+def test_a_look_up_of_one_topic_does_not_postpone_the_refresh_of_the_others():
+    view = view_of(answer({0: (1, 5)}))
+    view.mark_stale("other")
+    assert view.due(MAX_AGE_MS // 2) == ("other",)
+    view.on_metadata(unknown("other"), MAX_AGE_MS // 2)
+    assert view.due(MAX_AGE_MS) == ("t",)
+    view.on_metadata(answer({0: (1, 5), 1: (1, 0)}), MAX_AGE_MS)
+    assert (view.partition_count("t"), view.next_deadline()) == (2, 2 * MAX_AGE_MS)
+
+
 def test_records_without_a_key_go_where_somebody_leads():
     view = view_of(answer({0: (1, 5), 1: (-1, 5), 2: (3, 1)}))
     assert view.led_partitions("t") == [0, 2]

@@ -10,6 +10,7 @@ from odradek.client.admin import Admin
 from odradek.client.cli.main import complain
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError
+from odradek.client.quantities import format_duration_ms
 from odradek.common.setting_rules import may_delete, warning_of_no_effect
 
 
@@ -41,3 +42,14 @@ async def update_and_warn(
         if may_delete(name, old.get(name), new[name]):
             before = f" from {old[name]}" if old.get(name) else ""
             complain(f"warning: with this change of {name}{before}, records may be deleted for good")
+    if resource.type == "group" and new.get("odradek.share.backoff.ms") and not is_dry_run:
+        await _warn_of_capped_backoff(admin, resource.name)
+
+
+async def _warn_of_capped_backoff(admin: Admin, name: str) -> None:
+    """A queue can have a limit that the user never chose: a Python worker sets one when it creates the queue."""
+    with suppress(OdradekError):
+        queue = await admin.describe_queue(name)
+        if queue.backoff_ms > queue.backoff_max_ms:
+            pause = format_duration_ms(queue.backoff_max_ms)
+            complain(f"warning: every pause is {pause} until you also raise odradek.share.backoff.max.ms")

@@ -39,7 +39,8 @@ Use this command for records that failed in a worker of the Python client that r
 group. For a queue, use `odradek queue redrive`. The command saves its progress in a consumer group
 named TOPIC.redrive, so a second run does not send the same records again.""",
     "add-partitions": """\
-Existing records stay where they are, but keys may map to different partitions afterwards.""",
+Existing records stay where they are, but keys may map to different partitions afterwards. Running
+producers can take 5 minutes to notice the new partitions.""",
 }
 
 
@@ -387,6 +388,10 @@ async def _add_partitions(options: argparse.Namespace) -> int:
         async def add(name: str) -> str:
             count = (await admin.get_topic(name)).partition_count + options.num
             await admin.create_partitions(name, count, validate_only=options.dry_run)
+            complain(
+                f"{name}: keys may move to other partitions, while existing records stay where they are. "
+                "Running producers can take 5 minutes to notice new partitions."
+            )
             return f"{name}: {'could have' if options.dry_run else 'has'} {count} partitions now"
 
         return await each(names, add)

@@ -75,6 +75,8 @@ def test_a_long_backoff_raises_the_longest_one(odradek, described):
     assert "every pause is 30 min" in odradek("queue", "create", "slow", "--backoff", "30m").err
     assert described("slow")["backoff_ms"] == 1_800_000
     assert not odradek("queue", "create", "slow", "--backoff-max", "2h").err
+    assert not odradek("config", "set", "group:slow", "odradek.share.backoff.ms=2h").err
+    assert "every pause is 2 h" in odradek("config", "set", "group:slow", "odradek.share.backoff.ms=3h").err
 
 
 def test_a_change_of_bindings_says_what_it_drops_and_adds(odradek, server, described):

@@ -11,7 +11,9 @@ def test_the_life_of_a_topic(odradek):
     again = odradek("topic", "create", "life")
     assert (again.code, "TOPIC_ALREADY_EXISTS" in again.err) == (exits.FAILED, True)
     assert odradek("topic", "create", "life", "--if-not-exists").code == exits.OK
-    assert odradek("topic", "add-partitions", "life", "-n", "2").out == "life: has 5 partitions now\n"
+    added = odradek("topic", "add-partitions", "life", "-n", "2")
+    assert added.out == "life: has 5 partitions now\n"
+    assert "keys may move" in added.err and "5 minutes" in added.err
     assert (
         odradek("topic", "alter-config", "life", "--set", "retention.ms=7000", "--set", "x=1").code
         == exits.FAILED
