@@ -21,11 +21,14 @@ _INTRODUCTION = """\
 This page describes every service and message of the package `odradek.v1`. [gRPC](../use/grpc.md) shows how to generate
 a client and use it, and [Concepts](../start/concepts.md) explains terms such as partition, offset and replica.
 
-Errors are written as the gRPC status code, followed by a more specific reason in parentheses. Fields whose names end in
-`_ms` are in milliseconds, and Unix time counts from 1970-01-01 UTC. Permissions such as Read or Describe apply only if
-the cluster uses [ACLs](../secure/permissions.md). Of the fields in a `oneof`, a message can have only one.
+This page writes an error as its gRPC status code, followed by a more specific reason in parentheses, as in `NOT_FOUND`
+(`GROUP_ID_NOT_FOUND`). [Error](#error) says where a client finds the reason. A call needs the permissions that this
+page names, such as Read or Describe, if the cluster enforces [ACLs](../secure/permissions.md). Otherwise it needs none.
 
-To get a field's default, leave the field unset. A number that is not marked `optional` counts as unset when it is 0.
+Fields whose names end in `_ms` are in milliseconds, and Unix time counts from 1970-01-01 UTC. If several fields are
+marked with the same `oneof` name, a message can set only one of them. To get a field's default, leave the field unset.
+Setting a numeric field to 0 is the same as leaving it unset, unless the field is marked `optional`.
+
 A *dead* message is a queue message that was rejected, expired or failed too often. A *streams group* belongs to an
 application of the Java library Kafka Streams, which transforms the records of topics. [AMQP](../use/amqp.md) is the
 protocol of RabbitMQ's clients.

@@ -8,8 +8,14 @@ from odradek.v1 import backup_service_pb2 as odradek_dot_v1_dot_backup__service_
 
 
 class BackupServiceStub:
-    """Provides the low-level calls behind `odradek backup` and `odradek migrate`. Every call needs Alter on the cluster,
-    and is safe to repeat. You can call any node, except for RestoreRecords.
+    """Provides the low-level calls that the commands `odradek backup` and `odradek migrate` use to copy data. You need
+    these calls only to write a backup tool of your own. For ordinary backups, see docs/operate/backup.md.
+
+    Every call needs the Alter permission on the cluster, and is safe to repeat. Send RestoreRecords to the partition's
+    leader, and the other calls to any node.
+
+    A topic counts as "being restored" while it has the setting `internal.restore.id`. The restoring program creates the
+    topic with this setting, and removes the setting when it has finished.
     """
 
     def __init__(self, channel):
@@ -66,71 +72,86 @@ class BackupServiceStub:
 
 
 class BackupServiceServicer:
-    """Provides the low-level calls behind `odradek backup` and `odradek migrate`. Every call needs Alter on the cluster,
-    and is safe to repeat. You can call any node, except for RestoreRecords.
+    """Provides the low-level calls that the commands `odradek backup` and `odradek migrate` use to copy data. You need
+    these calls only to write a backup tool of your own. For ordinary backups, see docs/operate/backup.md.
+
+    Every call needs the Alter permission on the cluster, and is safe to repeat. Send RestoreRecords to the partition's
+    leader, and the other calls to any node.
+
+    A topic counts as "being restored" while it has the setting `internal.restore.id`. The restoring program creates the
+    topic with this setting, and removes the setting when it has finished.
     """
 
     def GetSnapshot(self, request, context):
-        """Returns a consistent snapshot of the cluster's state, without the records. The snapshot includes the users'
-        password hashes. Read the records up to the snapshot's offsets with LogService.Fetch. If a transaction has just
-        ended, the call waits until its commit or abort is written to each of its partitions. By default, every partition
-        must have a leader.
+        """Returns a snapshot: a description of the cluster's topics, groups, users and settings, without the records. The
+        snapshot includes the users' password hashes. To back up the records too, read each partition with
+        LogService.Fetch, up to the `high_watermark` that the snapshot gives for it. If a transaction has just ended, the
+        call waits until its commit or abort is written to each of its partitions. The call fails if a partition has no
+        leader, unless you set `allow_offline`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReserveProducerIds(self, request, context):
-        """Reserves a range of producer ids, the numbers that say which producer wrote a batch. A restore labels its batches
-        with these ids, and the cluster never gives the ids to a new producer.
+        """Reserves a range of producer ids, the numbers that say which producer wrote a batch. A restore replaces the
+        producer ids in the backup's batches with reserved ids. The cluster never gives a reserved id to a new producer, so
+        it cannot mistake that producer's batches for duplicates of restored batches.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreRecords(self, request, context):
-        """Appends batches at their original offsets, and responds when all in-sync replicas have them. Call the partition's
-        leader. Fails with FAILED_PRECONDITION (POLICY_VIOLATION) if `restore_id` differs from the topic's
-        `internal.restore.id`.
+        """Writes batches of records from a backup to a partition, where the records keep their original offsets. The call
+        responds when all in-sync replicas have the batches. Call the partition's leader. Fails with FAILED_PRECONDITION
+        (POLICY_VIOLATION) if the request's `restore_id` differs from the topic's setting `internal.restore.id`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreGroup(self, request, context):
-        """Restores a group's offsets or a queue's state. Offsets beyond the end of a partition are lowered to the end. The
-        group's members cannot read a topic until the restore of that topic has finished.
+        """Restores a consumer group's committed offsets, or a queue's progress (which of its messages are finished). If a
+        saved offset lies beyond the end of the restored partition, the group continues at that end. The group's members
+        cannot read a topic until the restore of that topic has finished.
 
-        The call fails with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members and one of the topics is not
-        being restored. Retry after REBALANCE_IN_PROGRESS, which means that a member is still assigned partitions of the
-        deleted topic that the restored topic replaces.
+        While the group has members, you can restore its offsets only in topics that are still being restored. For any
+        other topic, the call fails with FAILED_PRECONDITION (NON_EMPTY_GROUP). If you deleted a topic in order to restore
+        it, a member may not have noticed the deletion yet. The call then fails with REBALANCE_IN_PROGRESS, and you should
+        retry it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreQueueNotes(self, request, context):
-        """Restores what a snapshot remembers about deleted queues, deleted topics and dead-letter topics. Do not make this
-        call while a node runs release 0.3.0, because that release discards the information.
+        """Restores a snapshot's `queue_notes`. These notes say where deleted queues had stopped reading, and which settings
+        the topics of queues should get. Do not make this call while a node runs release 0.3.0, because that release
+        discards the information.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreAmqp(self, request, context):
-        """Adds missing AMQP exchanges, queues and bindings from a snapshot to the cluster. The call raises the cluster's data
-        format, `odradek.data.version`, to level 14, which releases before 0.4.0 cannot read. Fails with
-        FAILED_PRECONDITION (POLICY_VIOLATION) if a queue's topic is not being restored or its name is used for something
-        else. Fails with NOT_FOUND if a binding's source or destination is missing. After these errors, nothing was added.
+        """Creates the AMQP exchanges, queues and bindings of a snapshot, except those that the cluster already has. The call
+        raises the feature level `odradek.data.version` to at least 14, after which you cannot go back to a release before
+        0.4.0.
+
+        Each AMQP queue stores its messages in a topic, so make this call while that topic is being restored. The call
+        fails with FAILED_PRECONDITION (POLICY_VIOLATION) if the topic of a queue that it would create is not being
+        restored, or if that queue's name is already in use for another purpose. The call fails with NOT_FOUND if a binding
+        names an exchange or queue that does not exist. A call that fails with either error creates nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RestoreSettings(self, request, context):
-        """Restores settings in one change of the cluster's metadata. For a topic, the restored settings replace the current
-        settings. Other resources, such as groups, keep their current values and gain only the settings that are not set
-        yet. The caller also needs AlterConfigs on each resource.
+        """Restores the settings of several resources, such as topics and groups, at once. A topic gets exactly the settings
+        in the request, and loses any others that were set on it. Other resources keep their current values, and gain only
+        the settings that are not set yet. The caller also needs the AlterConfigs permission on each resource.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -144,8 +165,9 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetMigrationNotes(self, request, context):
-        """Stores the progress of `odradek migrate`, which later snapshots return as `migration_notes`. The call raises the
-        cluster's data format, `odradek.data.version`, to level 15, which releases before 0.4.0 cannot read.
+        """Saves how far `odradek migrate` has come in copying a Kafka cluster, so that its next run can continue from there.
+        GetSnapshot returns the saved values as `migration_notes`. The call raises the feature level `odradek.data.version`
+        to at least 15, after which you cannot go back to a release before 0.4.0.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -208,8 +230,14 @@ def add_BackupServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class BackupService:
-    """Provides the low-level calls behind `odradek backup` and `odradek migrate`. Every call needs Alter on the cluster,
-    and is safe to repeat. You can call any node, except for RestoreRecords.
+    """Provides the low-level calls that the commands `odradek backup` and `odradek migrate` use to copy data. You need
+    these calls only to write a backup tool of your own. For ordinary backups, see docs/operate/backup.md.
+
+    Every call needs the Alter permission on the cluster, and is safe to repeat. Send RestoreRecords to the partition's
+    leader, and the other calls to any node.
+
+    A topic counts as "being restored" while it has the setting `internal.restore.id`. The restoring program creates the
+    topic with this setting, and removes the setting when it has finished.
     """
 
     @staticmethod

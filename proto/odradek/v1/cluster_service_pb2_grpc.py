@@ -8,7 +8,7 @@ from odradek.v1 import cluster_service_pb2 as odradek_dot_v1_dot_cluster__servic
 
 
 class ClusterServiceStub:
-    """Inspects and manages nodes and the placement of partitions. You can call any node.
+    """Inspects and manages the cluster's nodes, and moves partitions between them. You can call any node.
     """
 
     def __init__(self, channel):
@@ -95,20 +95,21 @@ class ClusterServiceStub:
 
 
 class ClusterServiceServicer:
-    """Inspects and manages nodes and the placement of partitions. You can call any node.
+    """Inspects and manages the cluster's nodes, and moves partitions between them. You can call any node.
     """
 
     def GetCluster(self, request, context):
         """Returns the cluster's brokers and a summary of its health. If the caller lacks the Describe permission on the
-        cluster, the counts cover only the topics that the caller may describe.
+        cluster, the counts of topics and partitions include only the topics on which the caller has Describe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetQuorum(self, request, context):
-        """Returns the state of the quorum, the controllers that replicate the metadata with Raft. Without `ask_voters`, the
-        call fails with UNAVAILABLE while the quorum has no leader.
+        """Returns the state of the quorum, the controllers that replicate the metadata with Raft. While there is no active
+        controller, the call fails with UNAVAILABLE. If you set `ask_voters`, the call instead succeeds and reports which
+        voters respond.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -129,7 +130,8 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ElectLeaders(self, request, context):
-        """Elects new partition leaders. Each partition succeeds or fails independently.
+        """Makes another replica the leader of each given partition. The request's `type` says which replica the controller
+        chooses. Each partition succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -144,33 +146,36 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def UnregisterNode(self, request, context):
-        """Removes a broker from the cluster. Reassign the broker's partitions and stop it first. This call does not move
-        partitions, and does not check that the broker has stopped. Fails with NOT_FOUND for an unknown node.
+        """Removes a broker from the cluster. Before this call, move the broker's partitions to other brokers with
+        AlterReassignments, and stop the broker. This call does not move partitions, and does not check that the broker has
+        stopped. Fails with NOT_FOUND for an unknown node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListNodes(self, request, context):
-        """Lists all brokers and controllers, sorted by id. The call contacts each node, and takes 2 seconds if a node hangs.
-        It works without an active controller.
+        """Lists all brokers and controllers, sorted by id. The call contacts each node, and waits up to 2 seconds for its
+        response. The call also works while the cluster has no active controller.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AddVoter(self, request, context):
-        """Gives a running controller a vote in the quorum, as soon as that controller has copied the metadata. The cluster
-        feature `kraft.version` must be at level 1, which allows the set of voters to change. Fails with ALREADY_EXISTS if
-        the controller already votes. After DEADLINE_EXCEEDED, the change may still have been made.
+        """Gives a running controller a vote in the quorum, as soon as that controller has copied the metadata. The voters can
+        change only when the feature level `kraft.version` is 1, so if ListFeatures shows 0, call UpgradeFeatures first.
+        Fails with ALREADY_EXISTS if the controller already votes. If the call fails with DEADLINE_EXCEEDED, the controller
+        may still have become a voter, so check with GetQuorum.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveVoter(self, request, context):
-        """Turns a voting controller into a non-voting observer. The feature `kraft.version` must be at level 1, and a
-        majority of the other voters must be running. Fails with NOT_FOUND if the node is not a voter.
+        """Turns a voting controller into a non-voting observer. The voters can change only when the feature level
+        `kraft.version` is 1, so if ListFeatures shows 0, call UpgradeFeatures first. A majority of the other voters must
+        be running. Fails with NOT_FOUND if the node is not a voter.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,15 +183,17 @@ class ClusterServiceServicer:
 
     def RetireNode(self, request, context):
         """Stops a running node permanently. The node cannot start again until you empty its data directories. Fails with
-        INVALID_ARGUMENT if the node has replicas, is a voter, or cannot get the current metadata. Before you retire a
-        broker, set its `cordoned.log.dirs` to `*`, so that the cluster places no new replicas on it.
+        INVALID_ARGUMENT if the node still stores replicas or is still a voter. The call also fails in this way if the node
+        cannot get the current metadata to check these two conditions. Before you retire a broker, give it the setting
+        `cordoned.log.dirs=*`, which stops the cluster from placing new replicas on that broker.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UnregisterController(self, request, context):
-        """Removes a permanently stopped controller that is not a voter. Fails with NOT_FOUND for an unknown controller.
+        """Removes a controller from the cluster's list of nodes. Before this call, take away the controller's vote with
+        RemoveVoter, and stop the controller permanently. Fails with NOT_FOUND for an unknown controller.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -195,6 +202,7 @@ class ClusterServiceServicer:
     def ListFeatures(self, request, context):
         """Lists the features that the responding node supports, sorted by name, with their levels in this cluster. A feature
         is a capability or data format that all nodes must agree on, and its level is the version in use.
+        docs/operate/upgrades.md#raise-the-feature-levels says what each level enables.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -203,8 +211,8 @@ class ClusterServiceServicer:
     def UpgradeFeatures(self, request, context):
         """Switches the cluster to newer levels (versions) of features. Either all requested levels change, or none do.
         Afterwards, you cannot downgrade a node to a release that lacks these levels. Fails with INVALID_ARGUMENT for an
-        unknown feature, or a level that is too high or below the current level. Fails with FAILED_PRECONDITION
-        (INVALID_UPDATE_VERSION) if a node runs an older release or does not respond.
+        unknown feature, or for a level above the feature's `max_level` or below its current level. Fails with
+        FAILED_PRECONDITION (INVALID_UPDATE_VERSION) if a node runs an older release or does not respond.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -212,12 +220,14 @@ class ClusterServiceServicer:
 
     def GetHistory(self, request, context):
         """Returns the cluster's throughput, write latency and consumer lag for the last hour, with a sample every 5 seconds.
-        The console plots this data. The caller needs Describe on the cluster.
+        Odradek's web console draws its charts from this data. The caller needs the Describe permission on the cluster.
 
-        Nodes with an HTTP listener keep the history in memory, unless `odradek.http.api` is `off`. A starting node copies
-        the history from another node, so the history is lost when all nodes stop. The call fails with FAILED_PRECONDITION
-        (POLICY_VIOLATION) if no running node keeps a history. Nodes collect the samples with the internal requests
-        `ReportTraffic` and `ReportOffsets`, so you will see these names in the request metrics.
+        Each node that has an HTTP port keeps the history in memory, unless its web console is turned off with
+        `odradek.http.api=off`. A node that restarts copies the history from a running node. The history is therefore lost
+        only when all nodes that keep it are down at once. The call fails with FAILED_PRECONDITION (POLICY_VIOLATION) if no
+        running node keeps a history. To collect the samples, nodes send each other requests named `ReportTraffic` and
+        `ReportOffsets`. The metrics that count requests therefore show these two names, although no client sends such
+        requests.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -310,7 +320,7 @@ def add_ClusterServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ClusterService:
-    """Inspects and manages nodes and the placement of partitions. You can call any node.
+    """Inspects and manages the cluster's nodes, and moves partitions between them. You can call any node.
     """
 
     @staticmethod

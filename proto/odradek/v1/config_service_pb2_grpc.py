@@ -8,8 +8,9 @@ from odradek.v1 import config_service_pb2 as odradek_dot_v1_dot_config__service_
 
 
 class ConfigServiceStub:
-    """Reads and changes the settings of topics, groups and nodes. You can call any node. Calls fail with NOT_FOUND if the
-    resource does not exist.
+    """Reads and changes the settings of topics, groups and nodes. You can call any node. The thing that a setting belongs
+    to is called a resource. Calls fail with NOT_FOUND for a topic or node that does not exist.
+    docs/reference/settings.md describes every setting.
     """
 
     def __init__(self, channel):
@@ -31,20 +32,22 @@ class ConfigServiceStub:
 
 
 class ConfigServiceServicer:
-    """Reads and changes the settings of topics, groups and nodes. You can call any node. Calls fail with NOT_FOUND if the
-    resource does not exist.
+    """Reads and changes the settings of topics, groups and nodes. You can call any node. The thing that a setting belongs
+    to is called a resource. Calls fail with NOT_FOUND for a topic or node that does not exist.
+    docs/reference/settings.md describes every setting.
     """
 
     def ListConfigs(self, request, context):
-        """Lists a resource's settings, sorted by name, with the source of each value.
+        """Lists the settings of a resource, such as a topic, sorted by name. Each entry also says where its value was set.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UpdateConfigs(self, request, context):
-        """Changes a resource's settings atomically. Fails with INVALID_ARGUMENT (INVALID_CONFIG) for an unknown name or an
-        invalid value. The error message says which values are allowed.
+        """Changes the settings of a resource, such as a topic. Either all changes in the request take effect, or none do.
+        Fails with INVALID_ARGUMENT (INVALID_CONFIG) for an unknown name or an invalid value. The error message says which
+        values are allowed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -72,8 +75,9 @@ def add_ConfigServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ConfigService:
-    """Reads and changes the settings of topics, groups and nodes. You can call any node. Calls fail with NOT_FOUND if the
-    resource does not exist.
+    """Reads and changes the settings of topics, groups and nodes. You can call any node. The thing that a setting belongs
+    to is called a resource. Calls fail with NOT_FOUND for a topic or node that does not exist.
+    docs/reference/settings.md describes every setting.
     """
 
     @staticmethod

@@ -9,7 +9,8 @@ from odradek.v1 import group_service_pb2 as odradek_dot_v1_dot_group__service__p
 
 class GroupServiceStub:
     """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
-    UNAVAILABLE while the group's coordinator is being elected or is loading the group's state. You can retry such calls.
+    UNAVAILABLE while the cluster is choosing a new coordinator (the node that manages the group), or while that node
+    loads the group's state. Retry such a call after a short wait.
     """
 
     def __init__(self, channel):
@@ -62,7 +63,8 @@ class GroupServiceStub:
 
 class GroupServiceServicer:
     """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
-    UNAVAILABLE while the group's coordinator is being elected or is loading the group's state. You can retry such calls.
+    UNAVAILABLE while the cluster is choosing a new coordinator (the node that manages the group), or while that node
+    loads the group's state. Retry such a call after a short wait.
     """
 
     def ListGroups(self, request, context):
@@ -74,17 +76,18 @@ class GroupServiceServicer:
 
     def GetGroup(self, request, context):
         """Returns a group with its members and recent rebalances. Fails with NOT_FOUND (GROUP_ID_NOT_FOUND) for an unknown
-        group. Fails with PERMISSION_DENIED (TOPIC_AUTHORIZATION_FAILED) if a consumer or streams group reads a topic that
-        the caller may not describe.
+        group. Fails with PERMISSION_DENIED (TOPIC_AUTHORIZATION_FAILED) if the caller lacks the Describe permission on a
+        topic that the group reads. This check applies to groups of the types GROUP_TYPE_CONSUMER and GROUP_TYPE_STREAMS.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteGroup(self, request, context):
-        """Deletes a group and its offsets. For a queue, the call also deletes the settings but keeps the topics. The caller
-        needs Delete on the group. Fails with NOT_FOUND for an unknown group, and with FAILED_PRECONDITION
-        (NON_EMPTY_GROUP) if the group has members. To delete an AMQP queue, call TopicService.DeleteTopic instead.
+        """Deletes a group and its committed offsets. If the group is a queue, the call also deletes the queue's settings, but
+        keeps the topics that the queue reads. The caller needs the Delete permission on the group. Fails with NOT_FOUND
+        for an unknown group, and with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members. To delete a queue
+        that an AMQP (RabbitMQ) client created, delete the queue's topic with TopicService.DeleteTopic instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -98,31 +101,34 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListGroupLags(self, request, context):
-        """Lists the consumer lag of groups, sorted by name. Groups and topics that the caller may not describe are omitted.
-        Naming such a group or topic in the request gives PERMISSION_DENIED.
+        """Lists how many records each group has yet to read (its consumer lag), sorted by group name. The list omits groups
+        and topics on which the caller lacks the Describe permission. Naming such a group or topic in the request gives
+        PERMISSION_DENIED.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetGroupOffsets(self, request, context):
-        """Resets a group's committed offsets. The call does not work on queues. Fails with FAILED_PRECONDITION
-        (NON_EMPTY_GROUP) if the group has members.
+        """Sets a group's committed offsets to positions that you choose, so that the group reads records again or skips them.
+        The call does not work on queues. Fails with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteGroupOffsets(self, request, context):
-        """Deletes committed offsets of a group. Fails with NOT_FOUND for an unknown group, and with FAILED_PRECONDITION
-        (GROUP_SUBSCRIBED_TO_TOPIC) if members still read the topic.
+        """Deletes a group's committed offsets in the partitions that you name, so that the group forgets how far it has read
+        there. Fails with NOT_FOUND for an unknown group, and with FAILED_PRECONDITION (GROUP_SUBSCRIBED_TO_TOPIC) if a
+        member still subscribes to the topic of such a partition.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveGroupMember(self, request, context):
-        """Removes a member from a group. Fails with NOT_FOUND (UNKNOWN_MEMBER_ID) if there is no such member.
+        """Removes a member from a group, so that the other members take over its partitions. A consumer that is still running
+        can join the group again. Fails with NOT_FOUND (UNKNOWN_MEMBER_ID) if there is no such member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -181,7 +187,8 @@ def add_GroupServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class GroupService:
     """Inspects and manages groups, their members and their committed offsets. You can call any node. Calls fail with
-    UNAVAILABLE while the group's coordinator is being elected or is loading the group's state. You can retry such calls.
+    UNAVAILABLE while the cluster is choosing a new coordinator (the node that manages the group), or while that node
+    loads the group's state. Retry such a call after a short wait.
     """
 
     @staticmethod

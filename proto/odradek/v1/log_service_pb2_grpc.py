@@ -8,11 +8,16 @@ from odradek.v1 import log_service_pb2 as odradek_dot_v1_dot_log__service__pb2
 
 
 class LogServiceStub:
-    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in version 2 of
-    Kafka's binary batch format. The node validates the batches, and the client must encode and decode them.
+    """Lets authors of client libraries write and read records in the binary form in which partitions store them.
+    Applications should normally use RecordService, which takes and returns records as ordinary protobuf messages.
+
+    With LogService, your code must encode and decode record batches. A record batch is a byte string with a 61-byte
+    header, followed by the records, which may be compressed. The section "Record Batch" of Apache Kafka's documentation
+    specifies every byte, including the header fields `attributes` and `baseSequence` that this page mentions. Set the
+    header field `magic`, the version of the layout, to 2.
 
     Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
-    NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
+    the error NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
     """
 
     def __init__(self, channel):
@@ -49,28 +54,36 @@ class LogServiceStub:
 
 
 class LogServiceServicer:
-    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in version 2 of
-    Kafka's binary batch format. The node validates the batches, and the client must encode and decode them.
+    """Lets authors of client libraries write and read records in the binary form in which partitions store them.
+    Applications should normally use RecordService, which takes and returns records as ordinary protobuf messages.
+
+    With LogService, your code must encode and decode record batches. A record batch is a byte string with a 61-byte
+    header, followed by the records, which may be compressed. The section "Record Batch" of Apache Kafka's documentation
+    specifies every byte, including the header fields `attributes` and `baseSequence` that this page mentions. Set the
+    header field `magic`, the version of the layout, to 2.
 
     Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
-    NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
+    the error NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
     """
 
     def Produce(self, request, context):
-        """Appends one record batch to each partition, and responds when the batches are stored as `acks` requires. Each
-        partition succeeds or fails independently. If the call's deadline arrives first, a partition reports
-        REQUEST_TIMED_OUT, and its batch may or may not have been written.
+        """Appends one record batch to each partition in the request. The request's `acks` says which replicas must have
+        stored the batches before the node responds. Each partition succeeds or fails independently. If the call's deadline
+        arrives before the replicas have confirmed a batch, that partition reports REQUEST_TIMED_OUT, and its batch may or
+        may not have been written.
 
         The node can execute concurrent calls in any order. To preserve order, wait for a partition's response before you
-        send its next batch. Idempotent producers must always wait in this way.
+        send its next batch. A producer that numbers its batches (see InitProducerId) must always wait for that response,
+        because the node rejects batches that arrive out of order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Fetch(self, request, context):
-        """Reads whole record batches, or waits for new batches. A partition's first batch contains the requested offset, and
-        can also contain earlier records.
+        """Reads record batches from the given offsets on. If there are no new records, the call waits for them for up to
+        `max_wait_ms`. The node never splits a batch, so the first batch can begin with records before the offset that you
+        asked for. Skip those earlier records.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -84,17 +97,18 @@ class LogServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListOffsets(self, request, context):
-        """Finds the offset at a time, or at the start or end of a partition. Call the partition's leader, or set
-        `ask_leaders` to call any node.
+        """Finds the offset of a partition's start, of its end, or of its first record with a timestamp at or after a given
+        time. Call the partition's leader, or set `ask_leaders` to call any node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def InitProducerId(self, request, context):
-        """Returns a new id for an idempotent producer. A batch with this id is written once, even if you send it several
-        times. Number the records that you send to each partition from 0, and put the number of a batch's first record in
-        its `baseSequence` field. A transactional producer gets its id from TransactionService instead.
+        """Returns a new id for an idempotent producer. If you put this id in a batch's header and number the records, the
+        node writes the batch only once, even if you send it several times. Number the records that you send to each
+        partition from 0, and put the number of a batch's first record in the header field `baseSequence`. A producer that
+        uses transactions gets its id from TransactionService instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -137,11 +151,16 @@ def add_LogServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class LogService:
-    """Gives client libraries fast, low-level access to partitions. Records travel as encoded record batches in version 2 of
-    Kafka's binary batch format. The node validates the batches, and the client must encode and decode them.
+    """Lets authors of client libraries write and read records in the binary form in which partitions store them.
+    Applications should normally use RecordService, which takes and returns records as ordinary protobuf messages.
+
+    With LogService, your code must encode and decode record batches. A record batch is a byte string with a 61-byte
+    header, followed by the records, which may be compressed. The section "Record Batch" of Apache Kafka's documentation
+    specifies every byte, including the header fields `attributes` and `baseSequence` that this page mentions. Set the
+    header field `magic`, the version of the layout, to 2.
 
     Send reads and writes to each partition's leader, which you can look up with the Metadata call. Other nodes return
-    NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
+    the error NOT_LEADER_OR_FOLLOWER, and name the leader if they know it.
     """
 
     @staticmethod
