@@ -34,7 +34,8 @@ _INTERNAL = re.compile(
     r"|Security\.(metadata|open_channel|authority_of|why_.*)|RetryPolicy\.(delay_ms|on_failure)|.*Handler\.attempt"
 )
 _OTHER_TYPES = (
-    "The signatures above use the following types. Read the fields of a result by name, not by position."
+    "The signatures above use the following types. Read their fields by name, as in `result.topic`,\n"
+    "rather than unpacking them as tuples."
 )
 
 

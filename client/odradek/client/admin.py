@@ -134,7 +134,7 @@ class Admin:
                 yield topic_of(message)
 
     async def get_topic(self, name: str) -> Topic:
-        """Return a topic with the configs that were set for it."""
+        """Return the description of a topic, including the settings that were set explicitly for this topic."""
         return topic_of((await self._call(topic_pb.GetTopicRequest(name=name))).topic)
 
     async def create_topic(
@@ -236,10 +236,10 @@ class Admin:
     async def list_groups(
         self, states: Iterable[str] = (), types: Iterable[str] = ()
     ) -> AsyncIterator[Group]:
-        """Yield the groups in order of name, without members. `states` ("stable", "empty", ...) and `types` ("classic",
-        "consumer", "share", "streams") filter them.
+        """Yield the groups in order of name, without their member lists. Pass `states` or `types` to get only some
+        groups, such as `states=["empty"]` for groups that have no members. `Group` explains all states and types.
 
-        If some groups could not be listed, an error is raised at the end."""
+        If only some groups can be listed, the iterator yields those groups and then raises an error."""
         request = group_pb.ListGroupsRequest(
             states=[f"GROUP_STATE_{state.upper()}" for state in states],
             types=[f"GROUP_TYPE_{kind.upper()}" for kind in types],
@@ -278,8 +278,9 @@ class Admin:
     ) -> AsyncIterator[GroupLag]:
         """Yield the consumer lag of the named groups, or of all groups. `topic` limits the result to one topic.
 
-        If you name groups, `include_partitions` adds the lag of each partition, and `include_ages` adds the age of the
-        first unread record. Nodes before release 0.4.0 need `group_ids` and reject `topic`."""
+        `include_partitions` adds the lag of each partition, and `include_ages` adds the age of the first unread record.
+        Both options need `group_ids`. With nodes older than release 0.4.0, always pass `group_ids`, and omit
+        `topic`."""
         request = group_pb.ListGroupLagsRequest(
             group_ids=group_ids, topic=topic, include_partitions=include_partitions, include_ages=include_ages
         )
@@ -318,7 +319,7 @@ class Admin:
         await self._call(request)
 
     async def remove_group_member(self, group_id: str, *, member_id: str = "", instance_id: str = "") -> None:
-        """Remove a member from a group. Pass either its `member_id` or its `instance_id`."""
+        """Remove a member from a group. Pass its `member_id` or its `instance_id`, as `get_group` shows them."""
         if bool(member_id) == bool(instance_id):
             raise ValueError("give either member_id or instance_id")
         request = group_pb.RemoveGroupMemberRequest(group_id=group_id)
@@ -351,20 +352,21 @@ class Admin:
         """Create a queue with its topic and dead-letter topic, or change the given settings of an existing queue.
 
         * `topic` (the queue's name): the topic that the queue takes its messages from.
-        * `bindings`: patterns such as `order.*`. The queue gets only messages whose `route` matches a pattern.
-          An existing queue replaces its bindings, and drops the waiting messages that no longer match.
+        * `bindings`: patterns such as `order.*`. The queue gets only messages whose `route` matches a pattern. In an
+          existing queue, these patterns replace the old ones, and waiting messages that no longer match are dropped.
         * `partition_count`, `replication_factor`, `topic_configs`: the settings of the topic, if the call creates it.
         * `max_deliveries` (5): how many times a message is delivered before it becomes a dead letter.
         * `backoff_ms` (0): the delay before the first retry. The delay doubles up to `backoff_max_ms` (900000).
-        * `lock_duration_ms` (30000): how long a delivered message stays reserved for its worker without a renewal.
+        * `lock_duration_ms` (30000): how long a delivered message stays reserved for its worker. The queue then
+          redelivers the message, unless the reservation was extended, which happens automatically for Python workers.
         * `dead_letter_topic` (`dlq.<name>`): the topic for dead letters. With "", dead letters are discarded.
         * `start`: "earliest" includes the messages that the topic already has, and "latest" skips them.
         * `start_offsets`: the offset at which a new queue starts, by partition number.
-        * `configs`: further settings of the share group, the kind of group that tracks a queue's messages.
+        * `configs`: further settings of the queue, which the settings reference lists as group settings.
 
         Without `start`, a queue that you delete and create again continues where the deleted queue stopped. A new queue
-        that is named after its topic gets the existing messages that no other group has read. Any other new queue gets
-        only new messages.
+        with the same name as its topic starts at the first message that no other queue or consumer group has read. Any
+        other new queue gets only new messages.
         """
         if isinstance(bindings, str):
             raise TypeError("bindings must be a list of patterns, not one str")
@@ -399,11 +401,12 @@ class Admin:
         topic: str = "",
         validate_only: bool = False,
     ) -> BoundQueue:
-        """Add or remove a queue's bindings, the patterns that select messages by `route`. One binding must remain.
+        """Add or remove a queue's bindings, the patterns that select messages by `route`. You cannot remove the last
+        binding.
 
         With `replace`, the queue keeps only the patterns in `add`. The queue drops waiting messages that no longer
-        match, and may gain older messages that now match. With `validate_only`, the call only counts the messages that
-        would be dropped and gained."""
+        match, and may deliver messages that are already in the topic and match a new pattern. With `validate_only`, the
+        call only counts the messages that the queue would lose and gain."""
         if isinstance(add, str) or isinstance(remove, str):
             raise TypeError("add and remove must be lists of patterns, not one str")
         request = queue_pb.BindQueueRequest(
@@ -418,7 +421,7 @@ class Admin:
         return value_of(BoundQueue, done, **binding_counts(done))
 
     async def list_queues(self) -> AsyncIterator[str]:
-        """Yield the queue names in order. If some queues could not be listed, an error is raised at the end."""
+        """Yield the queue names in order. If the list is incomplete, an error is raised after the last name."""
         failed = []
         async for page in self._pages(queue_pb.ListQueuesRequest()):
             for name in page.queues:
@@ -437,8 +440,9 @@ class Admin:
         return exchanges_of([one async for page in pages for one in page.exchanges])
 
     async def peek_queue(self, name: str, state: str = "ready", *, limit: int = 10) -> list[PeekedMessage]:
-        """Return up to `limit` (at most 1000) messages that are "ready", "in_progress", "backing_off", "delayed" or
-        "dead". This changes nothing."""
+        """Return up to `limit` (at most 1000) messages without taking them from the queue. `state` selects the
+        messages: "ready" (waiting for a worker), "in_progress" (held by a worker), "backing_off" (waiting for a retry),
+        "delayed" (published with a delay that has not passed) or "dead" (given up on)."""
         request = queue_pb.PeekQueueRequest(
             queue=name, state=f"MESSAGE_STATE_{state.upper()}", limit=check_int("limit", limit, 1, 1000)
         )
@@ -455,8 +459,8 @@ class Admin:
     ) -> RedriveOutcome:
         """Return all dead letters, or at most `limit`, to this queue for another attempt.
 
-        A dead letter whose original record has been deleted needs `copy=True`. The message is then published again, so
-        every group and queue that reads the topic receives it."""
+        The queue normally redelivers the original record, and skips a dead letter whose original is no longer in the
+        topic. `copy=True` publishes such a message again, so every group and queue that reads the topic receives it."""
         most = 0 if limit is None else check_int("limit", limit, 1)
         request = queue_pb.RedriveQueueRequest(queue=name, limit=most, copy=copy)
         return value_of(RedriveOutcome, await self._call_once(request))
@@ -464,19 +468,19 @@ class Admin:
     async def cancel_message(self, queue: str, message_id: str) -> None:
         """Remove one waiting or delayed message from this queue. Other readers of the topic still get the message.
 
-        The results of `publish` and `peek_queue` have the `message_id`. The call fails with the reason
+        The results of `publish` and `peek_queue` have the `message_id`. The call raises an error whose `reason` is
         INVALID_RECORD_STATE if a worker holds the message, and RESOURCE_NOT_FOUND if the message is not waiting."""
         await self._call_once(queue_pb.CancelMessageRequest(queue=queue, message_id=message_id))
 
     async def redrive_message(self, queue: str, message_id: str, *, copy: bool = False) -> None:
-        """Return one dead letter to its queue, like `redrive_queue`. The call fails with the reason RESOURCE_NOT_FOUND
-        if the message is not a dead letter."""
+        """Return one dead letter to its queue, like `redrive_queue`. The call raises an error whose `reason` is
+        RESOURCE_NOT_FOUND if the message is not a dead letter."""
         await self._call_once(queue_pb.RedriveMessageRequest(queue=queue, message_id=message_id, copy=copy))
 
     async def drop_message(self, queue: str, message_id: str) -> None:
         """Remove one dead letter from the queue. Its record stays readable in the dead-letter topic.
 
-        The call fails with the reason RESOURCE_NOT_FOUND if the message is not a dead letter."""
+        The call raises an error whose `reason` is RESOURCE_NOT_FOUND if the message is not a dead letter."""
         await self._call_once(queue_pb.DropMessageRequest(queue=queue, message_id=message_id))
 
     async def delete_queue(self, name: str) -> Queue:
@@ -490,8 +494,8 @@ class Admin:
     # -- transactions
 
     async def list_transactions(self, states: Iterable[str] = ()) -> AsyncIterator[Transaction]:
-        """Yield the latest transaction of each transactional id, optionally only those in `states`. If some
-        transactions could not be listed, an error is raised at the end."""
+        """Yield the latest transaction of each transactional id, optionally only those in `states`, which `Transaction`
+        explains. If the list is incomplete, an error is raised after the last item."""
         request = transaction_pb.ListTransactionsRequest(
             states=[f"TRANSACTION_STATE_{one.upper()}" for one in states]
         )
@@ -509,15 +513,15 @@ class Admin:
         return transaction_of((await self._call(request)).transaction)
 
     async def terminate_transaction(self, transactional_id: str) -> None:
-        """Abort a producer's open transaction. The producer then gets FencedError. The call fails with the reason
-        INVALID_TXN_STATE if no transaction is open."""
+        """Abort a producer's open transaction. The producer then gets FencedError. The call raises an error whose
+        `reason` is INVALID_TXN_STATE if no transaction is open."""
         request = transaction_pb.TerminateTransactionRequest(transactional_id=transactional_id)
         await self._call_once(request)
 
     # -- the cluster
 
     async def get_cluster(self, address: str | None = None) -> Cluster:
-        """Describe the cluster as any node sees it, or as the node at `address` (host:port) does."""
+        """Return a summary of the cluster. Pass `address` (host:port) to choose which node to ask."""
         request = cluster_pb.GetClusterRequest()
         return cluster_of(await (self._call(request) if address is None else self._call_at(address, request)))
 
@@ -570,7 +574,7 @@ class Admin:
             yield log_dir_of(message)
 
     async def unregister_node(self, node_id: int) -> None:
-        """Remove the registration of a broker that is gone for good. Reassign its partitions first."""
+        """Remove a permanently stopped broker from the cluster. First move its partitions to other brokers."""
         await self._call_once(cluster_pb.UnregisterNodeRequest(node_id=node_id))
 
     async def list_nodes(self) -> list[NodeStatus]:
@@ -584,21 +588,23 @@ class Admin:
         self._connection.learn(format_address(one.host, one.port) for one in listeners)
 
     async def add_voter(self, node_id: int) -> None:
-        """Give a running controller a vote in the metadata quorum. Needs level 1 of the feature `kraft.version`."""
+        """Make a running controller a voter, which takes part in electing the active controller. The cluster must allow
+        changes of voters, which you enable with `upgrade_features({"kraft.version": 1})`."""
         await self._call_once(cluster_pb.AddVoterRequest(node_id=node_id))
 
     async def remove_voter(self, node_id: int) -> None:
-        """Make a voter an observer, a controller that does not vote. Needs level 1 of the feature `kraft.version`, and
-        a majority of the other voters must be running."""
+        """Make a voter an observer, a controller that does not vote. The cluster must allow changes of voters (see
+        `add_voter`), and a majority of the other voters must be running."""
         await self._call_once(cluster_pb.RemoveVoterRequest(node_id=node_id))
 
     async def retire_node(self, node_id: int) -> None:
-        """Shut a node down permanently. The node must have no replicas and must not be a voter. A broker must also be
-        cordoned (closed to new replicas). A retired node can start again only with empty data directories."""
+        """Shut a node down permanently. The node must have no replicas and must not be a voter. On a broker, first set
+        `cordoned.log.dirs` to `*`, so that the cluster gives it no new replicas. A retired node can start again only
+        with empty data directories."""
         await self._call_once(cluster_pb.RetireNodeRequest(node_id=node_id))
 
     async def unregister_controller(self, node_id: int) -> None:
-        """Remove the registration of a controller that is permanently gone. The controller must not be a voter."""
+        """Remove a permanently stopped controller from the cluster. The controller must not be a voter."""
         await self._call_once(cluster_pb.UnregisterControllerRequest(node_id=node_id))
 
     async def list_features(self) -> list[Feature]:
@@ -609,7 +615,8 @@ class Admin:
     async def upgrade_features(
         self, levels: Mapping[str, int] | None = None, *, validate_only: bool = False
     ) -> list[FeatureUpgrade]:
-        """Raise the cluster's feature levels, by default to those of a new cluster, and return the changes.
+        """Raise the cluster's feature levels, and return the changes. By default, each feature gets the level that a
+        newly created cluster would have.
 
         `levels` maps feature names to levels, where 0 means the highest level. All nodes must be running and support
         the new levels. Afterwards you cannot downgrade to a release that lacks these levels."""
@@ -624,7 +631,8 @@ class Admin:
     ) -> dict[TopicPartition, int]:
         """Look up the offset of a `Position` in each partition. A time after the newest record gives -1.
 
-        With "read_committed", the latest position is before the partition's oldest open transaction."""
+        With `isolation_level="read_committed"`, `Position.latest()` gives the offset at which the oldest unfinished
+        transaction begins, or the end of the partition if all transactions have finished."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._timeout_ms / 1000
         left = {TopicPartition(*tp): Position.of(place) for tp, place in positions.items()}
@@ -662,8 +670,9 @@ class Admin:
     ) -> tuple[DelegationToken, str]:
         """Create a delegation token, a temporary credential, and return the token with its password.
 
-        `owner` (by default the caller) and `renewers` are principals such as "User:alice". A `max_lifetime_ms` of 0
-        means the cluster's maximum."""
+        The token authenticates as `owner`, by default you. `renewers` are other users who may extend its validity.
+        Write each user as "User:alice". With `max_lifetime_ms=0`, the token gets the longest lifetime that is
+        allowed."""
         request = security_pb.CreateTokenRequest(
             owner=owner, renewers=renewers, max_lifetime_ms=max_lifetime_ms
         )
@@ -671,18 +680,18 @@ class Admin:
         return value_of(DelegationToken, response.token), response.password
 
     async def list_tokens(self) -> AsyncIterator[DelegationToken]:
-        """Yield the delegation tokens that the caller may see."""
+        """Yield the delegation tokens (temporary credentials) that you have permission to see."""
         async for page in self._pages(security_pb.ListTokensRequest()):
             for message in page.tokens:
                 yield value_of(DelegationToken, message)
 
     async def renew_token(self, token_id: str, period_ms: int = 0) -> int:
-        """Renew a delegation token, by default for as long as the cluster allows. Returns its new expiry time."""
+        """Extend the validity of a temporary credential, by default as far as allowed. Returns the new expiry time."""
         request = security_pb.RenewTokenRequest(token_id=token_id, period_ms=period_ms)
         return int((await self._call(request)).expiry_time_ms)
 
     async def delete_token(self, token_id: str) -> None:
-        """Revoke a delegation token, so that clients can no longer authenticate with it."""
+        """Revoke a delegation token (a temporary credential), so that clients can no longer authenticate with it."""
         await self._call_once(security_pb.DeleteTokenRequest(token_id=token_id))
 
     async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
@@ -696,7 +705,7 @@ class Admin:
         await self._call(security_pb.CreateAclsRequest(acls=map(_acl_message, acls)))
 
     async def delete_acls(self, acls: Iterable[Acl]) -> list[Acl]:
-        """Delete exactly these ACLs. Returns those that existed."""
+        """Delete the access rules that equal one of `acls` in every field, and return the deleted rules."""
         request = security_pb.DeleteAclsRequest(acls=map(_acl_message, acls))
         return [_acl_of(one) for one in (await self._call_once(request)).deleted]
 

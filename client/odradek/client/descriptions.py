@@ -23,16 +23,19 @@ class _TopicItems(NamedTuple):
     name: str
     topic_id: bytes
     partition_count: int
-    #: The number of replicas of partition 0.
+    #: How many copies of each partition the cluster keeps. If the partitions differ, this is the number for partition
+    #: 0.
     replication_factor: int
-    #: The settings that were set for this topic. `list_topics` fills this field only with `include_configs`.
+    #: The settings that were set for this topic. `list_topics` leaves this field empty unless you pass
+    #: `include_configs=True`.
     configs: Mapping[str, str]
 
 
 class Topic(ExtendedTuple, _TopicItems):
-    """A topic with its partition count, replication factor and config overrides."""
+    """A topic with its partition count, replication factor and settings."""
 
-    #: The topic's `min.insync.replicas` (needs `include_configs`). -1 if you may not read it, 0 if not reported.
+    #: How many replicas must be in sync for the topic to accept writes with `acks="all"`. The value is 0 unless it
+    #: comes from `list_topics(include_configs=True)`, and -1 if you lack permission to read the topic's settings.
     min_in_sync_replicas: int = 0
 
 
@@ -41,7 +44,7 @@ class Partition(NamedTuple):
 
     topic: str
     partition: int
-    #: -1 if the partition has no leader.
+    #: The id of the node that leads the partition, or -1 if the partition has no leader.
     leader_id: int
     #: A counter that increases when the leader changes.
     leader_epoch: int
@@ -92,17 +95,24 @@ class ConfigResource(NamedTuple):
 
     @classmethod
     def client_metrics(cls, name: str) -> ConfigResource:
-        """Select a metrics subscription, which tells Kafka clients which of their metrics to send to the cluster."""
+        """Select a named set of settings that asks Kafka clients to send their own metrics to the cluster."""
         return cls("client_metrics", name)
 
 
 class Config(NamedTuple):
-    """One setting of a topic, group or node, with its value and the source of that value."""
+    """One setting of a topic, group or node, with its value. `source` says where the value comes from:
+
+    * "topic", "group" or "node": the value was set for this one topic, group or node while the cluster was running.
+    * "cluster": the value was set for all nodes while the cluster was running.
+    * "static": the node read the value at startup, from its configuration file, environment or command line.
+    * "default": nobody has set a value, so the built-in default applies.
+    * "logger": the value is the current level of one of the node's loggers.
+    * "client_metrics": the value is one of the settings that ask Kafka clients to send their metrics to the cluster."""
 
     name: str
-    #: None if the setting has no value, or is a secret such as a password.
+    #: The current value. It is None if the setting has no value, or is a secret such as a password.
     value: str | None
-    #: Where the value was set: "topic", "group", "logger", "client_metrics", "node", "cluster", "static" or "default".
+    #: Where the value comes from, as one of the sources listed above.
     source: str
     read_only: bool
     sensitive: bool
@@ -110,7 +120,8 @@ class Config(NamedTuple):
 
 
 class ConfigChange(NamedTuple):
-    """A change to one setting. `operation` is "set" or "delete", or for a list setting "append" or "subtract"."""
+    """A change to one setting. The `operation` "set" assigns `value`, and "delete" returns the setting to its default.
+    If the setting is a list, "append" adds `value` to the list, and "subtract" removes `value` from it."""
 
     name: str
     value: str | int = ""
@@ -149,15 +160,17 @@ class GroupMember(ExtendedTuple, _GroupMemberItems):
     """A member of a group, with its assigned partitions. The fields about tasks apply only to Kafka Streams, a Java
     library for processing records."""
 
-    #: A counter that rises as the member takes part in rebalances. -2 if a member with an `instance_id` has left and
-    #: may return.
+    #: A counter that rises as the member takes part in rebalances. The value -2 means that a member with a fixed name
+    #: (`instance_id`) has left, and the group is keeping its partitions in case it returns.
     epoch: int = 0
     #: Whether the member uses the "classic" group protocol, the older way of rebalancing.
     is_classic: bool = True
-    #: The partitions that the member will have after the rebalance. Empty in a classic group.
+    #: The partitions that the member will have after the rebalance. A group whose `type` is "classic" does not report
+    #: these partitions.
     target_partitions: tuple[tuple[str, int], ...] = ()
     rack: str = ""
-    #: The topics that the member subscribes to. Only for the group types "consumer" and "share".
+    #: The topics that the member subscribes to. The field is empty unless the group's `type` is "consumer" or "share"
+    #: (see `Group`).
     topics: tuple[str, ...] = ()
     topic_pattern: str = ""
     #: The units of work that this member of a Kafka Streams application currently runs.
@@ -182,7 +195,7 @@ class RebalanceMove(NamedTuple):
 class GroupRebalance(NamedTuple):
     """One rebalance of a group: what began it, which member it waited for, and what moved."""
 
-    #: The group's type at the time of the rebalance.
+    #: The value that `Group.type` had at the time of the rebalance.
     type: str
     #: The group's `generation` when the rebalance ended.
     epoch: int
@@ -191,15 +204,19 @@ class GroupRebalance(NamedTuple):
     is_in_progress: bool
     #: What started the rebalance, as a keyword such as "member_joined".
     cause: str
-    #: What started the rebalance, as a sentence that may quote a client.
+    #: What started the rebalance, as a sentence for people to read. The sentence may include an explanation that a
+    #: client sent.
     reason: str
-    #: How many more changes to the group happened during the rebalance.
+    #: How many more events that require a rebalance, such as a member joining, happened while this rebalance was
+    #: running.
     further_causes: int
-    #: The id of the member that held up the rebalance longest or is holding it up now, or "".
+    #: The id of the member that held up the rebalance longest or is holding it up now. The id is "" if the rebalance
+    #: waited for no member.
     waited_for: str
     waited_client: str
     waited_ms: int
-    #: How many partitions or tasks changed their owner. `moves` has the first few.
+    #: How many partitions (in Kafka Streams, units of work) moved to another member. `moves` lists the first few of
+    #: these moves.
     moved: int
     moves: tuple[RebalanceMove, ...]
 
@@ -208,8 +225,7 @@ class _GroupItems(NamedTuple):
     """The items of a `Group` as a tuple."""
 
     group_id: str
-    #: "empty", "stable", "dead", "not_ready" (Kafka Streams), or a phase of a rebalance: "preparing_rebalance",
-    #: "completing_rebalance", "assigning" or "reconciling".
+    #: What the group is doing now, as one of the states listed above.
     state: str
     protocol_type: str
     #: The strategy that divides the partitions among the members.
@@ -222,9 +238,28 @@ class _GroupItems(NamedTuple):
 
 
 class Group(ExtendedTuple, _GroupItems):
-    """A group with its state, coordinator and members. `list_groups` leaves out members, epochs and rebalances."""
+    """The description of a consumer group or queue. Use `get_group` to get all fields, because `list_groups` does not
+    report the members or anything about rebalances.
 
-    #: The kind of group: "classic", "consumer", "share" (a queue) or "streams" (Kafka Streams).
+    `state` is one of these values:
+
+    * "empty": the group has no members.
+    * "stable": all members have their partitions, and no rebalance is in progress.
+    * "preparing_rebalance": a rebalance has begun, and the group is waiting for its members to join again.
+    * "completing_rebalance": the members have joined again, and are waiting to be given their partitions.
+    * "assigning": the coordinator has not yet decided which member gets which partitions.
+    * "reconciling": some members are switching to their new partitions, while the other members keep reading.
+    * "not_ready": topics that a Kafka Streams application needs are missing or have the wrong number of partitions.
+    * "dead": the group is being deleted.
+
+    `type` is one of these values:
+
+    * "classic": a consumer group with the older way of rebalancing, in which all members must join the group again.
+    * "consumer": a consumer group with the newer way of rebalancing, which pauses only the partitions that move.
+    * "share": a queue, whose members are its workers.
+    * "streams": the running instances of an application that uses the Java library Kafka Streams."""
+
+    #: The kind of group, as one of the types listed above.
     type: str = "classic"
     #: The value that `generation` had when the coordinator last decided which member gets which partitions.
     assignment_epoch: int = 0
@@ -241,7 +276,7 @@ class _GroupOffsetItems(NamedTuple):
 
     topic: str
     partition: int
-    #: The next record that the group reads.
+    #: The offset of the next record that the group will read.
     offset: int
     leader_epoch: int
     metadata: str
@@ -254,27 +289,34 @@ class GroupOffset(ExtendedTuple, _GroupOffsetItems):
 
     #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
     lag_ms: int | None = None
-    #: The lag, if the node reported it. Prefer `lag`, which also works with nodes of older releases.
+    #: How many records are left to read, or None if the node did not report the number. Use `lag` instead, which
+    #: computes the number if the node does not report it.
     lag_records: int | None = None
 
     @property
     def lag(self) -> int | None:
-        """How many records are left to read, if that is known."""
+        """How many records the group has left to read, or None if the number is unknown."""
         if self.lag_records is not None:
             return self.lag_records
         return None if self.high_watermark < 0 else max(0, self.high_watermark - self.offset)
 
 
 class Transaction(NamedTuple):
-    """The latest transaction of the producer with this `transactional_id`."""
+    """The latest transaction of the producer with this `transactional_id`. Its `state` is one of these values:
+
+    * "empty": the producer has not begun a transaction.
+    * "ongoing": the transaction is open, so the producer can still add records.
+    * "prepare_commit", "prepare_abort": the cluster has decided to commit or abort the transaction, and is still
+      recording that decision in the partitions.
+    * "complete_commit", "complete_abort": the transaction is committed or aborted in all its partitions."""
 
     transactional_id: str
-    #: "empty", "ongoing", "prepare_commit", "prepare_abort", "complete_commit" or "complete_abort".
+    #: How far the transaction has progressed, as one of the states listed above.
     state: str
     producer_id: int
     producer_epoch: int
     timeout_ms: int
-    #: -1 if no transaction has begun.
+    #: When the transaction began, or -1 if the producer has not begun a transaction.
     start_time_ms: int
     coordinator_id: int
     #: True if the transaction is unfinished, and committing it will also commit a consumer group's offsets.
@@ -287,7 +329,8 @@ class Transaction(NamedTuple):
 class Listener(NamedTuple):
     """An address at which a node tells clients to connect."""
 
-    #: "GRPC", or the name of a Kafka listener.
+    #: "GRPC" for the address that `odradek.client` uses. An address for Kafka clients has the name that the node's
+    #: `listeners` setting gives it.
     name: str
     host: str
     port: int
@@ -305,9 +348,10 @@ class _ClusterNodeItems(NamedTuple):
 
 
 class ClusterNode(ExtendedTuple, _ClusterNodeItems):
-    """A registered broker, with its liveness and the number of partitions that it leads and replicates."""
+    """A broker of the cluster: whether it is running, and how many partitions it leads and stores."""
 
-    #: The other nodes that the same `odradek start --processes` command runs.
+    #: The ids of the other nodes that were started together with this node by `odradek start --processes`, which runs
+    #: several nodes on one machine.
     same_host_ids: tuple[int, ...] = ()
 
 
@@ -315,7 +359,7 @@ class _ClusterItems(NamedTuple):
     """The items of a `Cluster` as a tuple."""
 
     cluster_id: str
-    #: -1 if there is no active controller.
+    #: The node id of the active controller, or -1 if there is no active controller.
     controller_id: int
     topic_count: int
     partition_count: int
@@ -335,7 +379,7 @@ class _ClusterItems(NamedTuple):
 class Cluster(ExtendedTuple, _ClusterItems):
     """A summary of the cluster as one node sees it: controller, brokers, and counts of unhealthy partitions."""
 
-    #: The responding node's port for the console and the schema registry, or 0 if none is reported.
+    #: The responding node's HTTP port for the web console and the schema registry, or 0 if none is reported.
     http_port: int = 0
     http_tls: bool = False
 
@@ -353,17 +397,17 @@ class NodeStatus(NamedTuple):
     version: str
     #: Whether the cluster places no new replicas on the node.
     cordoned: bool
-    #: The host:port of the node's controller listener, or "".
+    #: The host:port at which other nodes reach this controller, or "" if no such address is known.
     controller_address: str
-    #: The node ids in this node's setting `controller.quorum.voters`.
+    #: The ids of the voters that this node's own configuration names in `controller.quorum.voters`.
     listed_voters: tuple[int, ...]
-    #: Whether the node would start a new, empty cluster instead of rejoining this cluster if it lost its data, because
-    #: its settings name no other controller.
+    #: True if the node's settings name no other controller. If such a node loses its data, it starts a new, empty
+    #: cluster instead of rejoining this cluster.
     founds_alone: bool
 
 
 class QuorumVoter(NamedTuple):
-    """A voter of the metadata quorum and its replication progress, as the quorum's leader sees it."""
+    """A voting controller, and how much of the metadata it has copied from the active controller (the leader)."""
 
     node_id: int
     log_end_index: int
@@ -396,12 +440,12 @@ class CoordinatorShard(NamedTuple):
 
 
 class QuorumProbe(NamedTuple):
-    """The result of asking every voter for its state: the quorum, unreachable voters, and coordinator shards."""
+    """The result of `Admin.probe_quorum`, which checks that each voting controller is reachable and up to date."""
 
     quorum: Quorum
     unreachable_voters: tuple[int, ...]
-    #: The state of each coordinator shard, as reported by the node that leads the shard. Empty in a cluster with one
-    #: voter.
+    #: The state of each coordinator shard, as reported by the node that leads the shard. A cluster with only one voter
+    #: reports no shards here.
     shards: tuple[CoordinatorShard, ...]
 
 
@@ -427,9 +471,9 @@ class Feature(NamedTuple):
     """A feature of the cluster, whose level says which protocols and data formats its nodes may use."""
 
     name: str
-    #: 0 if the feature is switched off.
+    #: The level that the cluster uses now, or 0 if the feature is switched off.
     level: int
-    #: The level that a new cluster would get from the responding node's release.
+    #: The level that a new cluster would start with, if it ran the same Odradek release as the node that responded.
     default_level: int
     max_level: int
 
@@ -485,9 +529,11 @@ class Acl(NamedTuple):
     """An access control rule. `Acl("User:alice", "write", "topic", "orders")` lets alice write to the topic orders."""
 
     principal: str
-    #: An operation in lower case, such as "read", "write", "create", "describe_configs" or "all".
+    #: The action that the rule allows or forbids, in lower case, such as "read", "write" or "describe_configs" (view
+    #: settings). "all" covers every action.
     operation: str
-    #: One of "topic", "group", "cluster", "transactional_id", "delegation_token" and "user".
+    #: What the rule protects: a "topic", a "group" (also a queue), the "cluster", a "transactional_id", a
+    #: "delegation_token" (a temporary credential) or a "user" (as the owner of such credentials).
     resource_type: str
     resource_name: str
     #: Whether the rule covers every name that starts with `resource_name`.
@@ -508,8 +554,8 @@ class QuotaEntity(NamedTuple):
 
 
 class Quota(NamedTuple):
-    """The rate limits of one user, client id or IP address. The keys of `values` are names such as
-    `producer_byte_rate`."""
+    """The rate limits of one user, client id or IP address. The keys of `values` name the limits, such as
+    `producer_byte_rate` for the bytes per second that a client may write."""
 
     entity: QuotaEntity
     values: Mapping[str, float]

@@ -31,10 +31,10 @@ class OdradekError(Exception):
 
     * `reason`: the error's name in Kafka's protocol, such as "TOPIC_ALREADY_EXISTS", or the name of a gRPC status.
     * `message`: a readable explanation of the error.
-    * `code`: the error's number in Kafka's protocol, or -1.
+    * `code`: the error's number in Kafka's protocol, or -1 if the error has no specific number.
     * `is_retriable`: whether the same request may succeed later.
-    * `status`: the name of the call's gRPC status. It is empty if the error concerns only one item of the call, such as
-      one partition.
+    * `status`: the gRPC status code with which the call failed, such as "NOT_FOUND". It is empty if the error concerns
+      only one item of the call, such as one partition.
     * `metadata`: a dict with further details from the node.
     * `retry_after_ms`: how long the node asks you to wait before a retry, or None.
     """
@@ -92,8 +92,8 @@ class DeliveryTimeoutError(OdradekError):
 class FencedError(OdradekError):
     """A newer consumer with the same `instance_id`, or producer with the same `transactional_id`, replaced this client.
 
-    A producer also gets this error if an administrator terminated its transaction, or if its id was idle for
-    `transactional.id.expiration.ms`. Close the client."""
+    A producer also gets this error if an administrator terminated its transaction, or if the cluster forgot its
+    `transactional_id` because the id was unused for too long (`transactional.id.expiration.ms`). Close the client."""
 
 
 class TransactionAbortedError(OdradekError):
@@ -104,12 +104,14 @@ class CommitUnknownError(OdradekError):
     """The producer could not find out whether its transaction was committed.
 
     Close the producer, and create a new one with the same `transactional_id`. If the transaction included a consumer,
-    check the group's committed offsets: they have advanced only if the transaction was committed."""
+    check the group's committed offsets: if they have advanced, the transaction was committed. Otherwise the transaction
+    was aborted or has not finished yet."""
 
 
 class OffsetOutOfRangeError(OdradekError):
-    """The requested offset is before the partition's oldest record, or beyond its end. A consumer raises this error
-    only if `offset_reset` is "none"."""
+    """The requested offset is before the partition's oldest record, or beyond its end. A consumer raises this error if
+    its `offset_reset` is "none". With "earliest" or "latest", the consumer jumps to the start or end of the partition
+    instead."""
 
 
 class RecordTooLargeError(OdradekError):
@@ -125,13 +127,15 @@ class NotEnoughReplicasError(OdradekError):
 
 
 class SequenceError(OdradekError):
-    """The partition has lost track of this producer, and cannot tell whether a retried record is a duplicate.
+    """A producer numbers its records so that the partition's leader can detect duplicates. This error means that the
+    leader did not get the number that it expected, and cannot tell whether a retried record is a duplicate.
 
-    The record may have been written, and earlier records may be lost."""
+    The failed record may or may not be stored. Records that this producer sent earlier may be missing from the
+    partition."""
 
 
 class GroupNotEmptyError(OdradekError):
-    """The group still has members."""
+    """The operation, such as deleting a group, needs a group without members. Stop the group's consumers first."""
 
 
 class UnknownGroupError(OdradekError):

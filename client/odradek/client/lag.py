@@ -24,15 +24,16 @@ class Lag:
     unknown_partitions: int = 0
     #: The age of the first unread record: 0 if all are read, None if unknown or not requested.
     age_ms: int | None = None
-    #: The age of the oldest record that the group definitely still has to process. In a partition where the group has
-    #: never committed, its consumer may have skipped the existing records on purpose. In such a partition, only records
-    #: written since the group last assigned its partitions are therefore considered.
+    #: The age of the oldest record that the group definitely still has to process. This age differs from `age_ms` only
+    #: in partitions without a committed offset, where a consumer may have chosen to read only new records. In those
+    #: partitions, records that were written before the group's last rebalance are ignored.
     certain_age_ms: int | None = None
 
 
 @dataclass(frozen=True)
 class PartitionLag:
-    """The lag of a group in one partition. An offset is None if there is none, or it is not known."""
+    """The lag of a group in one partition. An offset is None if it is unknown or does not exist, like the
+    `committed_offset` of a group that has never committed."""
 
     partition: int
     lag: Lag
@@ -43,7 +44,7 @@ class PartitionLag:
 
 @dataclass(frozen=True)
 class TopicLag:
-    """The lag of a group in a topic that it has committed in or subscribes to."""
+    """The lag of a group in one topic, which its members read or for which it has committed offsets."""
 
     topic: str
     lag: Lag
@@ -54,7 +55,8 @@ class TopicLag:
 
 @dataclass(frozen=True)
 class GroupLag:
-    """The consumer lag of a group, in the topics for which you have the Describe permission."""
+    """How many records a group has left to read, in total and by topic. A topic is left out if you lack the permission
+    to see it (Describe)."""
 
     group_id: str
     lag: Lag = Lag()

@@ -17,23 +17,25 @@ from odradek.proto.message_ids import format_message_id
 class _CreatedQueueItems(NamedTuple):
     """The items of a `CreatedQueue` as a tuple."""
 
-    #: False if the queue already existed with this topic.
+    #: Whether the call created the queue. It is False if the queue already existed and read this topic.
     created: bool
     topic: str
-    #: "" if dead messages are dropped.
+    #: The topic that receives the queue's dead letters, or "" if the queue discards them.
     dead_letter_topic: str
 
 
 class CreatedQueue(ExtendedTuple, _CreatedQueueItems):
     """The result of `create_queue`."""
 
-    #: How many earlier messages of the topic a new queue leaves out. `start="earliest"` includes them.
+    #: How many messages that were already in the topic the new queue will not deliver. To have them delivered, create
+    #: the queue with `start="earliest"`.
     skipped: int = 0
     #: How many waiting messages an existing queue dropped because you changed its `bindings`.
     dropped: int | None = None
-    #: An upper bound on how many of the topic's existing messages a new queue gets.
+    #: The new queue will deliver at most this many of the messages that were already in the topic.
     included: int = 0
-    #: How many older messages an existing queue gained because you changed its `bindings`.
+    #: How many messages already in the topic an existing queue will now deliver, because they match its new `bindings`
+    #: but did not match the old ones.
     added: int | None = None
 
 
@@ -44,9 +46,10 @@ class BoundQueue(NamedTuple):
     bindings: tuple[str, ...]
     #: How many waiting messages no longer match the bindings, or None if unknown.
     dropped: int | None
-    #: How many older messages the queue gains through the new bindings, or None if unknown.
+    #: How many messages already in the topic the queue will now deliver because they match a new binding, or None if
+    #: the number is unknown.
     added: int | None
-    #: The patterns of `remove` that the queue did not have.
+    #: The patterns that you asked `bind_queue` to remove, but that the queue did not have.
     missing: tuple[str, ...]
 
 
@@ -80,7 +83,7 @@ class _QueueCountsItems(NamedTuple):
     oldest_ready_age_ms: int
     #: When the next delayed message is due, or 0 if no message is delayed.
     next_due_ms: int
-    #: The total number of messages whose `ttl` ran out.
+    #: The total number of messages that expired, because they waited longer than their time to live (`ttl`).
     expired: int
     #: The total number of dead letters that were dropped because the queue has no dead-letter topic.
     discarded: int
@@ -105,7 +108,7 @@ class QueuePartition(NamedTuple):
     #: The offset of the oldest message that the queue has not finished, or -1 if that is not known.
     start_offset: int
     counts: QueueCounts
-    #: Why dead letters cannot be written, or "".
+    #: Why the queue cannot write to its dead-letter topic, or "" if there is no such problem.
     dead_letter_error: str
     error: OdradekError | None
 
@@ -129,7 +132,8 @@ class AmqpBinding(NamedTuple):
     arguments: Mapping[str, Any]
     #: The topic that gets the messages. "" if the destination is an exchange.
     topic: str
-    #: The queue that gets the messages. Empty if the destination is an exchange or a plain topic.
+    #: The queue that gets the messages. The name is "" if the rule forwards to an exchange, or directly to a topic
+    #: instead of a queue.
     queue: str
 
 
@@ -139,7 +143,8 @@ class AmqpExchange(NamedTuple):
 
     virtual_host: str
     name: str
-    #: To grant access to this exchange, write an ACL for a topic with this name.
+    #: The name of this exchange in access rules (ACLs). ACLs treat an exchange as a topic, so grant permissions on a
+    #: topic with this name.
     resource: str
     type: str
     durable: bool
@@ -176,30 +181,32 @@ class _QueueItems(NamedTuple):
     backoff_max_ms: int
     lock_duration_ms: int
     dead_letter_topic: str
-    #: The settings that were set explicitly for the queue's group.
+    #: The settings that were set explicitly for this queue, rather than left at their defaults.
     configs: Mapping[str, str]
 
 
 class Queue(ExtendedTuple, _QueueItems):
     """A queue with its message counts, workers and settings. `Admin.create_queue` explains the settings.
 
-    The settings and bindings are 0 or empty unless you have the DescribeConfigs permission on the group that has the
-    queue's name."""
+    If you lack the permission to view the queue's settings (DescribeConfigs), the settings and bindings are reported as
+    0 or empty. To grant this permission, write an ACL for a group with the queue's name."""
 
-    #: The queue's options, if a RabbitMQ (AMQP) client created it. If such a queue allows unlimited attempts, its
-    #: `max_deliveries` is 32768.
+    #: The options with which a RabbitMQ (AMQP) client created the queue, or None for any other queue. For an AMQP
+    #: queue, `max_deliveries` is 32768 if the number of attempts is unlimited.
     amqp: AmqpQueue | None = None
 
 
 class _PeekedMessageItems(NamedTuple):
     """The items of a `PeekedMessage` as a tuple."""
 
-    #: The message. For a dead letter, the topic, partition and offset are those of the original record.
+    #: The message. For a dead letter, the topic, partition and offset say where the message was first published, not
+    #: where its copy is in the dead-letter topic.
     record: ConsumerRecord
-    #: "ready", "in_progress", "backing_off", "delayed" or "dead".
+    #: The message's state: "ready" (waiting for a worker), "in_progress" (held by a worker), "backing_off" (waiting for
+    #: a retry), "delayed" (published with a delay that has not passed) or "dead" (given up on).
     state: str
     delivery_count: int
-    #: When a delayed message or a retry becomes ready. 0 for other messages.
+    #: The time from which the queue may deliver a delayed message or retry a failed message, or 0 for other messages.
     due_ms: int
     #: Why the message became a dead letter.
     reason: str
@@ -215,7 +222,8 @@ class PeekedMessage(ExtendedTuple, _PeekedMessageItems):
 
     @property
     def message_id(self) -> str:
-        """The id that `Admin.cancel_message` and similar methods take, such as "mails/0@17"."""
+        """The id that `Admin.cancel_message` and similar methods take, such as "mails/0@17" (topic mails, partition 0,
+        offset 17)."""
         return format_message_id(self.record.topic, self.record.partition, self.record.offset)
 
 
@@ -226,8 +234,8 @@ class RedriveOutcome(NamedTuple):
     redriven: int
     #: How many dead letters were skipped because their original records have been deleted.
     missing: int
-    #: How many dead letters are left because the call reached `limit`, its timeout, or the maximum number of unfinished
-    #: messages that the queue tracks (`odradek.share.max.open.records`).
+    #: How many dead letters are left because the call stopped early. The call stops at `limit`, at its timeout, or when
+    #: too many messages of a partition are in progress or waiting for a retry (`odradek.share.max.open.records`).
     remaining: int
 
 

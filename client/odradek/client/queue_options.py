@@ -18,8 +18,8 @@ class QueueOptions(TypedDict, total=False):
     * `delay`: how long the queue holds the message back, in seconds or as a timedelta. The maximum is the topic's
       `odradek.queue.max.delay.ms` (7 days).
     * `deliver_at`: the earliest time of delivery, as a datetime with a time zone. Use it instead of `delay`.
-    * `ttl`: how long the message may wait once it is due, in seconds or as a timedelta. An expired message becomes a
-      dead letter.
+    * `ttl`: how long the message may wait for a worker before it expires, in seconds or as a timedelta. For a delayed
+      message, this time starts when the delay ends. An expired message becomes a dead letter.
     * `priority` (4): a number from 0 to 7. Messages with a higher priority are delivered first.
     * `tenant`: the name of the customer that the message belongs to. The queue alternates between tenants, so that one
       customer's backlog does not hold up the others.
@@ -27,8 +27,8 @@ class QueueOptions(TypedDict, total=False):
       route matches a binding.
 
     Create the queue before you use these options. The call raises UnknownTopicError if the topic is missing. It raises
-    InvalidRecordError if the topic lacks `odradek.queue.enable`, or if the delay is too long. Consumer groups ignore
-    these options.
+    InvalidRecordError if the delay is too long, or if the topic setting `odradek.queue.enable`, which permits these
+    options, is off. Consumer groups ignore these options.
     """
 
     delay: float | timedelta | None

@@ -56,14 +56,17 @@ class RecordMetadata(NamedTuple):
 
     topic: str
     partition: int
-    #: The record's position in the partition. -1 if the record is stored but its offset is unknown.
+    #: The record's position in the partition. The value is -1 if the node confirmed that an earlier attempt had stored
+    #: the record, but did not say at which offset.
     offset: int
-    #: The record's timestamp, or the node's time if the topic has `message.timestamp.type=LogAppendTime`.
+    #: The timestamp that the producer gave the record. A topic with `message.timestamp.type=LogAppendTime` uses the
+    #: time at which the node stored the record instead.
     timestamp_ms: int
 
     @property
     def message_id(self) -> str:
-        """The id that `Admin.cancel_message` and similar methods take, such as "mails/0@17"."""
+        """The id that `Admin.cancel_message` and similar methods take, such as "mails/0@17" (topic mails, partition 0,
+        offset 17)."""
         return format_message_id(self.topic, self.partition, self.offset)
 
 
@@ -74,10 +77,10 @@ class ConsumerRecord(NamedTuple, Generic[V, K]):
     partition: int
     #: The record's position in its partition.
     offset: int
-    #: -1 if the record has no timestamp.
+    #: The record's timestamp, normally the time at which it was sent, or -1 if it has none.
     timestamp_ms: int
     key: K | None
-    #: None for a tombstone, which deletes the key from a compacted topic.
+    #: The record's content, or None if it has none. In a compacted topic, such a record deletes its key.
     value: V | None
     #: Pairs of a name and a value in bytes. Look up a header with `dict(record.headers)`.
     headers: tuple[Header, ...] = ()
@@ -89,7 +92,8 @@ class ConsumerRecord(NamedTuple, Generic[V, K]):
 
     @property
     def message_id(self) -> str:
-        """The record's id in a queue, as `odradek queue peek` shows it, such as "mails/0@17"."""
+        """The record's id in a queue, as `odradek queue peek` shows it, such as "mails/0@17" (topic mails, partition 0,
+        offset 17)."""
         return format_message_id(self.topic, self.partition, self.offset)
 
 
@@ -105,12 +109,14 @@ class QueueMessage(NamedTuple, Generic[V, K]):
     headers: tuple[Header, ...]
     #: How many times the queue has delivered the message, including this delivery.
     delivery_count: int
-    #: Identifies this delivery of the message.
+    #: A number by which the client tells the node which delivery it is settling. To identify the message in your own
+    #: code, use `message_id`.
     id: int
 
     @property
     def message_id(self) -> str:
-        """The message's id, as `odradek queue peek` shows it, such as "mails/0@17"."""
+        """The message's id, as `odradek queue peek` shows it, such as "mails/0@17" (topic mails, partition 0, offset
+        17)."""
         return format_message_id(self.topic, self.partition, self.offset)
 
 

@@ -76,7 +76,8 @@ class Broker:
     * `grpc`: whether to open the gRPC listener, which `odradek.client` needs.
     * `port`, `grpc_port`, `amqp_port`: the ports for Kafka, gRPC and AMQP clients. 0 picks a free port.
 
-    The attribute `faults` is the broker's `Faults` object. One process can run several independent brokers.
+    Use the attribute `faults`, a `Faults` object, to make requests fail on purpose. One process can run several
+    independent brokers.
     """
 
     def __init__(
@@ -151,7 +152,8 @@ class Broker:
                 node.abort_connections()
 
     async def restart(self) -> None:
-        """Restart the broker with the same data, ports and faults. Clients lose their connections."""
+        """Restart the broker with the same data and ports. Errors and delays that you set with `faults` stay active.
+        Clients lose their connections."""
         await self.stop()
         await self.start()
 
@@ -164,7 +166,7 @@ class Broker:
 
     @property
     def grpc_servers(self) -> str:
-        """host:port for `odradek.client`. Raises RuntimeError with `grpc=False`."""
+        """The host:port for `odradek.client`. Raises RuntimeError if the broker was created with `grpc=False`."""
         if not self._has_grpc:
             raise RuntimeError(
                 "this broker has no gRPC listener: create it with grpc=True, or for a fixture "
@@ -183,7 +185,7 @@ class Broker:
 
     @property
     def schema_registry_url(self) -> str:
-        """The URL for Confluent's serializers and other clients of a schema registry. A restart does not change it."""
+        """The URL of the broker's schema registry. A restart does not change it."""
         if self._server is not None:
             if (address := self._server.registry_address) is None:
                 raise RuntimeError(
@@ -198,7 +200,7 @@ class Broker:
     async def create_topic(
         self, name: str, partitions: int = 1, configs: Mapping[str, Setting] = _NO_SETTINGS
     ) -> str:
-        """Create a topic and return its name. Injected faults do not affect this call.
+        """Create a topic and return its name. Errors and delays that you set with `faults` do not affect this call.
 
         Raises TopicExistsError if the name is taken, and InvalidRequestError for an invalid name or setting."""
         create: Any = request_class(ApiKey.CREATE_TOPICS)
@@ -230,20 +232,24 @@ class Broker:
 
         Message delays, retry delays, expiry and retention follow this clock. The call does not shorten the time for
         which a worker may hold a message, or after which a silent consumer counts as dead. It also does not affect the
-        test's own clock, or the deletion of unused RabbitMQ queues (`x-expires`). Producers still stamp records with
-        the real time. In a queue's topic, the broker therefore changes a timestamp to the advanced time if it is within
-        10 seconds of the real time.
+        test's own clock, or the deletion of unused RabbitMQ queues (`x-expires`).
 
-        Celery's `countdown` and `eta` follow the clock, and the task then sees `request.eta` as None. RabbitMQ (AMQP)
-        clients can chain queues, so that a message expires in one queue and moves on to the next. Call `advance_clock`
-        once for each expiry in such a chain.
+        Producers still stamp records with the real time, so a new message would look old to the broker. In a queue's
+        topic, the broker therefore replaces a current timestamp with the time of its own clock. A timestamp that is
+        more than 10 seconds away from the real time stays unchanged.
+
+        A Celery task that you scheduled with `countdown` or `eta` runs when the broker's clock reaches the scheduled
+        time. The broker removes that time from the task (`request.eta` is None), so that Celery's worker does not wait
+        again. RabbitMQ (AMQP) clients can chain queues, so that a message expires in one queue and moves on to the
+        next. Call `advance_clock` once for each expiry in such a chain.
         """
         self._clock.ahead_ms += duration_ms("by", by)
         if self._server is not None:
             self._server.on_advanced()
 
     async def records(self, topic: str, *, committed: bool = False) -> list[ConsumerRecord]:
-        """Return all records of a topic, ordered by partition and offset. Injected faults do not affect this call.
+        """Return all records of a topic, ordered by partition and offset. Errors and delays that you set with `faults`
+        do not affect this call.
 
         `committed=True` leaves out open and aborted transactions. Raises UnknownTopicError for a missing topic."""
         return await stored_records(self._running_interceptor().ask, topic, committed=committed)
@@ -251,7 +257,8 @@ class Broker:
     async def wait_for_records(
         self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = False
     ) -> list[ConsumerRecord]:
-        """Wait until a topic has at least `n` records, and return all its records. Raises TimeoutError otherwise."""
+        """Wait until a topic has at least `n` records, and return all its records. Raises TimeoutError if the topic
+        still has fewer records after `timeout_ms`."""
         return await awaited_records(
             self._running_interceptor().ask, topic, n, timeout_ms, committed=committed
         )

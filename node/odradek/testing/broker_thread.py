@@ -91,7 +91,8 @@ class BrokerThread:
                 self._end_thread()
 
     def restart(self) -> None:
-        """Stop and start, with the same data, ports and faults. Clients lose their connections."""
+        """Stop and start, with the same data and ports. Errors and delays that you set with `faults` stay active.
+        Clients lose their connections."""
         self.run(self.broker.restart())
 
     # -- what it does
@@ -113,7 +114,7 @@ class BrokerThread:
 
     @property
     def schema_registry_url(self) -> str:
-        """The URL for Confluent's serializers and other clients of a schema registry. A restart does not change it."""
+        """The URL of the broker's schema registry. A restart does not change it."""
         return self.broker.schema_registry_url
 
     def create_topic(
@@ -169,7 +170,8 @@ class BrokerThread:
         return sync.Admin(self.grpc_servers)
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine on the event loop of the broker, and return its result. Call it from other threads."""
+        """Run a coroutine on the event loop of the broker, and return its result. Do not call `run` from the broker's
+        own thread."""
         loop, thread = self._loop, self._thread
         if loop is None or thread is None:
             coroutine.close()

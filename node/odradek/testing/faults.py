@@ -112,7 +112,8 @@ class Faults:
     * `when`: whether the fault happens "before" or "after" the broker carries out the request.
 
     Faults apply in the order in which you set them. Delays add up, and the first error or disconnect ends the request.
-    A fault on a gRPC stream applies when the stream opens, and to each message that carries records.
+    A consumer of `odradek.client` receives its records through one long-running gRPC call. A fault can affect such a
+    call when the call starts, and again each time that it delivers records.
     """
 
     def __init__(self, *, has_grpc: bool) -> None:
@@ -136,7 +137,8 @@ class Faults:
         times: int | None = None,
         topic: str | None = None,
     ) -> Fault:
-        """Delay requests, or with `when="after"` their responses. Later requests on a Kafka connection wait too."""
+        """Delay requests, or with `when="after"` their responses. A Kafka client's later requests on the same
+        connection wait behind the delayed request."""
         if not 0 < seconds < float("inf"):
             raise ValueError(f"seconds={seconds}: must be greater than 0")
         return self._arm(api, FaultKind.DELAY, when, times, topic, float(seconds))
@@ -147,7 +149,7 @@ class Faults:
         """Close the connection when a request arrives. With `when="after"`, the broker carries out the request first,
         but the client gets no response.
 
-        A gRPC call fails with the status UNAVAILABLE."""
+        For a gRPC client, the broker imitates the lost connection by failing the call with the status UNAVAILABLE."""
         return self._arm(api, FaultKind.DROP, when, times, topic)
 
     def clear(self) -> None:
@@ -157,7 +159,7 @@ class Faults:
 
     @property
     def fired(self) -> Mapping[str, int]:
-        """How many faults occurred, by API; 0 for an API without faults."""
+        """How many faults have occurred for each request type, as in `fired["Produce"]`. The count starts at 0."""
         return MappingProxyType(self._fired)
 
     # -- for the listeners

@@ -1,11 +1,13 @@
 """Installing Odradek registers these fixtures with pytest. They work in both `def` and `async def` tests.
 
 The marker `@pytest.mark.odradek(...)` configures the fixtures. Its arguments `settings`, `grpc` and `data` are passed
-to the test's `BrokerThread`. If a test uses several brokers, the marker applies to the broker with the narrowest scope.
-The arguments `partitions` and `configs` apply to `odradek_topic`.
+to the test's `BrokerThread`. If a test uses several broker fixtures, the marker configures only one: `odradek_broker`
+if the test uses it, and otherwise `odradek_module_broker`. The arguments `partitions` and `configs` give the partition
+count and settings of the topic that `odradek_topic` creates.
 
-A broker that several tests share starts with the combined settings from all their markers. A test fails if its marker
-contradicts the marker of an earlier test. The faults of every broker are cleared after each test.
+A broker that several tests share starts with the combined settings from all their markers. If two of these tests give
+the same setting different values, the later test fails. Errors and delays that a test sets with `faults` are removed
+after that test.
 
 In pytest's configuration file, `odradek_settings` takes lines of name=value for every broker, and `odradek_grpc = true`
 opens the gRPC listener. The plugin imports the broker only when a test uses a fixture.

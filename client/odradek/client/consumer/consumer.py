@@ -86,46 +86,54 @@ class Consumer(Generic[V, K]):
 
     * `topics`: a list of topic names. The consumer logs a warning about a missing topic, and waits for it.
     * `topic_pattern`: a regular expression that must match the whole name of a topic.
-    * `partitions`: a dict from each `TopicPartition` to the offset or `Position` at which to start. None starts at the
-      group's committed offset. A missing topic raises UnknownTopicError.
+    * `partitions`: a dict from each `TopicPartition` to the offset or `Position` at which to start. A partition whose
+      value is None starts at the group's committed offset. A missing topic raises UnknownTopicError.
 
     The other options are:
 
     * `group_id`: the consumer group, whose members divide the partitions and commit their offsets. Without a group, the
       consumer reads every partition and commits nothing. If you also pass `partitions`, the consumer commits offsets
       under the group's name, but does not join the group.
-    * `group_protocol` ("classic"): a "classic" rebalance pauses all partitions. With "consumer", only the partitions
-      that move are paused. If the cluster does not offer "consumer", the consumer warns and uses "classic".
+    * `group_protocol` ("classic"): how the group redistributes its partitions when a member joins or leaves. With
+      "classic", all members stop reading meanwhile. With "consumer", reading stops only in the partitions that move to
+      another member. If the "consumer" protocol is not enabled in the cluster, the consumer logs a warning and uses
+      "classic".
     * `instance_id`: a unique name for this member, by default a random one. With a fixed name, a process that crashes
       and reconnects within 2 seconds keeps its partitions.
-    * `offset_reset` ("earliest"): where to start without a valid committed offset: "earliest" or "latest". With "none",
-      the consumer raises OffsetOutOfRangeError instead.
+    * `offset_reset` ("earliest"): where to start if the group has no committed offset, or if that offset is outside the
+      partition. "earliest" starts at the oldest record, and "latest" reads only new records. With "none", the consumer
+      raises OffsetOutOfRangeError instead.
     * `auto_commit` (True): the consumer acknowledges (marks as processed) the records that it has returned. It does so
       when you ask for more records, or leave the `async with` block without an exception. With False, call
       `acknowledge` or `commit` yourself. Use False if other tasks or threads process the records, because a crash could
       otherwise skip unfinished records.
-    * `isolation_level` ("read_uncommitted"): "read_committed" hides the records of open and aborted transactions.
-    * `exactly_once` (False): with True, only `transact` and `Producer.transaction` commit offsets, and the consumer
-      uses "read_committed". This needs `group_id`, and cannot be combined with `partitions` or `offset_reset="latest"`.
-    * `session_timeout_ms` (10000): how long a "classic" group reserves this consumer's partitions after a failure of
-      the node that the consumer is connected to. The "consumer" protocol uses the group's setting
+    * `isolation_level` ("read_uncommitted"): by default, the consumer also returns the records of unfinished and
+      aborted transactions. "read_committed" hides those records.
+    * `exactly_once` (False): with True, the consumer commits its offsets only together with your output records, in
+      `transact` or `Producer.transaction`. Its `isolation_level` is then "read_committed". The option needs `group_id`,
+      and cannot be combined with `partitions` or `offset_reset="latest"`.
+    * `session_timeout_ms` (10000): how long the consumer has to reconnect after its node fails, before the group gives
+      its partitions to other members. With `group_protocol="consumer"`, this time comes from the group's setting
       `consumer.session.timeout.ms` (45000) instead.
     * `rebalance_timeout_ms` (60000): how long a rebalance waits for you to acknowledge or commit the records in
-      progress. Set it explicitly if other tasks process the records. Otherwise a rebalance may give unfinished records
-      to another member after 5 seconds.
+      progress. If you omit this option and keep asking for records during a rebalance, the consumer may stop waiting
+      after only 5 seconds. Another member then receives your unfinished records, so always pass the option if other
+      tasks process the records.
     * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes the consumer fetches in advance.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_deserializer`.
-      They are not called for None.
+      A key or value that is None stays None.
     * `on_revoked`: a function that receives the partitions that this member loses. A rebalance waits for the function,
-      so you can commit there. A classic rebalance revokes all partitions.
+      so you can commit there. With `group_protocol="classic"`, the member gives up all its partitions at each
+      rebalance, and may then get some of them back.
     * `on_assigned`: a function that receives all partitions of this member after a rebalance. Both callbacks may be
       `async`, and must not read records.
     * `client_id`: the name of your program, which `odradek group describe` shows.
     * `security`: a `Security` with TLS settings and credentials.
 
     The consumer raises NodeUnavailableError if no node responds in the first 30 seconds. After a later failure it
-    reconnects until you close it, and continues after the last record that it returned. A topic that is deleted and
-    created again counts as a new topic. A consumer works only on the event loop that started it.
+    reconnects until you close it, and continues after the last record that it returned. If a topic is deleted and
+    created again, the consumer forgets how far it had read the old topic. A consumer works only on the event loop that
+    started it.
     """
 
     _stream: ConsumeStream | None = None
@@ -200,7 +208,10 @@ class Consumer(Generic[V, K]):
         self._wake_waiting()
 
     async def close(self) -> None:
-        """Commit the acknowledged records, leave the group, and close. This does not acknowledge further records."""
+        """Commit the acknowledged records, leave the group, and close.
+
+        Calling `close` does not mark any record as processed, so the group receives the unacknowledged records
+        again."""
         if self._is_closed:
             return
         check_loop(self._loop)
@@ -304,8 +315,8 @@ class Consumer(Generic[V, K]):
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
         """Mark this record and all earlier records of its partition as processed.
 
-        The node commits the offset within about a second, unless the partition has moved to another member. Raises
-        InvalidRequestError if the consumer has no group."""
+        The node commits the offset within about a second. If the partition has already moved to another member of the
+        group, nothing is committed. Raises InvalidRequestError if the consumer has no group."""
         self._check_group()
         self._note_background_work()
         self._state.acknowledge(record, steady_ms())
@@ -343,8 +354,8 @@ class Consumer(Generic[V, K]):
         """Write up to 10,000 `records` and commit the consumed offsets in one transaction. Needs `exactly_once`.
 
         Returns False if a rebalance or a broken connection interrupted the transaction. After False or an exception,
-        the consumer rewinds to the committed offsets. It therefore redelivers exactly the input whose output was not
-        committed.
+        the consumer rewinds to the committed offsets. You therefore receive an input record again if its output was not
+        committed, and never if its output was committed.
         """
         self._check_open()
         state, promise = self._exactly_once(), asyncio.get_running_loop().create_future()
@@ -375,8 +386,8 @@ class Consumer(Generic[V, K]):
 
         The call waits until the consumer has been given its partitions, and raises InvalidRequestError if `tp` is not
         among them. An offset that the partition does not have makes the consumer fall back to its `offset_reset`
-        option. Raises CallTimeoutError after `timeout_ms`, but the seek may still take effect. With `exactly_once`,
-        raises RuntimeError while consumed records are uncommitted.
+        option. Raises CallTimeoutError after `timeout_ms`, but the seek may still take effect. With
+        `exactly_once=True`, `seek` raises RuntimeError if you have read records that no transaction has committed yet.
         """
         self._check_open()
         tp, position, begun_ms = TopicPartition(*tp), Position.of(position), steady_ms()
@@ -394,7 +405,8 @@ class Consumer(Generic[V, K]):
         return promise.result()
 
     def pause(self, *tps: TopicPartition) -> None:
-        """Stop returning records of these partitions until you call `resume`, or the group assigns them again.
+        """Stop returning records of these partitions until you call `resume`. The pause also ends if a rebalance takes
+        a partition away from this consumer, even if the consumer gets the partition back.
 
         Raises InvalidRequestError if a partition is not assigned to this consumer."""
         self._state.pause(tps)

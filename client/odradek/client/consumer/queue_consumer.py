@@ -68,7 +68,7 @@ class _JoinedQueueItems(NamedTuple):
 class JoinedQueue(ExtendedTuple, _JoinedQueueItems):
     """The topics and retry settings of a consumer's queue. `Admin.create_queue` explains the settings."""
 
-    #: None if the node is too old to report this setting.
+    #: The longest delay between retries, or None if the node runs an older release that does not report it.
     backoff_max_ms: int | None = None
 
 
@@ -100,16 +100,16 @@ class QueueConsumer(Generic[V, K]):
     locked, which hides it from the queue's other consumers. The options are:
 
     * `credit` (1): how many unsettled messages this consumer may hold. Raise it to process messages concurrently.
-    * `auto_renew_ms` (300000): how long the node keeps renewing a message's lock. When the lock expires, another
-      consumer may get the message.
+    * `auto_renew_ms` (300000): how long after delivery the node keeps extending a message's lock for you. If you take
+      longer to settle the message, the lock expires, and another consumer may get the message.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object. The consumer logs and rejects
       a message that cannot be decoded.
     * `client_id`: the name by which the cluster identifies your program.
     * `security`: a `Security` with TLS settings and credentials.
 
-    If a node fails, the consumer reconnects and keeps its messages. Closing the consumer returns unsettled messages to
-    the queue. A returned message uses up one of its delivery attempts only if your program had already received the
-    message.
+    If a node fails, the consumer reconnects, and you can still settle the messages that it holds. Closing the consumer
+    returns unsettled messages to the queue. For a message that your code has already received, this counts as one
+    attempt toward the queue's `max_deliveries`. For a message that was only fetched in advance, no attempt is counted.
     """
 
     _stream: _ReceiveStream | None = None
@@ -245,7 +245,8 @@ class QueueConsumer(Generic[V, K]):
                     await self._change()
 
     async def joined(self) -> JoinedQueue | None:
-        """Wait until the consumer has joined, and return the queue's settings. Returns None if `stop` comes first."""
+        """Wait until the consumer has joined, and return the queue's settings. Returns None if you call `stop` before
+        the consumer has joined the queue."""
         while self._checked_stream() and self._state.joined is None:
             if self._state.is_stopped:
                 return None
@@ -296,9 +297,9 @@ class QueueConsumer(Generic[V, K]):
     async def accept(self, message: QueueMessage[Any, Any]) -> bool:
         """Mark a message as processed, and return True when the cluster has stored this outcome.
 
-        `accept`, `release` and `reject` log a reason and return False if the cluster does not confirm the outcome. For
-        example, the lock has expired, or no node has responded for 20 seconds. The message may then be redelivered.
-        Settling a message twice raises ValueError.
+        `accept`, `release` and `reject` log a reason and return False if the cluster does not confirm the outcome. This
+        happens, for example, if you held the message so long that the queue took it back, or if no node has responded
+        for 20 seconds. The message may then be redelivered. Settling a message twice raises ValueError.
         """
         return await self._accept_nowait(message) is None
 
@@ -311,8 +312,9 @@ class QueueConsumer(Generic[V, K]):
         """Return a message to the queue for a retry after `delay` (seconds or a timedelta).
 
         Without `delay`, the queue's own retry delay (`backoff_ms`) applies. A message that has used all its attempts
-        (`max_deliveries`) becomes a dead letter, with `reason` in its headers. A delay above the topic's
-        `odradek.queue.max.delay.ms` raises InvalidRequestError, and the message is redelivered when its lock expires.
+        (`max_deliveries`) becomes a dead letter, with `reason` in its headers. A delay above the topic's maximum
+        (`odradek.queue.max.delay.ms`) raises InvalidRequestError. The queue then redelivers the message when this
+        consumer's lock (its time-limited reservation of the message) expires.
         """
         delay_ms = None if delay is None else duration_ms("delay", delay)
         cause = await self._settle(message, Disposition(pb.OUTCOME_RELEASE, delay_ms, _short(reason)))
@@ -321,7 +323,8 @@ class QueueConsumer(Generic[V, K]):
         return cause is None
 
     async def reject(self, message: QueueMessage[Any, Any], reason: str = "") -> bool:
-        """Move a message to the dead-letter queue without a retry, with `reason` in its headers."""
+        """Give up on a message without a retry. The queue copies the message to its dead-letter topic, with `reason` in
+        a header. A queue without a dead-letter topic discards the message."""
         return await self._settle(message, Disposition(pb.OUTCOME_REJECT, None, _short(reason))) is None
 
     def _settle(self, message: QueueMessage[Any, Any], verdict: Disposition) -> SettlementResult:

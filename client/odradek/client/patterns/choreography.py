@@ -68,7 +68,7 @@ log = logging.getLogger(__name__)
 
 class SagaEvent(NamedTuple):
     """An event of a choreographed saga: a workflow in which services react to each other's events. `cause_id` is the id
-    of the event that led to it, or empty for the first."""
+    of the event that led to this event, or "" for the workflow's first event."""
 
     type: str
     saga_id: str
@@ -88,7 +88,8 @@ class Reaction:
 
     #: A function that takes a `SagaEvent`, and returns None or a list of (type, data) pairs to publish as events.
     react: React
-    #: The type of event to publish if every attempt fails. Its data has the keys "error" and "cause".
+    #: The type of event to publish if `react` fails at every attempt. That event's data is a dict with the error text
+    #: under "error", and the data of the event that could not be handled under "cause".
     failure: str | None = None
 
     def __post_init__(self) -> None:
@@ -121,7 +122,8 @@ def follow_ups(cause: SagaEvent, service: str, emitted: Emitted) -> list[SagaEve
 async def emit(
     writer: Writer, topic: str, kind: str, saga_id: str, data: Any = None, *, event_id: str | None = None
 ) -> SagaEvent:
-    """Start a choreographed saga by publishing its first event, of type `kind`. `writer` is a `Producer`.
+    """Publish the first event, of type `kind`, of a workflow in which `Participant` services react to each other's
+    events. `writer` is a `Producer`.
 
     Pass a fixed `event_id` if you may repeat the call, so that participants recognize the duplicate."""
     event = SagaEvent(
@@ -141,7 +143,7 @@ async def _publish(writer: Writer, topic: str, event: SagaEvent) -> None:
 
 
 class Participant:
-    """Runs one service of a choreographed saga, in which services react to each other's events.
+    """Runs one service of a choreographed saga: a workflow in which services react to each other's events.
 
     * `servers`: gRPC addresses or a `Cluster`.
     * `name`: the name of the service, which is also its consumer group.
@@ -185,8 +187,10 @@ class Participant:
         self.skipped_count = 0
 
     async def run(self) -> None:
-        """React to events until `stop`. Raises a reaction's error if all attempts fail and it has no `failure`
-        event."""
+        """React to events until you call `stop`.
+
+        If a reaction fails at every attempt, the participant publishes the event that `Reaction.failure` names. If
+        `failure` is None, `run` raises the reaction's error instead."""
         async with self._log.writer() as self._writer:
             await self._lane.run()
 

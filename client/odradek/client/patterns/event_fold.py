@@ -38,7 +38,8 @@ class Event:
 
 
 class StoredEvent(NamedTuple):
-    """An event with its position in the topic. `version` numbers the events of each aggregate, starting at 1."""
+    """An event with its position in the topic. `version` numbers the events of each aggregate (an entity, such as one
+    account), starting at 1."""
 
     aggregate_id: str
     version: int
@@ -77,7 +78,8 @@ class Aggregate(Generic[S]):
     initial: S
     #: A function that takes a state and an event, and returns a new state without changing the old one.
     evolve: Callable[[S, Event], S]
-    #: Converts a state to JSON data for a snapshot. Optional if the state is already JSON-serializable.
+    #: Converts a state to JSON data, so that `EventStore.snapshot` can save the state. Optional if the state is already
+    #: JSON-serializable.
     to_json: Callable[[S], Any] = _same
     #: Converts the result of `to_json` back to a state.
     from_json: Callable[[Any], S] = _same
@@ -97,7 +99,8 @@ class Aggregate(Generic[S]):
 
 @dataclass(frozen=True, slots=True)
 class Versioned(Generic[S]):
-    """The current state of an aggregate. `version` counts its events, and `offset` locates its latest event."""
+    """The current state of an aggregate (an entity, such as one account). `version` counts its events, and `offset`
+    locates its latest event."""
 
     state: S
     version: int = 0

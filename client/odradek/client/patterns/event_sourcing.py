@@ -58,7 +58,7 @@ _NOT_OPEN: Final = "the store is not open: use `async with EventStore(...) as st
 
 
 class Committed(NamedTuple):
-    """Says where an `EventStore` wrote new events, and which version the aggregate has reached."""
+    """Says where an `EventStore` wrote new events, and how many events the changed entity now has (`version`)."""
 
     topic: str
     partition: int
@@ -67,14 +67,16 @@ class Committed(NamedTuple):
 
 
 class EventStore(Generic[S]):
-    """Stores events in a topic, and keeps the current state of each aggregate in memory.
+    """Stores events in a topic, and keeps the current state of each aggregate in memory. An aggregate is an entity,
+    such as one account, whose state is computed from its events.
 
     * `servers`: gRPC addresses or a `Cluster`.
     * `topic`: the topic for events, which the store creates if it is missing. The store needs every event, so the
-      topic's `retention.ms` and `retention.bytes` must be -1. The store logs a warning if an existing topic has
-      other values. Never compact this topic or change its partition count.
+      topic's `retention.ms` and `retention.bytes` must be -1 (no limit on age or size). The store logs a warning if an
+      existing topic has other values. Never compact this topic or change its partition count.
     * `aggregate`: the `Aggregate` that defines how events change the state.
-    * `snapshots`: where `snapshot` saves the states, such as a `SnapshotTopic`.
+    * `snapshots`: where the method `snapshot` saves copies of the states, such as a `SnapshotTopic`. With these copies,
+      a restarted store needs to read only the newer events.
     * `partitions`: the partition numbers to load, if you divide the aggregates among processes. The default is all.
 
     Open the store with `async with`, which loads the snapshots and replays the later events. Several processes may
@@ -135,9 +137,11 @@ class EventStore(Generic[S]):
         return self._fold.lost_count
 
     def get(self, aggregate_id: str) -> Versioned[S]:
-        """Return an aggregate's state and version. Call `catch_up` first to see the latest writes of other processes.
+        """Return the state of an aggregate (an entity, such as one account) and its version, the number of its events.
+        Call `catch_up` first to see the latest writes of other processes.
 
-        Raises ValueError if the aggregate is outside this store's `partitions`."""
+        Raises ValueError if you limited the store to some `partitions`, and the aggregate's events belong to another
+        partition."""
         self._partition_of(aggregate_id)
         return self._fold.get(aggregate_id)
 
@@ -148,7 +152,10 @@ class EventStore(Generic[S]):
         await self._follower.catch_up()
 
     async def append(self, aggregate_id: str, events: Sequence[Event], expected_version: int) -> Committed:
-        """Append events atomically. Raises ConflictError unless the aggregate has exactly `expected_version` events."""
+        """Add events to an aggregate (an entity, such as one account): either all are stored, or none.
+
+        As `expected_version`, pass the version that `get` returned, which is the number of the aggregate's events. The
+        call raises ConflictError if that number has changed."""
         if self._writer is None or self._follower is None:
             raise ClosedError(_NOT_OPEN)
         if not events:
@@ -185,10 +192,11 @@ class EventStore(Generic[S]):
         """Call `decide` with an aggregate's state, and append the events that it returns. If another writer changes the
         aggregate first, call `decide` again with the new state, up to `attempts` times in all.
 
-        Returns None if `decide` returns no events. Raises the errors of `decide` and `evolve`, ConflictError or
-        OdradekError.
+        Returns None if `decide` returns no events. Raises ConflictError if another writer came first at every attempt,
+        and OdradekError if the write fails. An exception in `decide` or `Aggregate.evolve` reaches the caller.
 
-        After DeliveryTimeoutError, the events may have been written. Check the state before you repeat the command."""
+        After DeliveryTimeoutError, the events may have been written. Check the state before you call `execute` again,
+        or the change may be applied twice."""
         if is_async(decide):
             raise TypeError("decide must be a plain function: an `async def` would never be awaited")
         turn = self._turns.setdefault(aggregate_id, asyncio.Lock())

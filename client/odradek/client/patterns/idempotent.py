@@ -197,7 +197,8 @@ class TopicSeenStore:
     `servers` is gRPC addresses or a `Cluster`. The store keeps at most `max_count` keys, each for at most `max_age_ms`.
     Tests can pass their own `clock`.
 
-    Open the store with `async with`. A store that is not open raises ClosedError, which stops a `WorkQueue`.
+    Open the store with `async with`. Using a store that is not open raises ClosedError. A `WorkQueue` stops at this
+    error instead of retrying the message.
     """
 
     def __init__(

@@ -35,7 +35,8 @@ _QUIET_POLLS: Final = 150
 
 
 class Writer(Protocol):
-    """The methods of `Producer` that patterns use. Pass an asyncio `Producer` without serializers."""
+    """The methods of `Producer` that classes such as `WorkQueue` use. Where a signature says `Writer`, pass an asyncio
+    `Producer` without serializers."""
 
     async def send(
         self,
@@ -61,7 +62,7 @@ class Writer(Protocol):
 
 
 class Reader(Protocol):
-    """The methods of `Consumer` that patterns use."""
+    """The methods of `Consumer` that classes such as `Subscriber` use to read records."""
 
     def __aiter__(self) -> AsyncIterator[ConsumerRecord]: ...
     async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord]: ...
@@ -80,7 +81,8 @@ class Bounds(NamedTuple):
 
 
 class Log(Protocol):
-    """The interface through which a pattern reaches the cluster. `Cluster` implements it."""
+    """The interface through which classes such as `WorkQueue` connect. Where a signature says `Log`, pass a
+    `Cluster`."""
 
     def writer(self) -> AbstractAsyncContextManager[Writer]: ...
 
@@ -117,9 +119,9 @@ class Cluster:
       serializers and deserializers to the pattern instead.
     * `security`: a `Security` with TLS settings and credentials.
 
-    Under `odradek worker`, `servers` and `security` default to the command's settings. In other programs, a `Cluster`
-    without `servers` raises ValueError when it is first used. By default, patterns skip the records of aborted
-    transactions.
+    If the command `odradek worker` runs your code, `servers` and `security` default to the addresses and credentials
+    that the command uses. In other programs, a `Cluster` without `servers` raises ValueError when it is first used. By
+    default, patterns skip the records of aborted transactions.
     """
 
     def __init__(

@@ -61,7 +61,8 @@ class Subscriber:
       A subscriber without a name saves no progress.
     * `start`: where to start without saved progress. "latest" reads only new records, and "earliest" reads all.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object. A record that cannot be
-      decoded is logged and skipped. A named subscriber first copies the record to `<topic>.dlq`.
+      decoded is logged and skipped. A subscriber with a `name` first copies the record to the dead-letter topic
+      `<topic>.dlq`, where you can inspect it.
 
     The attribute `handled_count` is the number of records that the handler has processed.
     """

@@ -44,13 +44,14 @@ class RecordLocation(Protocol):
 
 
 class ReadModel:
-    """Keeps your own view of an `EventStore` up to date, such as a dict of totals.
+    """Keeps a view up to date: data that you derive from the events of an `EventStore`, such as a dict of totals.
 
     `servers` is gRPC addresses or a `Cluster`, and `topic` is the store's topic. The model calls the plain function
     `project` with each `StoredEvent`. An exception in `project` stops the model.
 
-    Opening the model with `async with` replays all events from the start. A view in a database must therefore store
-    each aggregate's version, and skip the events that it already has.
+    Opening the model with `async with` replays all events from the start. If you keep the view in a database, `project`
+    therefore sees old events again after a restart. Save the latest `version` for each `aggregate_id` in the database,
+    and skip events up to that version.
     """
 
     def __init__(self, servers: str | Log, topic: str, project: Callable[[StoredEvent], None]) -> None:
@@ -70,19 +71,20 @@ class ReadModel:
         await self._follower.__aexit__(*exc)
 
     async def wait_for(self, place: RecordLocation) -> None:
-        """Wait until the view includes a write. Pass the result of `EventStore.execute` or `EventStore.append`."""
+        """Wait until your `project` function has processed the events of one write. As `place`, pass the result of
+        `EventStore.execute` or `EventStore.append`."""
         await self._follower.wait_for(TopicPartition(self._topic, place.partition), place.offset + 1)
 
     async def catch_up(self) -> None:
-        """Wait until the view contains all events that were written before this call."""
+        """Wait until your `project` function has processed all events that were written before this call."""
         await self._follower.catch_up()
 
     def position(self, partition: int) -> int:
-        """The offset of the first record of a partition that is not in the view yet."""
+        """Return the offset of the next record that this `ReadModel` will process in a partition."""
         return max(0, self._follower.position(TopicPartition(self._topic, partition)))
 
     async def lag(self) -> int:
-        """Return how many records of the topic the view has not processed yet."""
+        """Return how many records of the topic this `ReadModel` has not processed yet."""
         bounds = await self._log.bounds(self._topic)
         return sum(max(0, bounds[tp].end - self.position(tp.partition)) for tp in self._follower.partitions)
 

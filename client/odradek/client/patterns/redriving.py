@@ -57,7 +57,8 @@ async def redrive(
 
     Every group that reads those topics receives the records again. For a queue, use `Admin.redrive_queue` instead.
 
-    * `to`: a topic to publish to instead. Without it, a dead letter that names no original topic raises ValueError.
+    * `to`: a topic to publish to instead. Without `to`, the function reads the original topic from each dead letter's
+      headers, and raises ValueError if that header is missing.
     * `limit`: the maximum number of dead letters to publish.
     * `predicate`: a function that returns True for each `ConsumerRecord` to publish. The other records stay dead
       letters.

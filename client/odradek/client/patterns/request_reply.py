@@ -101,8 +101,8 @@ class Requester:
       DeserializationError.
     * `clock`: a replacement for the system clock, for tests.
 
-    `counts.answered` counts the expected replies, `counts.late` the late or duplicated replies, and `counts.unknown`
-    the replies for other requesters.
+    `counts.answered` counts the replies that arrived in time, and `counts.late` counts late or duplicated replies.
+    `counts.unknown` counts the replies that were meant for other requesters that share the reply topic.
     """
 
     def __init__(
@@ -251,10 +251,13 @@ class Responder:
     * `value_serializer`: a function that converts the handler's result to bytes.
     * `clock`: a replacement for the system clock, for tests.
 
-    The requester also gets a RemoteError if a conversion fails or the reply is too large. The responder skips requests
-    that have already timed out, and may handle a request twice after a crash. The attribute `counts` has the numbers of
-    `answered`, `failed`, `expired` and `undeliverable` requests. A request is undeliverable if its headers do not say
-    where to reply, or the reply cannot be written there.
+    The requester gets a RemoteError if the handler, a deserializer or the serializer raises an exception, or if the
+    reply is too large. The responder skips requests that have already timed out, and may handle a request twice after a
+    crash.
+
+    The attribute `counts` says how many requests were `answered`, `failed` (answered with an error), `expired` (skipped
+    after their timeout) and `undeliverable`. A request is undeliverable if its headers do not say where to reply, or
+    the reply cannot be written there.
     """
 
     def __init__(

@@ -97,9 +97,9 @@ Action: TypeAlias = Callable[[StepContext], Any]
 class Step:
     """One step of a saga: an `action`, and an optional `compensation` that undoes the action.
 
-    Both functions take a `StepContext`. An action that raises an exception is not compensated, so it must leave no
-    effect behind. An action whose result is not JSON-serializable fails without a retry, and the runner calls its
-    `compensation`."""
+    Both functions take a `StepContext`. If an action raises an exception, the runner does not call that step's
+    `compensation`, so the action must undo its own partial work. An action whose result is not JSON-serializable fails
+    without a retry, and the runner calls its `compensation`."""
 
     name: str
     action: Action
@@ -113,7 +113,8 @@ class Step:
 
 
 class Saga:
-    """Defines a saga by its `name` and its `steps`, in order. Do not rename or remove steps while sagas are running."""
+    """Defines a saga: a workflow whose `steps` run in order, and are undone if a later step fails. Do not rename or
+    remove steps while sagas are running."""
 
     def __init__(self, name: str, steps: Sequence[Step]) -> None:
         self.name = check_name("the name of a saga", name)
@@ -201,7 +202,8 @@ class SagaRunner:
         self._following: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
-        """Work until `stop`. Steps in progress are finished, and the next runner continues the sagas."""
+        """Run sagas until you call `stop`, and then finish the steps in progress. Another runner on the same topic,
+        running now or started later, continues the unfinished sagas."""
         await self._log.create_topic(self._topic, configs=KEEP_ALL)
         # Offsets are never committed: the runner that gets a partition reads its sagas from the beginning.
         reader_of_group = self._log.reader(
@@ -247,16 +249,16 @@ class SagaRunner:
             instance.changed.set()
 
     async def start(self, saga_id: str, data: Any = None) -> None:
-        """Start a saga with JSON-serializable `data`, without waiting for its steps. A repeated `saga_id` is
-        ignored."""
+        """Start a saga with JSON-serializable `data`, without waiting for its steps. The call has no effect if a saga
+        with this `saga_id` was already started."""
         await start_saga(self._open_writer(), self._topic, saga_id, data)
 
     async def outcome(self, saga_id: str) -> Outcome:
         """Wait for a saga to end, and return its outcome.
 
-        You can call this method on any running `SagaRunner`, even if another runner executes the saga. To learn the
-        outcomes of other runners' sagas, the runner reads their partitions from the beginning, so the first call after
-        a start or a rebalance can take longer."""
+        You can call this method on any running `SagaRunner`, even if another runner executes the saga. In that case,
+        this runner must first read the saga's partition from the beginning. The first call can therefore be slow after
+        this runner has started, or after runners have joined or left."""
         if (known := self._known_outcome(check_name("saga_id", saga_id))) is not None:
             return known
         promise: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
@@ -271,7 +273,7 @@ class SagaRunner:
                 del self._asked[saga_id]
 
     def stuck(self) -> dict[str, str]:
-        """Return the ids of this runner's sagas whose compensation failed, each with its error."""
+        """Return the ids of this runner's sagas that are stuck because undoing a step failed, each with its error."""
         return {
             saga_id: instance.state.error
             for saga_id, instance in self._instances.items()
@@ -279,7 +281,8 @@ class SagaRunner:
         }
 
     async def retry_stuck(self, saga_id: str) -> None:
-        """Retry the compensation of a stuck saga. Raises KeyError if this runner does not own the saga."""
+        """Try again to undo the steps of a saga that `stuck` lists. Raises KeyError if the saga is unknown, or if
+        another runner executes it."""
         if self._finished.get(saga_id) is not None:
             return
         instance = self._instances[saga_id]

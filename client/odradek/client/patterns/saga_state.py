@@ -18,7 +18,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 
 class Kind(Enum):
-    """An enum of the entries in a saga's log. A saga's outcome is `COMPLETED`, `COMPENSATED` or `STUCK`."""
+    """An enum of the things that can happen in a saga. `Outcome.kind` is `COMPLETED` (all steps succeeded),
+    `COMPENSATED` (a step failed, and the earlier steps were undone) or `STUCK` (undoing a step failed too)."""
 
     STARTED = "started"
     DONE = "done"
@@ -143,11 +144,11 @@ class SagaState:
 class Outcome(NamedTuple):
     """The result of a saga: how it ended, the results of its steps, and its error."""
 
-    #: `kind.value` is "completed", "compensated" (undone after a failure) or "stuck" (a compensation failed).
+    #: `kind.value` is "completed", "compensated" (undone after a failure) or "stuck" (undoing a step failed too).
     kind: Kind
     #: The return value of each completed step, by step name.
     results: Mapping[str, Any]
-    #: The failed step's name and error, or "".
+    #: The failed step's name and error, or "" if no step failed.
     error: str
 
     @property

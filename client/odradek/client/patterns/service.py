@@ -18,13 +18,14 @@ from odradek.client.patterns.argument_checks import check_like
 
 
 class Service(Protocol):
-    """A pattern that consumes records until it is stopped, such as a `WorkQueue` or a `Subscriber`."""
+    """An object that consumes records until it is stopped, such as a `WorkQueue` or a `Subscriber`."""
 
     async def run(self) -> None:
         """Process records until `stop` is called. Cancelling this call leaves the current records to be redelivered."""
 
     async def ready(self) -> None:
-        """Wait until the service is consuming, and so will get every record written from now on, or has stopped."""
+        """Wait until the service is consuming or has stopped. Once it is consuming, the service misses no record that
+        you publish."""
 
     def stop(self) -> None:
         """Take no new records. You can call `stop` before `run`."""
@@ -32,7 +33,8 @@ class Service(Protocol):
 
 @asynccontextmanager
 async def running(*services: Service) -> AsyncIterator[None]:
-    """Run services in the background during an `async with` block, and stop them gracefully when the block ends.
+    """Run services, such as a `WorkQueue`, in the background during an `async with` block, and stop them gracefully
+    when the block ends.
 
     The block starts when all services are ready. If a service fails, `running` cancels the block and raises the error.
     """

@@ -28,7 +28,8 @@ _POSITION: Final = b"position/"
 
 
 class StateSnapshot(NamedTuple):
-    """The saved state of one aggregate as JSON data, with its version and the position of its latest event."""
+    """The saved state of one entity of an `EventStore`, as JSON data. `version` counts the entity's events, and
+    `partition` and `offset` locate its latest event."""
 
     state: Any
     version: int
@@ -38,24 +39,25 @@ class StateSnapshot(NamedTuple):
 
 @dataclass(slots=True)
 class Snapshots:
-    """The saved states by aggregate id, and for each partition the offset at which the replay of events continues."""
+    """What an `EventStore` saves in order to restart quickly. `states` maps each entity's id to its saved state.
+    `positions` maps each partition to the offset from which a restarted store must read events."""
 
     states: dict[str, StateSnapshot] = field(default_factory=dict)
     positions: dict[int, int] = field(default_factory=dict)
 
 
 class SnapshotStore(Protocol):
-    """Loads and saves the snapshots of an `EventStore`."""
+    """The interface for your own storage of snapshots, the saved states from which an `EventStore` restarts."""
 
     async def load(self) -> Snapshots:
         """Return all saved snapshots."""
 
     async def save(self, snapshots: Snapshots) -> None:
-        """Save these snapshots, and keep the existing snapshots of other aggregates."""
+        """Save the states in `snapshots`. Entities that `snapshots` does not include keep their saved states."""
 
 
 class MemorySnapshots:
-    """Keeps snapshots in memory, for tests and as an example of a `SnapshotStore`."""
+    """Keeps the saved states of an `EventStore` in memory, for tests and as an example of a `SnapshotStore`."""
 
     def __init__(self) -> None:
         self._kept = Snapshots()
@@ -65,13 +67,13 @@ class MemorySnapshots:
         return Snapshots(dict(self._kept.states), dict(self._kept.positions))
 
     async def save(self, snapshots: Snapshots) -> None:
-        """Save these snapshots, and keep the existing snapshots of other aggregates."""
+        """Save the states in `snapshots`. Entities that `snapshots` does not include keep their saved states."""
         self._kept.states.update(snapshots.states)
         self._kept.positions.update(snapshots.positions)
 
 
 class SnapshotTopic:
-    """Keeps the snapshots of an `EventStore` in the compacted topic `topic`, which it creates.
+    """Keeps the snapshots (saved states) of an `EventStore` in the compacted topic `topic`, which it creates.
 
     `servers` is gRPC addresses or a `Cluster`. Switch to a new topic when you change your `Aggregate.evolve` function,
     because the old snapshots hold states that the old function computed."""

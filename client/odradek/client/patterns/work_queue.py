@@ -105,8 +105,9 @@ class WorkQueue:
     * `servers`: gRPC addresses or a `Cluster`. If `odradek worker` runs your code, the default is the cluster that this
       command connects to.
     * `queue`: the name of the queue. The worker creates the queue if it is missing.
-    * `handler`: a function that takes a `ConsumerRecord`. An exception causes a retry, except for `Reject`. On a retry,
-      the header `__odradek.errors.attempts` has the number of earlier attempts.
+    * `handler`: a function that takes a `ConsumerRecord`. If the handler raises `Reject`, the message becomes a dead
+      letter at once. Any other exception causes a retry. On a retry, the header `__odradek.errors.attempts` has the
+      number of earlier attempts.
     * `topic` (the queue's name): the topic that the messages come from.
     * `retry`: a `RetryPolicy`. By default the worker uses the number of attempts and the retry delays that are set for
       the queue. A queue that the worker creates allows 5 attempts, with delays that start at 1 second.
@@ -115,24 +116,28 @@ class WorkQueue:
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_as(Mail)`. A
       message that cannot be decoded becomes a dead letter without a retry.
     * `group_id`: a consumer group to use instead of a queue. The attributes `retry_topic` and `dead_letter_topic` then
-      name the topics for failed records.
+      name the topics in which the worker stores records that await a retry, and records that it has given up on.
     * `waiting` (1000): with `group_id`, how many records may wait in memory for their retry.
     * `clock`, `random`: replacements for the system clock and the random number generator, for tests.
 
     `counts.done`, `counts.retried` and `counts.dead` count this worker's successes, retries and dead letters.
 
-    A message never gets more attempts than the queue's `max_deliveries`, even if `retry.max_attempts` is higher. A
-    worker with `retry` creates its queue with a limit of `max_attempts` + 5. A crashed worker cannot give up on a
-    message itself, so this limit ends the retries of a message that keeps crashing workers.
+    A message never gets more attempts than the queue's `max_deliveries`, even if `retry.max_attempts` is higher. If you
+    pass `retry` and the worker creates the queue, it sets `max_deliveries` to `retry.max_attempts` + 5. Normally, the
+    worker itself gives up on a message after `max_attempts`. The queue's higher limit is a fallback for a message that
+    crashes each worker before the worker can give up.
 
-    A plain (not `async`) handler runs in a thread, which Python cannot stop. Its attempt fails 3 seconds after
-    `attempt_timeout_ms`, but the thread keeps running, possibly alongside the retry. When the number of such stuck
-    threads reaches `concurrency` + 100, `run` raises RuntimeError. Write a handler that uses asyncio as `async def`. As
-    a plain function it fails in its thread, and the worker then calls it a second time on the event loop.
+    A plain (not `async`) handler runs in a thread, which Python cannot stop. If such a handler exceeds
+    `attempt_timeout_ms` by 3 seconds, the worker counts the attempt as failed. The thread keeps running, possibly
+    alongside the retry. When the number of such stuck threads reaches `concurrency` + 100, `run` raises RuntimeError.
+
+    If your handler uses asyncio, define it with `async def`. A plain function that uses asyncio fails because its
+    thread has no event loop, and the worker then runs it again from the start on the event loop.
 
     A handler may start child processes, but a forked child cannot use gRPC. If the child needs gRPC, use the `spawn`
-    start method of `multiprocessing`. Set `GRPC_ENABLE_FORK_SUPPORT=0` if your program runs without `odradek worker`
-    and connects with another gRPC library before the worker starts.
+    start method of `multiprocessing`. The worker sets the environment variable `GRPC_ENABLE_FORK_SUPPORT=0`, which
+    keeps gRPC from crashing forked children. gRPC reads this variable only at its first connection. So set the variable
+    yourself if you do not use `odradek worker`, and another library connects with gRPC before the worker starts.
     """
 
     def __init__(
@@ -220,7 +225,8 @@ class WorkQueue:
         return WorkerLane(self._log, self._on_retry, waiting, reading, window_bytes=_WAITING_BYTES)
 
     async def run(self) -> None:
-        """Work until `stop`. Raises OdradekError if reading fails, or a retry or dead letter cannot be written."""
+        """Handle messages until you call `stop`. Raises OdradekError if reading fails, or a retry or dead letter cannot
+        be written."""
         disable_grpc_fork_handlers()
         try:
             if self.retry_topic:

@@ -118,19 +118,20 @@ class Producer(Generic[V, K]):
     * `delivery_timeout_ms` (120000): how long the producer retries a record before it reports DeliveryTimeoutError.
     * `max_buffered_bytes` (32 MiB): the size of the buffer for undelivered records. `send` waits while the buffer is
       full.
-    * `partitioner`: a function that takes a key and the partition count, and returns a partition. The default hashes
-      the key with murmur2, as Kafka's Java client does.
+    * `partitioner`: a function that takes a key and the partition count, and returns a partition. The default function
+      chooses by a hash of the key (murmur2), and picks the same partition as Kafka's Java client.
     * `key_serializer`, `value_serializer`: functions that convert an object to bytes or str, such as `json_serializer`.
-      They are not called for None.
-    * `transactional_id`: a name that enables transactions. The producer can then send only inside `transaction`. An
-      older producer with the same name gets FencedError.
+      A key or value that is None stays None.
+    * `transactional_id`: a name that enables transactions. The producer can then send only inside `transaction`. If an
+      older producer with the same name is still running, its writes fail with FencedError.
     * `transaction_timeout_ms` (60000): how long a transaction may stay open after its first batch before the cluster
       aborts it.
-    * `client_id`: the name by which the cluster identifies your program, for example in quotas.
+    * `client_id`: a name for your program. An administrator can set a quota (a rate limit) for all clients with this
+      name.
     * `security`: a `Security` with TLS settings and credentials.
 
-    If the block raises an exception, the producer waits at most 5 seconds for the buffered records. A producer works
-    only on the event loop that started it, and raises RuntimeError on any other loop.
+    If the `async with` block raises an exception, the producer waits at most 5 seconds for its buffered records to be
+    stored. A producer works only on the event loop that started it, and raises RuntimeError on any other loop.
     """
 
     _sender: Sender | None = None
@@ -274,7 +275,8 @@ class Producer(Generic[V, K]):
 
         This is much faster than calling `send` for each record, and has the same guarantees and errors. `keys`,
         `headers` and `timestamps_ms` need one item for each value. `partition` and `options` apply to all records. The
-        call waits until the buffer has room for the whole list, or is empty.
+        call waits until the buffer has room for the whole list. A list that is larger than the buffer is added once the
+        buffer is empty.
 
         The future's result has a `RecordMetadata` for each value, in order. If any record fails, the future raises
         SendFailedError, which lists the failed and the written records.
@@ -369,15 +371,15 @@ class Producer(Generic[V, K]):
     async def transaction(self, consumer: Consumer[Any, Any] | None = None) -> AsyncIterator[None]:
         """Run an `async with` block as a transaction: all records that the block sends are committed, or none.
 
-        An exception, a cancellation or a failed record aborts the transaction. A producer has one transaction at a
-        time, which includes the records of all tasks and threads.
+        An exception, a cancellation or a failed record aborts the transaction. A producer has only one transaction at a
+        time, so records that other tasks or threads send through this producer join the same transaction.
 
         If you pass a `consumer` with `exactly_once=True`, the transaction also commits the offsets of the records
         consumed since the previous transaction. After an abort, the consumer redelivers those records.
 
-        After TransactionAbortedError or the error of a rejected record, you can start the next transaction. After
-        FencedError or CommitUnknownError, close the producer. If you cancel the task during the commit itself, the
-        transaction may still commit.
+        The producer can start another transaction after TransactionAbortedError, or after the cluster rejected a
+        record, for example as too large. After FencedError or CommitUnknownError, close the producer. If you cancel the
+        task during the commit itself, the transaction may still commit.
         """
         await self._begin(consumer)
         try:

@@ -68,8 +68,9 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
 class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     """The blocking form of `odradek.client.Consumer`. Use it in a `with` block and a `for` loop.
 
-    Give each thread its own consumer. In a shared consumer, one thread can acknowledge records that another thread is
-    still processing. Call `stop` from a signal handler or another thread to end the loop.
+    Give each thread its own consumer. In a shared consumer, one thread can mark records as processed that another
+    thread has not finished, so a crash would skip those records. Call `stop` from a signal handler or another thread to
+    end the loop.
 
     `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. Deserializers run in a
     background thread, and must not block.

@@ -13,8 +13,8 @@ from odradek.client.sync.background import BlockingClient, blocking
 class QueueConsumer(BlockingClient[queue_consumer.QueueConsumer[Any, Any]], Generic[V, K]):
     """The blocking form of `odradek.client.QueueConsumer`. Use it in a `with` block and a `for` loop.
 
-    Threads that share the consumer get different messages, so set `credit` to the number of threads. Call `stop` from a
-    signal handler or another thread to end the loop."""
+    Threads that share the consumer get different messages, so set `credit` (how many messages the consumer may hold at
+    once) to the number of threads. Call `stop` from a signal handler or another thread to end the loop."""
 
     def __init__(
         self, bootstrap: str, queue: str, **settings: Unpack[queue_consumer.QueueConsumerSettings[V, K]]
